@@ -1,9 +1,14 @@
-"""Check the PromQL in alerting and recording rules."""
+"""Check the PromQL in alerting and recording rules.
+
+Loki and VictoriaMetrics use the same rule format with other query languages, and the parser
+(`promql_parser`, written in Rust) differs slightly from Prometheus. So a query is skipped if it
+looks like another language, and an error is only a note if another dialect may accept the query.
+"""
 
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition
@@ -14,13 +19,20 @@ from foretell.text.wording import shorten
 from foretell.text.yaml import load_documents
 
 _RULE_KINDS = ("PrometheusRule", "AlertingRule", "Rules", "ClusterRules", "GlobalRules")
-_MAX_LENGTH = 4000
-"""The parser takes quadratic time."""
-_STRING_OR_COMMENT = re.compile(r""""(?>[^"\\\n]|\\.)*+"?|'(?>[^'\\\n]|\\.)*+'?|`[^`]*+`?|#.*+""")
-_NOT_PROMQL = re.compile(
-    r"\$\{|\{\{|<<|\||\}\s*+![=~]\s*+\"|\b(?:default|if|ifnot|keep_metric_names|limit|WITH)\b"
+_MAX_QUERY_LENGTH = 4000
+"""Longer queries are skipped, because the parser takes quadratic time."""
+_MAX_ERROR_LENGTH = 100
+_STRING_OR_COMMENT = re.compile(
+    r'"(?>[^"\\\n]|\\.)*+"?'  # "string"
+    r"|'(?>[^'\\\n]|\\.)*+'?"  # 'string'
+    r"|`[^`]*+`?"  # `raw string`
+    r"|#.*+"
 )
-"""A variable or a template, a pipeline of Loki's LogQL, or a keyword of MetricsQL."""
+_NOT_PROMQL = re.compile(
+    r"\$\{|\{\{|<<"  # a variable or a template
+    r"|\||\}\s*+![=~]\s*+\""  # Loki's LogQL: `{app="api"} |= "error"`, `{app="api"} != "ok"`
+    r"|\b(?:default|if|ifnot|keep_metric_names|limit|WITH)\b"  # VictoriaMetrics' MetricsQL
+)
 _DIGIT_SEPARATOR = re.compile(r"(?<=\d)_(?=\d)")
 _VALID_IN_DIALECTS = re.compile("unknown function|type|inside brackets|only allowed|BOOL modifier")
 """Errors for what VictoriaMetrics, or another version of Prometheus, accepts."""
@@ -33,55 +45,93 @@ class _Rule(NamedTuple):
 
 
 def check_queries(cluster: Transition) -> Iterator[RawFinding]:
-    """Find new and edited rules whose query doesn't parse."""
-    for old, item in cluster.list_written():
-        current = list(_list_rules(old)) if old else []
-        known = {rule.query for rule in current}
-        for rule in (rule for rule in _list_rules(item) if rule.query not in known):
-            error = _find_error(rule.query)
-            if not error or any(x.name == rule.name and _find_error(x.query) for x in current):
+    """Find new and edited rules whose query doesn't parse.
+
+        - alert: Down
+          expr: up{job="api" == 0  # lacks the closing brace
+
+    Prometheus then loads none of the rules in that object.
+    """
+    for old, new in cluster.list_written():
+        old_rules = list(_list_rules(old)) if old else []
+        old_queries = {rule.query for rule in old_rules}
+        for rule in _list_rules(new):
+            if rule.query in old_queries:
                 continue
-            # Any program may read a ConfigMap.
-            is_certain = item.identity.group and not _VALID_IN_DIALECTS.search(error)
-            severity = Severity.BREAKS if is_certain else Severity.NOTE
-            reason = shorten(cluster.secrets.mask_text(error), 100)
-            message = f"{item}: the query of `{rule.name}` isn't valid PromQL: {reason}"
-            yield item.report(severity, Check.INVALID_QUERY, rule.path, message)
+            error = _find_error(rule.query)
+            if not error:
+                continue
+            old_versions = (old_rule for old_rule in old_rules if old_rule.name == rule.name)
+            if any(_find_error(old_rule.query) for old_rule in old_versions):
+                continue
+
+            # The rules in a ConfigMap may be for another tool than Prometheus.
+            may_be_valid = new.identity.kind == "ConfigMap" or _VALID_IN_DIALECTS.search(error)
+            severity = Severity.NOTE if may_be_valid else Severity.BREAKS
+            # Mask first: a secret that is cut in half would no longer be recognized.
+            reason = shorten(cluster.secrets.mask_text(error), _MAX_ERROR_LENGTH)
+            message = f"{new}: the query of `{rule.name}` isn't valid PromQL: {reason}"
+            yield new.report(severity, Check.INVALID_QUERY, rule.path, message)
 
 
-def _list_rules(item: ClusterObject) -> Iterator[_Rule]:
-    if "monitoring" in item.identity.group and item.identity.kind in _RULE_KINDS:
-        for rule in _read_groups(item.value.get("spec")):
+def _list_rules(resource: ClusterObject) -> Iterator[_Rule]:
+    if "monitoring" in resource.identity.group and resource.identity.kind in _RULE_KINDS:
+        for rule in _read_groups(resource.value.get("spec")):
             yield rule._replace(path=("spec", *rule.path))
-    elif item.identity.group_kind == ("", "ConfigMap"):
-        for key, text in get_map(item.value, "data").items():
+    elif resource.identity.group_kind == ("", "ConfigMap"):
+        for key, text in get_map(resource.value, "data").items():
             if isinstance(text, str) and "groups:" in text and "expr:" in text:
-                with suppress(InvalidRequest):  # `check_embedded_files` reports that
-                    for document in load_documents(text, source=key):
-                        rules = _read_groups(document.value)
-                        yield from (rule._replace(path=("data", key)) for rule in rules)
+                yield from _read_rule_file(key, text)
 
 
-def _read_groups(value: Any) -> Iterator[_Rule]:
-    for path in find_by_pointer(value, "/groups/*/rules/*/expr"):
-        rule = get_at(value, path[:-1])
-        yield _Rule(path, str(rule.get("alert") or rule.get("record")), str(rule["expr"] or 0))
+def _read_rule_file(key: str, text: str) -> Iterator[_Rule]:
+    with suppress(InvalidRequest):  # invalid YAML is left to `check_embedded_files`
+        for document in load_documents(text, source=key):
+            for rule in _read_groups(document.value):
+                yield rule._replace(path=("data", key))
 
 
-def _find_error(query: str) -> str:
-    """Return why Prometheus refuses a query, or ""."""
+def _read_groups(document: object) -> Iterator[_Rule]:
+    for path in find_by_pointer(document, "/groups/*/rules/*/expr"):
+        rule = get_at(document, path[:-1])
+        name = str(rule.get("alert") or rule.get("record"))
+        query = str(rule["expr"] or 0)  # `0` is valid PromQL, so an empty `expr` isn't reported
+        yield _Rule(path, name, query)
+
+
+def _find_error(query: str) -> str | None:
+    """Return why Prometheus refuses a query, or None if it's valid or can't be checked."""
     import promql_parser  # most plans don't need it
 
-    if len(query) > _MAX_LENGTH or _NOT_PROMQL.search(_STRING_OR_COMMENT.sub('""', query)):
-        return ""
-    # The parser lacks raw strings and digit separators, and has Rust's regular expressions.
-    query = _STRING_OR_COMMENT.sub(lambda x: '"a"' if x[0][0] == x[0][-1] == "`" else x[0], query)
+    if len(query) > _MAX_QUERY_LENGTH:
+        return None
+    without_strings = _STRING_OR_COMMENT.sub('""', query)
+    if _NOT_PROMQL.search(without_strings):
+        return None
+
+    # Unlike Prometheus, the parser supports neither raw strings nor numbers such as `1_000`.
+    query = _STRING_OR_COMMENT.sub(_replace_raw_string, query)
+    query = _DIGIT_SEPARATOR.sub("", query)
     try:
-        promql_parser.parse(_DIGIT_SEPARATOR.sub("", query))
+        promql_parser.parse(query)
     except ValueError as error:
-        _, is_regex, pattern = str(error).partition("illegal regex for ")
-        with suppress(ValueError):
-            if is_regex and make_matcher(pattern) is not None:
-                return ""
+        if _is_about_valid_regex(error):
+            return None
         return str(error).replace("invalid promql query", "syntax error").replace("`", "'")
-    return ""
+    return None
+
+
+def _replace_raw_string(match: re.Match[str]) -> str:
+    text = match.group()
+    return '"a"' if text.startswith("`") and text.endswith("`") else text
+
+
+def _is_about_valid_regex(error: ValueError) -> bool:
+    r"""Return whether Rust refused a regular expression that Prometheus accepts, like `[\w-.]+`."""
+    _, separator, pattern = str(error).partition("illegal regex for ")
+    if not separator:
+        return False
+    try:
+        return make_matcher(pattern) is not None
+    except ValueError:
+        return False
