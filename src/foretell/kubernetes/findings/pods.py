@@ -1,4 +1,7 @@
-"""Read the pods of workloads, and match label selectors. A field of a wrong type counts as unset.
+"""Helpers that read manifests for the checks: pod templates, label selectors and placeholders.
+
+A `pod` argument is a pod template, with `metadata` and `spec`. The manifests aren't validated yet,
+so a field of a wrong type counts as unset. Ports are strings, because they can be names or numbers.
 
 Source: the Kubernetes docs, "Labels and Selectors" and "Workload Management".
 """
@@ -10,7 +13,8 @@ from typing import Any
 from foretell.kubernetes.diff.identity import GroupKind, KubeObject
 from foretell.text.nested import FieldPath, find_strings, format_path, get_at, get_maps
 
-DEPLOYMENT, STATEFUL_SET = ("apps", "Deployment"), ("apps", "StatefulSet")
+DEPLOYMENT = ("apps", "Deployment")
+STATEFUL_SET = ("apps", "StatefulSet")
 ROLLING_KINDS = (DEPLOYMENT, STATEFUL_SET, ("apps", "DaemonSet"), ("argoproj.io", "Rollout"))
 """Workloads that replace their pods when the template changes."""
 SERVING_KINDS = (*ROLLING_KINDS, ("apps", "ReplicaSet"), ("", "ReplicationController"), ("", "Pod"))
@@ -30,15 +34,17 @@ _CONTROLLER_LABELS = (
     "controller-uid",
     "kubernetes.io/metadata.name",
 )
-"""The ends of the labels that controllers add to pods and namespaces."""
+"""Suffixes of the labels that controllers add to pods and namespaces."""
 _NUMBER = re.compile(r"\d++")
 _UNRESOLVED = re.compile(
-    r"\$\{|\$[A-Z_]{2}|\{\{|ENC\[|placeholder-|ref\+\w{1,20}://|<(?!nil>|no value>)\w"
+    r"\$\{|\$[A-Z_]{2}"  # a variable: `${name}`, `$NAME`
+    r"|\{\{"  # a template
+    r"|ENC\["  # a value that SOPS has encrypted
+    r"|placeholder-"
+    r"|ref\+\w{1,20}://"  # a reference of the tool vals: `ref+vault://`
+    # `<password>`, but not a Go template's output for a missing value, which reaches the cluster
+    r"|<(?!nil>|no value>)\w"
 )
-"""A variable, a template, an encrypted value, a reference of vals, or a placeholder in brackets.
-
-Go's templates print `<nil>` and `<no value>` for a missing value, and the cluster gets these too.
-"""
 
 
 def list_containers(pod: KubeObject) -> Iterator[tuple[FieldPath, KubeObject]]:
@@ -62,44 +68,61 @@ def read_protocol(port: KubeObject) -> str:
 
 def list_ports(pod: KubeObject) -> set[str]:
     """Return the names and the numbers of the ports that the containers declare."""
-    ports = (port for _, item in list_containers(pod) for port in get_maps(item, "ports"))
+    ports = (port for _, container in list_containers(pod) for port in get_maps(container, "ports"))
     return {str(port[key]) for port in ports for key in ("name", "containerPort") if key in port}
 
 
 def list_moved_ports(old: KubeObject, new: KubeObject) -> dict[str, str]:
-    """Map each number that a pod gives up to the new number of the same port."""
-    before, after = (
-        {
-            (str(item.get("name")), str(port.get("name", index))): str(port.get("containerPort"))
-            for _, item in list_containers(pod)
-            for index, port in enumerate(get_maps(item, "ports"))
-        }
-        for pod in (old, new)
-    )
+    """Map the old number of each renumbered port of a pod to its new number.
+
+    A port counts only if the pod no longer declares or mentions the old number, and didn't declare
+    the new one before. So reordering or removing ports isn't a move.
+    """
+    old_numbers = _index_port_numbers(old)
+    new_numbers = _index_port_numbers(new)
+    moved = {}
+    for key, old_number in old_numbers.items():
+        new_number = new_numbers.get(key)
+        if new_number is None or not new_number.isdigit() or new_number in old_numbers.values():
+            continue
+        if old_number not in new_numbers.values() and not mentions_port(new, old_number):
+            moved[old_number] = new_number
+    return moved
+
+
+def _index_port_numbers(pod: KubeObject) -> dict[tuple[str, str], str]:
+    """Return the numbers by container name and port name. An unnamed port goes by its index."""
     return {
-        number: after[key]
-        for key, number in before.items()
-        if number not in after.values() and after.get(key, "").isdigit()
-        if after[key] not in before.values() and not mentions_port(new, number)
+        (str(container.get("name")), str(port.get("name", index))): str(port.get("containerPort"))
+        for _, container in list_containers(pod)
+        for index, port in enumerate(get_maps(container, "ports"))
     }
 
 
 def mentions_port(pod: KubeObject, number: str) -> bool:
-    """Return whether an argument or a variable has this number, so the pod may listen on it."""
+    """Return whether a setting like `--health=:3000` has the number, so the pod may use it."""
     return any(number in _NUMBER.findall(text) for text in list_settings(pod))
 
 
 def list_settings(pod: KubeObject) -> list[str]:
     """Return the texts in the commands, arguments and variables of a pod's containers."""
     keys = ("command", "args", "env")
-    return list(find_strings([item.get(key) for _, item in list_containers(pod) for key in keys]))
+    settings = [container.get(key) for _, container in list_containers(pod) for key in keys]
+    return list(find_strings(settings))
 
 
 def matches_selector(selector: Mapping[str, Any], labels: Mapping[str, Any]) -> bool:
-    """Return whether a selector with `matchLabels` and `matchExpressions` selects these labels."""
-    return all(labels.get(key) == value for key, value in list_required_labels(selector)) and all(
-        _matches_expression(item, labels) for item in get_maps(selector, "matchExpressions")
-    )
+    """Return whether a selector with `matchLabels` and `matchExpressions` selects these labels.
+
+    Manifests lack the labels that controllers add, so conditions on those are assumed to hold:
+
+    >>> matches_selector({"matchLabels": {"app": "api", "job-name": "seed"}}, {"app": "api"})
+    True
+    """
+    if any(labels.get(key) != value for key, value in list_required_labels(selector)):
+        return False
+    expressions = get_maps(selector, "matchExpressions")
+    return all(_matches_expression(expression, labels) for expression in expressions)
 
 
 def list_required_labels(selector: Mapping[str, Any]) -> list[tuple[str, Any]]:
@@ -110,14 +133,28 @@ def list_required_labels(selector: Mapping[str, Any]) -> list[tuple[str, Any]]:
 
 
 def _matches_expression(expression: KubeObject, labels: Mapping[str, Any]) -> bool:
-    key, operator = str(expression.get("key")), expression.get("operator")
-    is_listed = labels.get(key) in list(find_strings(expression.get("values")))
-    is_match = is_listed if operator in ("In", "NotIn") else key in labels
-    return key.endswith(_CONTROLLER_LABELS) or is_match == (operator in ("In", "Exists"))
+    key = str(expression.get("key"))
+    if key.endswith(_CONTROLLER_LABELS):
+        return True
+
+    values = list(find_strings(expression.get("values")))
+    match expression.get("operator"):
+        case "In":
+            return labels.get(key) in values
+        case "NotIn":
+            return labels.get(key) not in values
+        case "Exists":
+            return key in labels
+        case _:  # DoesNotExist
+            return key not in labels
 
 
-def is_unresolved(value: Any) -> bool:
-    """Return whether a value has a variable or a placeholder, so that its real text is unknown."""
+def is_unresolved(value: object) -> bool:
+    """Return whether a string at any depth has a placeholder, so that its real text is unknown.
+
+    >>> is_unresolved({"app": "${APP}"}), is_unresolved("api:<nil>")
+    (True, False)
+    """
     return any(map(_UNRESOLVED.search, find_strings(value)))
 
 
@@ -127,5 +164,7 @@ def format_field(value: KubeObject, path: FieldPath) -> str:
     for length, segment in enumerate(path, 1):
         name = get_at(value, (*path[:length], "name")) if isinstance(segment, int) else None
         step = f"[{name}]" if isinstance(name, str) else format_path((segment,))
-        text += step if step.startswith("[") or not text else f".{step}"
+        if text and not step.startswith("["):
+            text += "."
+        text += step
     return text
