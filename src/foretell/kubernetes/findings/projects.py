@@ -1,9 +1,14 @@
-"""Check that Argo CD's projects permit what their Applications deploy.
+"""Check that Argo CD's AppProjects permit the namespaces, repositories and kinds of Applications.
 
-Source: Argo CD's docs, "Projects".
+Mirrors `IsSourcePermitted`, `isDestinationMatched` and `IsGroupKindNamePermitted` in
+pkg/apis/application/v1alpha1/app_project_types.go (Argo CD 3.5.13). These checks are more lenient:
+an unknown project or an unresolved variable permits everything, an empty
+`namespaceResourceWhitelist` counts as unset, and `!server` doesn't veto other destinations.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, CRD, KubeObject, read_crd_scopes
 from foretell.kubernetes.diff.secret_values import decode_secret_value
@@ -28,55 +33,78 @@ from foretell.text.nested import (
 )
 from foretell.text.patterns import matches_glob
 
-APPLICATION, PROJECT = ("argoproj.io", "Application"), ("argoproj.io", "AppProject")
+APPLICATION = ("argoproj.io", "Application")
+PROJECT = ("argoproj.io", "AppProject")
 _PERMISSION_FIELDS = ("destinations", "sourceRepos")
 _SECRET_TYPE_LABEL = "argocd.argoproj.io/secret-type"
 _SECRET_GENERATORS = (("external-secrets.io", "ExternalSecret"), ("bitnami.com", "SealedSecret"))
 
 
+class _UnpermittedSource(NamedTuple):
+    application: ClusterObject
+    project: ClusterObject
+    url: str
+    url_path: FieldPath
+
+
 def find_unpermitted_applications(state: ClusterState) -> Iterator[RawFinding]:
-    """Find Applications whose project doesn't permit their namespace."""
-    for item in state.list_kind(APPLICATION):
-        if (project := _find_project(state, item)) is None:
+    """Find Applications whose project doesn't permit their destination namespace.
+
+        destinations: [{server: "*", namespace: app}]  # AppProject
+        destination: {namespace: team-b}               # Application: was `app`
+
+    Argo CD refuses to sync the Application.
+    """
+    for application in state.list_kind(APPLICATION):
+        project = _find_project(state, application)
+        if project is None:
             continue
-        namespace = get_field(item.value, "spec", "destination", "namespace")
-        if namespace and not _permits_namespace(project, item, str(namespace)):
-            message = f"{project} doesn't permit the namespace `{namespace}` of {item}"
+
+        namespace = get_field(application.value, "spec", "destination", "namespace")
+        if namespace and not _permits_namespace(project, application, str(namespace)):
+            message = f"{project} doesn't permit the namespace `{namespace}` of {application}"
             path = ("spec", "destination")
-            yield item.report(Severity.BREAKS, Check.NOT_PERMITTED, path, message, project)
+            yield application.report(
+                Severity.BREAKS, Check.NOT_PERMITTED, path, message, cause=project
+            )
 
 
 def check_project_sources(cluster: Transition) -> Iterator[RawFinding]:
-    """Find Applications whose project doesn't permit the repository of one of their sources."""
+    """Find Applications whose project doesn't permit the repository of one of their sources.
+
+        sourceRepos: ["https://git.test/acme/shop.git"]  # AppProject
+        sources: [{repoURL: "https://charts.test"}]      # Application
+
+    Argo CD refuses to sync the Application.
+    """
     # If the project's Applications use such a repository today, something else permits it.
-    in_use = {(project, url) for _, _, project, url in _list_unpermitted_sources(cluster.before)}
+    in_use = {(source.project, source.url) for source in _list_unpermitted_sources(cluster.before)}
 
-    for item, path, project, url in _list_unpermitted_sources(cluster.after):
+    for application, project, url, url_path in _list_unpermitted_sources(cluster.after):
         if (project, url) not in in_use:
-            message = f"{project} doesn't permit the repository `{url}` of {item}"
-            yield item.report(Severity.BREAKS, Check.NOT_PERMITTED, path, message, project)
+            message = f"{project} doesn't permit the repository `{url}` of {application}"
+            yield application.report(
+                Severity.BREAKS, Check.NOT_PERMITTED, url_path, message, cause=project
+            )
 
 
-def _list_unpermitted_sources(
-    state: ClusterState,
-) -> Iterator[tuple[ClusterObject, FieldPath, ClusterObject, str]]:
-    """Yield an Application, the path of a URL in it, its project, and that URL."""
-    settings = state.list_kind(("", "ConfigMap"))
-    if any(get_field(item.value, "data", "globalProjects") for item in settings):
-        return  # a project may inherit more repositories
+def _list_unpermitted_sources(state: ClusterState) -> Iterator[_UnpermittedSource]:
+    config_maps = state.list_kind(("", "ConfigMap"))
+    if any(get_field(config.value, "data", "globalProjects") for config in config_maps):
+        return  # this setting of `argocd-cm` lets projects inherit more repositories
 
-    for item in state.list_kind(APPLICATION):
-        project = _find_project(state, item)
-        # Without the list, the project most likely inherits one.
+    for application in state.list_kind(APPLICATION):
+        project = _find_project(state, application)
+        # A project without `sourceRepos` most likely inherits them from a global project.
         if project is None or "sourceRepos" not in get_map(project.value, "spec"):
             continue
 
         patterns = list(find_strings(get_field(project.value, "spec", "sourceRepos")))
         patterns += _list_scoped_repositories(state, project)
-        for path in _list_url_paths(item):
-            url = get_at(item.value, path)
+        for path in _list_url_paths(application):
+            url = get_at(application.value, path)
             if isinstance(url, str) and not _is_permitted(url, patterns, _matches_url):
-                yield item, path, project, url
+                yield _UnpermittedSource(application, project, url, path)
 
 
 def _list_url_paths(application: ClusterObject) -> list[FieldPath]:
@@ -90,13 +118,14 @@ def _list_scoped_repositories(state: ClusterState, project: ClusterObject) -> It
     for generator in state.list_kind(*_SECRET_GENERATORS):
         text = str(generator.value.get("spec"))
         if _SECRET_TYPE_LABEL in text and "project" in text:
-            yield "*"  # its values aren't in git
+            yield "*"  # the generated Secret isn't in git, so it may add any URL
 
     for secret in state.list_kind(("", "Secret")):
         if secret.selectable_labels.get(_SECRET_TYPE_LABEL) != "repository":
             continue
         data = get_map(secret.value, "data")
-        name, url = (decode_secret_value(str(data.get(key, ""))) for key in ("project", "url"))
+        name = decode_secret_value(str(data.get("project", "")))
+        url = decode_secret_value(str(data.get("url", "")))
         if name == project.identity.name.encode() and isinstance(url, bytes):
             yield url.decode(errors="replace")
 
@@ -105,12 +134,11 @@ def _matches_url(url: str, pattern: str) -> bool:
     """Match a URL against an entry of `sourceRepos`.
 
     The pattern `*` matches any URL. In a longer pattern, `*` stops at a slash, and `**` doesn't.
-    Source: `IsSourcePermitted` in Argo CD's pkg/apis/application/v1alpha1.
     """
     url, pattern = _normalize_url(url), _normalize_url(pattern)
-    may_span_names = pattern == "*" or "**" in pattern
+    may_cross_slashes = pattern == "*" or "**" in pattern
     has_same_depth = url.count("/") == pattern.count("/")
-    return (may_span_names or has_same_depth) and matches_glob(url, pattern)
+    return (may_cross_slashes or has_same_depth) and matches_glob(url, pattern)
 
 
 def _normalize_url(url: str) -> str:
@@ -121,65 +149,82 @@ def _normalize_url(url: str) -> str:
 
 
 def check_project_objects(cluster: Transition) -> Iterator[RawFinding]:
-    """Find new objects whose kind or namespace their Application's project doesn't permit."""
-    deployers = ClusterState(
-        read_related_objects(cluster.input.argo_objects if cluster.added else ())
-    )
-    scopes = dict.fromkeys(CLUSTER_SCOPED, True)
-    scopes |= read_crd_scopes(crd.value for crd in cluster.after.list_kind(CRD))
-    for application in deployers.list_kind(APPLICATION):
-        if (project := _find_project(deployers, application)) is None:
+    """Find new objects whose kind or namespace their Application's project doesn't permit.
+
+    Example: add a Namespace to an Application whose project has no `clusterResourceWhitelist`.
+    Cluster-scoped kinds are denied by default, so the sync fails.
+    """
+    if not cluster.added:
+        return
+
+    # Argo CD can run in another cluster, so its objects aren't taken from `cluster.after`.
+    argo_state = ClusterState(read_related_objects(cluster.input.argo_objects))
+    cluster_scoped_by_kind = dict.fromkeys(CLUSTER_SCOPED, True)
+    cluster_scoped_by_kind |= read_crd_scopes(crd.value for crd in cluster.after.list_kind(CRD))
+    for application in argo_state.list_kind(APPLICATION):
+        project = _find_project(argo_state, application)
+        if project is None:
             continue
-        refused: dict[str, list[ClusterObject]] = {}
-        for item in cluster.added:
-            if item.release and item.release.deployer == application.identity.title:
-                is_global = scopes.get(item.identity.group_kind, False)
-                if reason := _find_refusal(project, application, item, is_global=is_global):
-                    refused.setdefault(reason, []).append(item)
-        for reason, items in refused.items():
+
+        refused_by_reason = defaultdict(list)
+        for new in cluster.added:
+            if new.release is None or new.release.deployer != application.identity.title:
+                continue
+            is_namespaced = not cluster_scoped_by_kind.get(new.identity.group_kind)
+            if reason := _explain_refusal(project, application, new, is_namespaced=is_namespaced):
+                refused_by_reason[reason].append(new)
+
+        for reason, refused in refused_by_reason.items():
             message = f"{project} doesn't permit {reason}, so {application} can't deploy "
-            message += join_objects(items)
-            yield items[0].report(Severity.BREAKS, Check.NOT_PERMITTED, (), message)
+            message += join_objects(refused)
+            yield refused[0].report(Severity.BREAKS, Check.NOT_PERMITTED, (), message)
 
 
-def _find_refusal(
-    project: ClusterObject, application: ClusterObject, item: ClusterObject, *, is_global: bool
-) -> str:
-    """Return what the project doesn't permit of an object, or ""."""
+def _explain_refusal(
+    project: ClusterObject, application: ClusterObject, new: ClusterObject, *, is_namespaced: bool
+) -> str | None:
+    """Name the new object's kind or namespace if the project denies it, or else return None."""
     spec = get_map(project.value, "spec")
-    if is_global:
-        allowed = get_maps(spec, "clusterResourceWhitelist")
-        denied = get_maps(spec, "clusterResourceBlacklist")
-        is_allowed = _lists_kind(allowed, item)
-    else:
+    if is_namespaced:
         allowed = get_maps(spec, "namespaceResourceWhitelist")
         denied = get_maps(spec, "namespaceResourceBlacklist")
-        is_allowed = not allowed or _lists_kind(allowed, item)  # an empty list allows all kinds
-    if not is_allowed or _lists_kind(denied, item):
-        return f"the kind `{item.identity.kind}`"
-    # `find_unpermitted_applications` evaluates the Application's own namespace.
-    own = get_field(application.value, "spec", "destination", "namespace")
-    namespace = "" if is_global or item.identity.namespace == own else item.identity.namespace
-    is_permitted = not namespace or _permits_namespace(project, application, namespace)
-    return "" if is_permitted else f"the namespace `{namespace}`"
+        is_allowed = not allowed or _lists_kind(allowed, new)
+    else:
+        allowed = get_maps(spec, "clusterResourceWhitelist")
+        denied = get_maps(spec, "clusterResourceBlacklist")
+        is_allowed = _lists_kind(allowed, new)
+    if not is_allowed or _lists_kind(denied, new):
+        return f"the kind `{new.identity.kind}`"
+
+    namespace = new.identity.namespace
+    if not is_namespaced or not namespace:
+        return None
+    if namespace == get_field(application.value, "spec", "destination", "namespace"):
+        return None  # left to `find_unpermitted_applications`
+    if _permits_namespace(project, application, namespace):
+        return None
+    return f"the namespace `{namespace}`"
 
 
 def _find_project(state: ClusterState, application: ClusterObject) -> ClusterObject | None:
+    """Return an Application's project, or None if the manifests don't determine its rules."""
     name = get_field(application.value, "spec", "project")
-    projects = [item for item in state.list_kind(PROJECT) if item.identity.name == name]
+    projects = [project for project in state.list_kind(PROJECT) if project.identity.name == name]
     if len(projects) != 1:
         return None
+
     spec = get_map(projects[0].value, "spec")
-    # Without any of these lists, the manifest only adopts the project that Argo CD creates itself.
+    # Argo CD creates a permissive `default` project. A manifest with `spec: {}` only adopts it.
     is_adopted = name == "default" and not any(key in spec for key in _PERMISSION_FIELDS)
     return None if is_adopted or is_unresolved(spec) else projects[0]
 
 
-def _lists_kind(entries: Iterable[KubeObject], item: ClusterObject) -> bool:
+def _lists_kind(entries: Iterable[KubeObject], resource: ClusterObject) -> bool:
+    """Return whether an entry of a project's whitelist or blacklist matches the resource."""
     return any(
-        matches_glob(item.identity.group, str(entry.get("group") or ""))
-        and matches_glob(item.identity.kind, str(entry.get("kind")))
-        and matches_glob(item.identity.name, str(entry.get("name") or "*"))
+        matches_glob(resource.identity.group, str(entry.get("group") or ""))
+        and matches_glob(resource.identity.kind, str(entry.get("kind")))
+        and matches_glob(resource.identity.name, str(entry.get("name") or "*"))
         for entry in entries
     )
 
@@ -202,7 +247,13 @@ def _permits_namespace(project: ClusterObject, application: ClusterObject, names
 def _is_permitted(
     text: str, patterns: Sequence[str], matches: Callable[[str, str], bool] = matches_glob
 ) -> bool:
-    """Match the globs of a project. `!` denies what follows it, and permits all else."""
+    """Match the globs of a project. Braces, as in `{a,b}`, aren't evaluated, and permit any text.
+
+    A pattern with `!` permits everything that it doesn't deny:
+
+    >>> _is_permitted("team-b", ["app"]), _is_permitted("team-b", ["app", "!edge"])
+    (False, True)
+    """
     if is_unresolved(text) or any("{" in pattern for pattern in patterns):
         return True
     if denied := [pattern[1:] for pattern in patterns if pattern.startswith("!")]:

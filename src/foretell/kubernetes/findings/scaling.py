@@ -1,13 +1,18 @@
-"""Checks for autoscalers, quotas and disruption budgets.
+"""Checks on the number of pods: autoscalers, quotas and disruption budgets.
+
+`check_*` functions compare the cluster before and after a change. `find_*` functions inspect one
+state, and `table.py` drops their pre-existing findings. The old and the new version of a
+`ClusterObject` compare equal, so sets and maps of them work across both states.
 
 Source: the Kubernetes docs, "Horizontal Pod Autoscaling" and "Specifying a Disruption Budget".
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from decimal import Decimal
-from typing import Any
+from typing import NamedTuple
 
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.quantities import parse_quantity
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
@@ -21,128 +26,101 @@ from foretell.kubernetes.findings.pods import DEPLOYMENT, ROLLING_KINDS, STATEFU
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field, get_map, get_maps
 
-AUTOSCALERS = (("autoscaling", "HorizontalPodAutoscaler"), ("keda.sh", "ScaledObject"))
+_HPA = ("autoscaling", "HorizontalPodAutoscaler")
+AUTOSCALERS = (_HPA, ("keda.sh", "ScaledObject"))
 BUDGET = ("policy", "PodDisruptionBudget")
 _REPLICAS = ("spec", "replicas")
 _PERCENTAGES = {f"{number}%": number for number in range(101)}
 
 
+class _MissingRequest(NamedTuple):
+    scaler: ClusterObject
+    workload: ClusterObject
+    resource: str
+
+
+class _BlockedEviction(NamedTuple):
+    budget: ClusterObject
+    workload: ClusterObject
+    reason: str
+
+
 def check_dropped_replicas(cluster: Transition) -> Iterator[RawFinding]:
-    """Find workloads that lose the field `replicas`, which resets it to 1."""
-    for old, item, _ in cluster.updates:
-        is_unset = get_field(item.value, *_REPLICAS) is None
-        if item.identity.group_kind in ROLLING_KINDS and is_unset and (old.replicas or 0) > 1:
-            message = f"Without `replicas`, {item} can drop from {old.replicas} pods to 1"
-            if scalers := _map_autoscalers(cluster.after).get(item):
+    """Find workloads that lose the field `replicas`.
+
+    Example: remove `replicas: 4` to hand a Deployment over to an autoscaler. The apply can reset
+    the field to its default of 1, which stops three pods until the autoscaler reacts.
+    """
+    for old, new, _ in cluster.updates:
+        is_unset = get_field(new.value, *_REPLICAS) is None
+        if new.identity.group_kind in ROLLING_KINDS and is_unset and (old.replicas or 0) > 1:
+            message = f"Without `replicas`, {new} can drop from {old.replicas} pods to 1"
+            if scalers := _map_autoscalers(cluster.after).get(new):
                 message += f", until {scalers[0]} reacts"
-            yield item.report(Severity.NOTE, Check.REPLICAS, _REPLICAS, message)
+            yield new.report(Severity.NOTE, Check.REPLICAS, _REPLICAS, message)
 
 
-def find_contested_replicas(snapshot: ClusterState) -> Iterator[RawFinding]:
-    """Find workloads whose replicas are set by their manifest and an autoscaler, or by two."""
-    for item, (scaler, *others) in _map_autoscalers(snapshot).items():
-        if item.replicas:
-            message = f"{item} sets `replicas`, so each deployment undoes what {scaler} has scaled"
-            yield item.report(Severity.NOTE, Check.REPLICAS, _REPLICAS, message, scaler)
-        if others and not item.is_idle:
-            message = f"{scaler} and {others[0]} both scale {item}, so neither works"
-            yield item.report(Severity.BREAKS, Check.AUTOSCALER, (), message, others[0])
+def find_contested_replicas(state: ClusterState) -> Iterator[RawFinding]:
+    """Find workloads whose replicas are set by their manifest and an autoscaler, or by two.
+
+        replicas: 2                                    # Deployment/api
+        scaleTargetRef: {kind: Deployment, name: api}  # HorizontalPodAutoscaler
+
+    Each apply resets the Deployment to two pods. With a second autoscaler, neither one works.
+    """
+    for workload, (scaler, *others) in _map_autoscalers(state).items():
+        if workload.replicas:
+            message = (
+                f"{workload} sets `replicas`, so each deployment undoes what {scaler} has scaled"
+            )
+            yield workload.report(Severity.NOTE, Check.REPLICAS, _REPLICAS, message, cause=scaler)
+        if others and not workload.is_idle:
+            message = f"{scaler} and {others[0]} both scale {workload}, so neither works"
+            yield workload.report(Severity.BREAKS, Check.AUTOSCALER, (), message, cause=others[0])
 
 
 def check_autoscaler_requests(cluster: Transition) -> Iterator[RawFinding]:
-    """Find autoscalers that can't compute a utilization, because a container has no request."""
-    known = {(scaler.identity, name) for scaler, _, name in _list_missing_requests(cluster.before)}
-    for scaler, item, name in _list_missing_requests(cluster.after):
-        if (scaler.identity, name) not in known:
-            has_worked = scaler.identity in cluster.before.objects
-            severity = Severity.BREAKS if has_worked else Severity.NOTE
-            message = f"{scaler} can't scale {item}: a container has no `requests.{name}`"
-            yield scaler.report(severity, Check.AUTOSCALER, ("spec", "metrics"), message, item)
+    """Find autoscalers that can't compute a utilization, because a container has no request.
 
-
-def check_lost_autoscalers(cluster: Transition) -> Iterator[RawFinding]:
-    """Find workloads that lose their autoscaler, and don't get `replicas` in its place."""
-    scaled = _map_autoscalers(cluster.after)
-    for old, (scaler, *_) in _map_autoscalers(cluster.before).items():
-        item = cluster.after.objects.get(old.identity)
-        if item and item not in scaled and item.replicas is None:
-            message = f"{scaler} no longer scales {item}, which keeps its current number of pods"
-            yield item.report(Severity.NOTE, Check.AUTOSCALER, (), message, scaler)
-
-
-def find_exceeded_quotas(snapshot: ClusterState) -> Iterator[RawFinding]:
-    """Find quotas that the replicas of the known workloads exceed together."""
-    for quota in snapshot.list_kind(("", "ResourceQuota")):
-        spec = get_map(quota.value, "spec")
-        if spec.keys() != {"hard"}:
-            continue  # with scopes, it counts only some pods
-        workloads = snapshot.select(quota.identity.namespace, {}, (DEPLOYMENT, STATEFUL_SET))
-        for name, text in get_map(spec, "hard").items():
-            uses = {item: _measure_use(item, str(name)) for item in workloads}
-            limit = parse_quantity(text)
-            largest = max((use / (item.replicas or 1) for item, use in uses.items()), default=0)
-            # The API server reports a pod that exceeds it alone.
-            if limit is not None and 0 <= largest <= limit < sum(uses.values()):
-                users = sorted(filter(uses.get, uses), key=lambda item: -uses[item])
-                message = f"The pods of {join_objects(users)} exceed `{name}` of {quota} together"
-                path = ("spec", "hard", name)
-                yield quota.report(Severity.NOTE, Check.REFUSED_PODS, path, message, users[0])
-
-
-def check_budgets(cluster: Transition) -> Iterator[RawFinding]:
-    """Find pods that can no longer be evicted."""
-    known = {side for *sides, _ in _list_blocked_evictions(cluster.before) for side in sides}
-    for budget, item, reason in _list_blocked_evictions(cluster.after):
-        if known.isdisjoint((budget, item)):
-            old = cluster.before.objects.get(item.identity)
-            severity = Severity.BREAKS if old and not old.is_idle else Severity.NOTE
-            message = f"{reason}, so draining a node hangs"
-            yield budget.report(severity, Check.DISRUPTION_BUDGET, ("spec",), message, item)
-
-
-def _measure_use(item: ClusterObject, name: str) -> Decimal:
-    """Return the least that a workload's pods use of a quota's resource, such as `limits.cpu`."""
-    bound, _, resource = name.rpartition(".")
-    values = (
-        get_field(container, "resources", bound or "requests", resource)
-        for container in get_maps(item.pod, "spec", "containers")
-    )
-    amounts = [Decimal(1)] if name in ("pods", "count/pods") else map(parse_quantity, values)
-    return sum(filter(None, amounts), Decimal()) * (item.replicas or 0)
-
-
-def _map_autoscalers(snapshot: ClusterState) -> dict[ClusterObject, list[ClusterObject]]:
-    scalers = defaultdict(list)
-    for scaler in snapshot.list_kind(*AUTOSCALERS):
-        for link in list_links(scaler):
-            if target := snapshot.find(link.target):
-                scalers[target].append(scaler)
-    return dict(scalers)
-
-
-def _list_missing_requests(
-    snapshot: ClusterState,
-) -> Iterator[tuple[ClusterObject, ClusterObject, str]]:
-    """Yield an autoscaler, its workload, and a resource that one of the containers lacks."""
-    with_defaults = {item.identity.namespace for item in snapshot.list_kind(("", "LimitRange"))}
-    for item, scalers in _map_autoscalers(snapshot).items():
-        if item.identity.namespace in with_defaults or get_map(item.pod, "spec", "resources"):
+    Example: remove `requests: {cpu: 1}` from a Deployment that is scaled on CPU. Utilization is
+    usage divided by the request, so the autoscaler stops scaling.
+    """
+    preexisting = {(old.scaler, old.resource) for old in _list_missing_requests(cluster.before)}
+    for scaler, workload, resource in _list_missing_requests(cluster.after):
+        if (scaler, resource) in preexisting:
             continue
+
+        has_worked = scaler.identity in cluster.before.objects
+        severity = Severity.BREAKS if has_worked else Severity.NOTE
+        message = f"{scaler} can't scale {workload}: a container has no `requests.{resource}`"
+        path = ("spec", "metrics")
+        yield scaler.report(severity, Check.AUTOSCALER, path, message, cause=workload)
+
+
+def _list_missing_requests(state: ClusterState) -> Iterator[_MissingRequest]:
+    limit_ranges = state.list_kind(("", "LimitRange"))
+    namespaces_with_defaults = {limit_range.identity.namespace for limit_range in limit_ranges}
+    for workload, (scaler, *_) in _map_autoscalers(state).items():
+        has_pod_level_resources = bool(get_map(workload.pod, "spec", "resources"))
+        if has_pod_level_resources or workload.identity.namespace in namespaces_with_defaults:
+            continue
+
         # A limit is also the default of the request.
-        requests = [
+        container_requests = [
             get_map(container, "resources", "limits") | get_map(container, "resources", "requests")
-            for container in get_maps(item.pod, "spec", "containers")
+            for container in get_maps(workload.pod, "spec", "containers")
         ]
-        for name in _list_utilizations(scalers[0]):
-            if any(name not in resources for resources in requests):
-                yield scalers[0], item, name
+        for resource in _list_utilizations(scaler):
+            if any(resource not in requests for requests in container_requests):
+                yield _MissingRequest(scaler, workload, resource)
 
 
 def _list_utilizations(scaler: ClusterObject) -> list[str]:
     """Return the resources whose use the autoscaler measures relative to their requests."""
     metrics = get_maps(scaler.value, "spec", "metrics")
-    if not metrics:
-        return ["cpu"] if scaler.identity.group_kind == AUTOSCALERS[0] else []
+    if not metrics and scaler.identity.group_kind == _HPA:
+        return ["cpu"]  # the default metric
+
     resources = (get_map(metric, "resource") for metric in metrics)
     return [
         str(resource.get("name"))
@@ -151,45 +129,158 @@ def _list_utilizations(scaler: ClusterObject) -> list[str]:
     ]
 
 
-def _list_blocked_evictions(
-    snapshot: ClusterState,
-) -> Iterator[tuple[ClusterObject, ClusterObject, str]]:
-    """Yield a budget, a workload whose pods it never lets go, and the reason."""
-    budgets = snapshot.list_kind(BUDGET)
-    scalers = _map_autoscalers(snapshot) if budgets else {}
-    first_budgets: dict[ClusterObject, ClusterObject] = {}
+def check_lost_autoscalers(cluster: Transition) -> Iterator[RawFinding]:
+    """Find workloads that lose their autoscaler, and don't get `replicas` in its place.
+
+    Example: delete the HorizontalPodAutoscaler of Deployment/api, and change nothing else. The
+    Deployment stays at whatever number of pods it has at that moment.
+    """
+    still_scaled = _map_autoscalers(cluster.after)
+    for old, (scaler, *_) in _map_autoscalers(cluster.before).items():
+        new = cluster.after.objects.get(old.identity)
+        if new and new not in still_scaled and new.replicas is None:
+            message = f"{scaler} no longer scales {new}, which keeps its current number of pods"
+            yield new.report(Severity.NOTE, Check.AUTOSCALER, (), message, cause=scaler)
+
+
+def _map_autoscalers(state: ClusterState) -> dict[ClusterObject, list[ClusterObject]]:
+    """Map each autoscaled workload to its autoscalers."""
+    scalers = defaultdict(list)
+    for scaler in state.list_kind(*AUTOSCALERS):
+        for link in list_links(scaler):
+            if workload := state.find(link.target):
+                scalers[workload].append(scaler)
+    return dict(scalers)
+
+
+def find_exceeded_quotas(state: ClusterState) -> Iterator[RawFinding]:
+    """Find quotas that the replicas of the known workloads exceed together.
+
+        hard: {requests.cpu: 2}  # ResourceQuota
+        replicas: 3              # a Deployment whose pods request 1 CPU each
+
+    The API server accepts the Deployment, but refuses its third pod.
+    """
+    for quota in state.list_kind(("", "ResourceQuota")):
+        spec = get_map(quota.value, "spec")
+        if spec.keys() != {"hard"}:
+            continue  # a quota with `scopes` or a `scopeSelector` counts only some pods
+
+        workloads = state.select(quota.identity.namespace, {}, (DEPLOYMENT, STATEFUL_SET))
+        for key, quantity in get_map(spec, "hard").items():
+            limit = parse_quantity(quantity)
+            usage = {workload: _measure_usage(workload, str(key)) for workload in workloads}
+            if limit is None or sum(usage.values()) <= limit:
+                continue
+
+            usage_per_pod = (total / (workload.replicas or 1) for workload, total in usage.items())
+            each_pod_fits = 0 <= max(usage_per_pod, default=0) <= limit
+            if not each_pod_fits:
+                continue  # left to the validation by an API server
+
+            users = [workload for workload in workloads if usage[workload]]
+            users.sort(key=lambda workload: -usage[workload])
+            message = f"The pods of {join_objects(users)} exceed `{key}` of {quota} together"
+            path = ("spec", "hard", key)
+            yield quota.report(Severity.NOTE, Check.REFUSED_PODS, path, message, cause=users[0])
+
+
+def _measure_usage(workload: ClusterObject, quota_key: str) -> Decimal:
+    """Return a lower bound for the usage of all replicas, for a key such as `limits.cpu`."""
+    replicas = workload.replicas or 0
+    if quota_key in ("pods", "count/pods"):
+        return Decimal(replicas)
+
+    section, _, resource = quota_key.rpartition(".")  # a bare `cpu` means `requests.cpu`
+    amounts = (
+        parse_quantity(get_field(container, "resources", section or "requests", resource))
+        for container in get_maps(workload.pod, "spec", "containers")
+    )
+    return sum(filter(None, amounts), Decimal()) * replicas
+
+
+def check_budgets(cluster: Transition) -> Iterator[RawFinding]:
+    """Find pods that can no longer be evicted, so that draining their node hangs.
+
+        minAvailable: 80%  # PodDisruptionBudget
+        replicas: 4        # Deployment: was 5
+
+    80% rounds up to all four pods. Kubernetes also refuses to evict a pod that two budgets select.
+    """
+    # Match on either object, so that renaming the other doesn't make an old problem look new.
+    already_blocked = set[ClusterObject]()
+    for blocked in _list_blocked_evictions(cluster.before):
+        already_blocked.update((blocked.budget, blocked.workload))
+
+    for budget, workload, reason in _list_blocked_evictions(cluster.after):
+        if budget in already_blocked or workload in already_blocked:
+            continue
+
+        old = cluster.before.objects.get(workload.identity)
+        severity = Severity.BREAKS if old and not old.is_idle else Severity.NOTE
+        message = f"{reason}, so draining a node hangs"
+        yield budget.report(severity, Check.DISRUPTION_BUDGET, ("spec",), message, cause=workload)
+
+
+def _list_blocked_evictions(state: ClusterState) -> Iterator[_BlockedEviction]:
+    budgets = state.list_kind(BUDGET)
+    if not budgets:
+        return
+
+    scalers = _map_autoscalers(state)
+    budget_by_workload: dict[ClusterObject, ClusterObject] = {}
     for budget in budgets:
         spec = get_map(budget.value, "spec")
-        if not isinstance(selector := spec.get("selector"), dict):
+        selector = spec.get("selector")
+        if not isinstance(selector, dict):
             continue
-        selected = snapshot.select(budget.identity.namespace, selector, ROLLING_KINDS)
-        workloads = [item for item in selected if not item.is_idle]
-        for item in workloads:
-            if (first := first_budgets.setdefault(item, budget)) is not budget:
-                yield budget, item, f"{first} and {budget} both select the pods of {item}"
-        counts = [_count_pods(item, scalers.get(item, [])) for item in workloads]
-        if counts and all(counts) and not _allows_eviction(spec, sum(counts)):
-            yield budget, workloads[0], f"{budget} allows no eviction of {workloads[0]}"
+
+        selected = state.select(budget.identity.namespace, selector, ROLLING_KINDS)
+        workloads = [workload for workload in selected if not workload.is_idle]
+        for workload in workloads:
+            first = budget_by_workload.setdefault(workload, budget)
+            if first is not budget:
+                reason = f"{first} and {budget} both select the pods of {workload}"
+                yield _BlockedEviction(budget, workload, reason)
+
+        pods = _count_min_pods(workloads, scalers)
+        if workloads and pods is not None and not _allows_eviction(spec, pods):
+            reason = f"{budget} allows no eviction of {workloads[0]}"
+            yield _BlockedEviction(budget, workloads[0], reason)
 
 
-def _count_pods(item: ClusterObject, scalers: list[ClusterObject]) -> int:
-    """Return the fewest pods that the workload has, or 0 if that is unknown."""
-    if scalers:
-        is_keda = scalers[0].identity.group_kind != AUTOSCALERS[0]
-        count = get_map(scalers[0].value, "spec").get("minReplicas", 0 if is_keda else 1)
-    else:
-        default = 0 if item.identity.kind == "DaemonSet" else 1
-        count = get_map(item.value, "spec").get("replicas", default)
-    return count if isinstance(count, int) else 0
+def _count_min_pods(
+    workloads: Iterable[ClusterObject], scalers: Mapping[ClusterObject, list[ClusterObject]]
+) -> int | None:
+    """Return the fewest pods that the workloads run, or None if one has no known minimum."""
+    total = 0
+    for workload in workloads:
+        if workload in scalers:
+            scaler = scalers[workload][0]
+            default = 1 if scaler.identity.group_kind == _HPA else None  # KEDA can scale to zero
+            count = get_map(scaler.value, "spec").get("minReplicas", default)
+        else:
+            default = None if workload.identity.kind == "DaemonSet" else 1
+            count = get_map(workload.value, "spec").get("replicas", default)
+
+        if not isinstance(count, int) or count == 0:
+            return None
+        total += count
+    return total
 
 
-def _allows_eviction(spec: dict[str, Any], pods: int) -> bool:
-    minimum, maximum = (_resolve(spec.get(key), pods) for key in ("minAvailable", "maxUnavailable"))
-    return maximum != 0 and (minimum is None or minimum < pods)
+def _allows_eviction(budget_spec: KubeObject, pods: int) -> bool:
+    min_available = _to_pod_count(budget_spec.get("minAvailable"), pods)
+    max_unavailable = _to_pod_count(budget_spec.get("maxUnavailable"), pods)
+    return max_unavailable != 0 and (min_available is None or min_available < pods)
 
 
-def _resolve(value: Any, pods: int) -> int | None:
-    """Return a number of pods. Kubernetes rounds a percentage up."""
+def _to_pod_count(value: object, pods: int) -> int | None:
+    """Convert a number or a percentage to a number of pods. Kubernetes rounds a percentage up.
+
+    >>> _to_pod_count("80%", pods=4)
+    4
+    """
     if isinstance(value, str) and value in _PERCENTAGES:
         return (_PERCENTAGES[value] * pods + 99) // 100
     return value if isinstance(value, int) else None
