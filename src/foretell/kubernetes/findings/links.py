@@ -1,4 +1,12 @@
-"""List the references from one object to others.
+"""List the references ("links") from one Kubernetes object to others.
+
+A reference gives one link to the object, and one to each *part* of it that is needed: a key, a port
+or a listener. So `secretKeyRef: {name: db, key: url}` gives:
+
+    Link(target=Secret/db, verb=READS)
+    Link(target=Secret/db, verb=READS, part="url")
+
+To support another reference, add it to `_FIELDS`, or to `_POD_FIELDS` if it's in a pod template.
 
 Sources: the API references of Kubernetes 1.34, Gateway API 1.3, Flux 2.6, Argo CD 3.1,
 cert-manager, External Secrets, KEDA, MetalLB and Traefik.
@@ -6,60 +14,99 @@ cert-manager, External Secrets, KEDA, MetalLB and Traefik.
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from typing import Any, NamedTuple
 
 from foretell.kubernetes.diff.identity import GroupKind, KubeObject
 from foretell.kubernetes.findings.cluster import Address, ClusterObject
-from foretell.kubernetes.findings.pods import POD_PATHS, list_containers
+from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved, list_containers
 from foretell.text.nested import FieldPath, find_by_pointer, get_at, get_map, get_maps
+
+
+class LinkVerb(StrEnum):
+    """How an object uses another. The values appear in messages."""
+
+    USES = "uses"
+    READS = "reads"  # as environment variables
+    MOUNTS = "mounts"  # a ConfigMap or Secret as a volume
+    RUNS_AS = "runs as"
+    PULLS_WITH = "pulls images with"
+    GRANTS = "grants"
+    CALLS = "calls"  # the Service of a webhook or APIService
+    ROUTES_TO = "routes to"
+    ATTACHES_TO = "attaches to"
+    SCALES = "scales"
+    DEPENDS_ON = "depends on"
+    GETS_DNS_NAMES_FROM = "gets its DNS names from"
 
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A reference at `path`. `part` is the key, port or listener that it needs, or "".
+    """A reference to the object `target`, or to one part of it.
 
-    Without `is_required`, the object works even if the target is missing. With `is_implied`, the
-    part may be a leftover, so only its removal counts.
+    Attributes:
+        path: The field in the referring object that holds the name.
+        part: The key, port or listener, or None for the object as a whole.
+        is_required: False for `optional: true`, and for a ConfigMap or Secret volume that no
+            container mounts.
+        is_implied: The part is inferred from a `subPath` or a default port. It may be a leftover,
+            so checks report only its removal.
     """
 
     path: FieldPath
     target: Address
-    part: str = ""
-    verb: str = "uses"
+    part: str | None = None
+    verb: LinkVerb = LinkVerb.USES
     is_required: bool = True
     is_implied: bool = False
 
+    @property
+    def is_checkable(self) -> bool:
+        """Whether the link is required, and has no variable or placeholder in its names."""
+        return self.is_required and not is_unresolved([self.part, *self.target])
+
 
 class _Field(NamedTuple):
-    """The maps at `pointer` name an object of `kind`, unless they have a `kind` of their own.
+    """A field that can hold a reference.
 
-    `name` is the key of that name. `parts` are pointers in the map to keys, ports or listeners.
+    Attributes:
+        pointer: The JSON pointer of the map that holds the reference. `*` matches every entry.
+        kind: The target's kind, unless the reference sets one.
+        name_key: The key of the target's name in that map.
+        parts: Pointers to keys, ports or listeners, relative to that map.
     """
 
     pointer: str
     kind: str
-    name: str = "name"
+    name_key: str = "name"
     parts: Sequence[str] = ()
-    verb: str = "uses"
+    verb: LinkVerb = LinkVerb.USES
 
 
-PULLS = "pulls images with"
+_DEFAULT_WEBHOOK_PORT = "443"
 MIDDLEWARES = ("metadata", "annotations", "traefik.ingress.kubernetes.io/router.middlewares")
 CRD_PROVIDER = "@kubernetescrd"
 _ITEMS = ("/items/*/key",)
 _POD_FIELDS = (
-    _Field("/spec", "ServiceAccount", "serviceAccountName", verb="runs as"),
-    _Field("/spec", "ServiceAccount", "serviceAccount", verb="runs as"),
+    _Field("/spec", "ServiceAccount", "serviceAccountName", verb=LinkVerb.RUNS_AS),
+    _Field("/spec", "ServiceAccount", "serviceAccount", verb=LinkVerb.RUNS_AS),
     _Field("/spec", "PriorityClass", "priorityClassName"),
     _Field("/spec", "RuntimeClass", "runtimeClassName"),
-    _Field("/spec/imagePullSecrets/*", "Secret", verb=PULLS),
+    _Field("/spec/imagePullSecrets/*", "Secret", verb=LinkVerb.PULLS_WITH),
     _Field("/spec/volumes/*/persistentVolumeClaim", "PersistentVolumeClaim", "claimName"),
-    _Field("/spec/volumes/*/configMap", "ConfigMap", parts=_ITEMS, verb="mounts"),
-    _Field("/spec/volumes/*/secret", "Secret", "secretName", _ITEMS, "mounts"),
-    _Field("/spec/volumes/*/projected/sources/*/configMap", "ConfigMap", "name", _ITEMS, "mounts"),
-    _Field("/spec/volumes/*/projected/sources/*/secret", "Secret", "name", _ITEMS, "mounts"),
+    _Field("/spec/volumes/*/configMap", "ConfigMap", parts=_ITEMS, verb=LinkVerb.MOUNTS),
+    _Field("/spec/volumes/*/secret", "Secret", "secretName", parts=_ITEMS, verb=LinkVerb.MOUNTS),
+    _Field(
+        "/spec/volumes/*/projected/sources/*/configMap",
+        "ConfigMap",
+        parts=_ITEMS,
+        verb=LinkVerb.MOUNTS,
+    ),
+    _Field(
+        "/spec/volumes/*/projected/sources/*/secret", "Secret", parts=_ITEMS, verb=LinkVerb.MOUNTS
+    ),
     *(
-        _Field(f"/spec/{containers}/*/{pointer}", kind, parts=("/key",), verb="reads")
+        _Field(f"/spec/{containers}/*/{pointer}", kind, parts=("/key",), verb=LinkVerb.READS)
         for containers in ("containers", "initContainers")
         for pointer, kind in (
             ("envFrom/*/configMapRef", "ConfigMap"),
@@ -70,16 +117,18 @@ _POD_FIELDS = (
     ),
 )
 _PORTS = ("/port", "/port/number", "/port/name")
-_BINDING = (_Field("/roleRef", "Role", verb="grants"),)
-_WEBHOOKS = (_Field("/webhooks/*/clientConfig/service", "Service", parts=_PORTS, verb="calls"),)
+_BINDING = (_Field("/roleRef", "Role", verb=LinkVerb.GRANTS),)
+_WEBHOOKS = (
+    _Field("/webhooks/*/clientConfig/service", "Service", parts=_PORTS, verb=LinkVerb.CALLS),
+)
 _ROUTE = (
-    _Field("/spec/rules/*/backendRefs/*", "Service", parts=_PORTS, verb="routes to"),
-    _Field("/spec/parentRefs/*", "Gateway", parts=("/sectionName",), verb="attaches to"),
+    _Field("/spec/rules/*/backendRefs/*", "Service", parts=_PORTS, verb=LinkVerb.ROUTES_TO),
+    _Field("/spec/parentRefs/*", "Gateway", parts=("/sectionName",), verb=LinkVerb.ATTACHES_TO),
 )
 _FLUX_SOURCE = (_Field("/spec/secretRef", "Secret"),)
 _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
     ("apps", "StatefulSet"): (
-        _Field("/spec", "Service", "serviceName", verb="gets its DNS names from"),
+        _Field("/spec", "Service", "serviceName", verb=LinkVerb.GETS_DNS_NAMES_FROM),
         _Field("/spec/volumeClaimTemplates/*/spec", "StorageClass", "storageClassName"),
     ),
     ("", "PersistentVolumeClaim"): (
@@ -90,21 +139,26 @@ _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
         _Field("/metadata/annotations", "IPAddressPool", f"{prefix}/address-pool")
         for prefix in ("metallb.io", "metallb.universe.tf")
     ),
-    ("", "ServiceAccount"): (_Field("/imagePullSecrets/*", "Secret", verb=PULLS),),
+    ("", "ServiceAccount"): (_Field("/imagePullSecrets/*", "Secret", verb=LinkVerb.PULLS_WITH),),
     ("networking.k8s.io", "Ingress"): (
         _Field(
-            "/spec/rules/*/http/paths/*/backend/service", "Service", "name", _PORTS, "routes to"
+            "/spec/rules/*/http/paths/*/backend/service",
+            "Service",
+            parts=_PORTS,
+            verb=LinkVerb.ROUTES_TO,
         ),
-        _Field("/spec/defaultBackend/service", "Service", parts=_PORTS, verb="routes to"),
+        _Field("/spec/defaultBackend/service", "Service", parts=_PORTS, verb=LinkVerb.ROUTES_TO),
         _Field("/spec/tls/*", "Secret", "secretName"),
         _Field("/spec", "IngressClass", "ingressClassName"),
         _Field("/metadata/annotations", "ClusterIssuer", "cert-manager.io/cluster-issuer"),
         _Field("/metadata/annotations", "Issuer", "cert-manager.io/issuer"),
     ),
     ("autoscaling", "HorizontalPodAutoscaler"): (
-        _Field("/spec/scaleTargetRef", "Deployment", verb="scales"),
+        _Field("/spec/scaleTargetRef", "Deployment", verb=LinkVerb.SCALES),
     ),
-    ("keda.sh", "ScaledObject"): (_Field("/spec/scaleTargetRef", "Deployment", verb="scales"),),
+    ("keda.sh", "ScaledObject"): (
+        _Field("/spec/scaleTargetRef", "Deployment", verb=LinkVerb.SCALES),
+    ),
     ("autoscaling.k8s.io", "VerticalPodAutoscaler"): (_Field("/spec/targetRef", "Deployment"),),
     ("rbac.authorization.k8s.io", "RoleBinding"): _BINDING,
     ("rbac.authorization.k8s.io", "ClusterRoleBinding"): _BINDING,
@@ -114,10 +168,15 @@ _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
         _Field("/spec", "ValidatingAdmissionPolicy", "policyName"),
     ),
     ("apiregistration.k8s.io", "APIService"): (
-        _Field("/spec/service", "Service", parts=_PORTS, verb="calls"),
+        _Field("/spec/service", "Service", parts=_PORTS, verb=LinkVerb.CALLS),
     ),
     ("apiextensions.k8s.io", "CustomResourceDefinition"): (
-        _Field("/spec/conversion/webhook/clientConfig/service", "Service", "name", _PORTS, "calls"),
+        _Field(
+            "/spec/conversion/webhook/clientConfig/service",
+            "Service",
+            parts=_PORTS,
+            verb=LinkVerb.CALLS,
+        ),
     ),
     **{
         ("gateway.networking.k8s.io", f"{protocol}Route"): _ROUTE
@@ -128,18 +187,18 @@ _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
         _Field("/spec/listeners/*/tls/certificateRefs/*", "Secret"),
     ),
     ("traefik.io", "IngressRoute"): (
-        _Field("/spec/routes/*/services/*", "Service", parts=_PORTS, verb="routes to"),
+        _Field("/spec/routes/*/services/*", "Service", parts=_PORTS, verb=LinkVerb.ROUTES_TO),
         _Field("/spec/routes/*/middlewares/*", "Middleware"),
         _Field("/spec/tls", "Secret", "secretName"),
     ),
     ("kustomize.toolkit.fluxcd.io", "Kustomization"): (
-        _Field("/spec/dependsOn/*", "Kustomization", verb="depends on"),
+        _Field("/spec/dependsOn/*", "Kustomization", verb=LinkVerb.DEPENDS_ON),
         _Field("/spec/sourceRef", "GitRepository"),
         _Field("/spec/postBuild/substituteFrom/*", "ConfigMap"),
         _Field("/spec/decryption/secretRef", "Secret"),
     ),
     ("helm.toolkit.fluxcd.io", "HelmRelease"): (
-        _Field("/spec/dependsOn/*", "HelmRelease", verb="depends on"),
+        _Field("/spec/dependsOn/*", "HelmRelease", verb=LinkVerb.DEPENDS_ON),
         _Field("/spec/chart/spec/sourceRef", "HelmRepository"),
         _Field("/spec/chartRef", "OCIRepository"),
         _Field("/spec/valuesFrom/*", "ConfigMap", parts=("/valuesKey",)),
@@ -158,72 +217,107 @@ _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
 LINKING_KINDS = frozenset({*_FIELDS, *POD_PATHS})
 
 
-def list_links(item: ClusterObject) -> Iterator[Link]:
-    """Yield the object's references: one for each target, and one for each part that it needs."""
-    kind = item.identity.group_kind
+def list_links(referrer: ClusterObject) -> Iterator[Link]:
+    """Yield an object's links. The links to parts directly follow the link to their object."""
+    kind = referrer.identity.group_kind
     for field in _FIELDS.get(kind, ()):
-        yield from _read_field(item, (), field)
-    if kind in POD_PATHS:
-        for field in _POD_FIELDS:
-            for link in _read_field(item, POD_PATHS[kind], field):
-                is_unused = link.verb == "mounts" and not list_mounts(item, link)
-                yield replace(link, is_required=False) if is_unused else link
-                yield from _list_mounted_keys(item, link)
+        yield from _read_field(referrer, field)
+    if kind not in POD_PATHS:
+        return
+
+    for field in _POD_FIELDS:
+        for link in _read_field(referrer, field, prefix=POD_PATHS[kind]):
+            if link.verb is not LinkVerb.MOUNTS:
+                yield link
+            elif mounts := list_mounts(referrer, link):
+                yield link
+                yield from _list_sub_path_links(referrer, link, mounts)
+            else:
+                yield replace(link, is_required=False)
 
 
-def list_middlewares(item: ClusterObject) -> list[str]:
-    """Return the entries of an Ingress's annotation that name no other provider of Traefik."""
-    entries = map(str.strip, _get_text(item.annotations, MIDDLEWARES[-1]).split(","))
+def list_checkable_links(referrer: ClusterObject) -> Iterator[Link]:
+    """Yield the checkable links. A workload that starts no pods (`replicas: 0`) has none."""
+    if not referrer.is_idle:
+        yield from (link for link in list_links(referrer) if link.is_checkable)
+
+
+def list_middlewares(ingress: ClusterObject) -> list[str]:
+    """Return the Traefik middlewares of an Ingress, except those of providers such as `@file`."""
+    entries = map(str.strip, _get_text(ingress.annotations, MIDDLEWARES[-1]).split(","))
     return [name for name in entries if name and "@" not in name.removesuffix(CRD_PROVIDER)]
 
 
-def list_mounts(item: ClusterObject, link: Link) -> list[KubeObject]:
-    """Return the `volumeMounts` of the volume that a workload's link is in."""
-    volume = link.path[: link.path.index("volumes") + 2]
-    name = get_at(item.value, (*volume, "name"))
-    mounts = (get_maps(container, "volumeMounts") for _, container in list_containers(item.pod))
-    return [mount for items in mounts for mount in items if mount.get("name") == name]
+def list_mounts(workload: ClusterObject, link: Link) -> list[KubeObject]:
+    """Return the `volumeMounts` for the volume of a `MOUNTS` link."""
+    volume_index = link.path[link.path.index("volumes") + 1]
+    name = get_at(workload.pod, ("spec", "volumes", volume_index, "name"))
+    return [
+        mount
+        for _, container in list_containers(workload.pod)
+        for mount in get_maps(container, "volumeMounts")
+        if mount.get("name") == name
+    ]
 
 
-def list_parts(item: ClusterObject) -> set[str]:
+def list_parts(target: ClusterObject) -> set[str]:
     """Return the keys of a ConfigMap or Secret, a Service's ports or a Gateway's listeners."""
-    entries = (*get_maps(item.value, "spec", "ports"), *get_maps(item.value, "spec", "listeners"))
-    keys = (key for field in ("data", "binaryData") for key in get_map(item.value, field))
+    entries = (
+        *get_maps(target.value, "spec", "ports"),
+        *get_maps(target.value, "spec", "listeners"),
+    )
+    keys = (key for field in ("data", "binaryData") for key in get_map(target.value, field))
     names = (entry[key] for entry in entries for key in ("name", "port") if key in entry)
     return {*map(str, keys), *map(str, names)}
 
 
-def _list_mounted_keys(item: ClusterObject, link: Link) -> Iterator[Link]:
+def _list_sub_path_links(
+    workload: ClusterObject, link: Link, mounts: Sequence[KubeObject]
+) -> Iterator[Link]:
     """Yield the keys that are mounted with `subPath`. A missing one becomes an empty directory."""
-    is_plain = link.verb == "mounts" and "projected" not in link.path
-    if is_plain and not link.part and not get_maps(get_at(item.value, link.path[:-1]), "items"):
-        for mount in list_mounts(item, link):
-            if key := _get_text(mount, "subPath"):
-                yield replace(link, part=key, is_implied=True)
+    if link.part:
+        return
+    # A file name isn't always a key: a projection mixes several objects, and `items` renames keys.
+    volume_source = get_at(workload.value, link.path[:-1])
+    if "projected" in link.path or get_maps(volume_source, "items"):
+        return
+
+    for mount in mounts:
+        if key := _get_text(mount, "subPath"):
+            yield replace(link, part=key, is_implied=True)
 
 
-def _read_field(item: ClusterObject, base: FieldPath, field: _Field) -> Iterator[Link]:
-    root = get_at(item.value, base)
+def _read_field(referrer: ClusterObject, field: _Field, prefix: FieldPath = ()) -> Iterator[Link]:
+    root = get_at(referrer.value, prefix)
     for path in find_by_pointer(root, field.pointer):
         reference = get_at(root, path)
-        if not (isinstance(reference, dict) and (name := _get_text(reference, field.name))):
+        name = _get_text(reference, field.name_key) if isinstance(reference, dict) else None
+        if not name:
             continue
-        is_typed = field.name == "name"  # otherwise, the map is more than a reference
-        kind = (is_typed and _get_text(reference, "kind")) or field.kind
-        namespace = (is_typed and _get_text(reference, "namespace")) or item.identity.namespace
+
+        kind = field.kind
+        namespace = referrer.identity.namespace
+        # A map such as `sourceRef: {kind, namespace, name}` describes only the target. Next to
+        # another key, such as `serviceName` in a `spec`, these fields would mean something else.
+        if field.name_key == "name":
+            kind = _get_text(reference, "kind") or kind
+            namespace = _get_text(reference, "namespace") or namespace
+
         link = Link(
-            (*base, *path, field.name),
-            Address.to(kind, namespace, name),
+            path=(*prefix, *path, field.name_key),
+            target=Address.to(kind, namespace, name),
             verb=field.verb,
             is_required=reference.get("optional") is not True,
         )
         yield link
-        if field.verb == "calls" and "port" not in reference:
-            yield replace(link, part="443", is_implied=True)
+
+        if field.verb is LinkVerb.CALLS and "port" not in reference:
+            yield replace(link, part=_DEFAULT_WEBHOOK_PORT, is_implied=True)
         for pointer in field.parts:
             for part_path in find_by_pointer(reference, pointer):
-                if isinstance(part := get_at(reference, part_path), str | int):
-                    yield replace(link, path=(*base, *path, *part_path), part=str(part))
+                part = get_at(reference, part_path)
+                if isinstance(part, str | int):
+                    yield replace(link, path=(*prefix, *path, *part_path), part=str(part) or None)
 
 
 def _get_text(value: Mapping[str, Any], key: str) -> str:

@@ -1,10 +1,12 @@
-"""Checks for references that the change adds, and that lead to nothing.
+"""Checks for references that a change adds, and that lead to no known object.
 
-Operators and people create objects too. So a missing one counts only if git has others like it.
+Operators, people and other repositories create objects too. So a reference (a `Link`) whose target
+isn't in the manifests is reported only with evidence that it should be there, such as an object of
+almost that name. `references.py` checks the references that worked before the change.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings import operators
@@ -19,153 +21,223 @@ from foretell.kubernetes.findings.links import (
     CRD_PROVIDER,
     MIDDLEWARES,
     Link,
+    LinkVerb,
+    list_checkable_links,
     list_links,
     list_middlewares,
 )
 from foretell.kubernetes.findings.pods import is_unresolved
-from foretell.kubernetes.findings.references import is_checkable, is_typo
+from foretell.kubernetes.findings.renames import is_typo
 from foretell.model.finding import Check, Severity
 
 LOCAL_KINDS = frozenset(
     {"ConfigMap", "Secret", "ServiceAccount", "PersistentVolumeClaim", "Service", "Role", "Issuer"}
     | {"SecretStore", "Deployment", "StatefulSet"}
 )
-"""Many namespaces have one of the same name."""
+"""Kinds whose names repeat across namespaces, so a match in another namespace is no evidence."""
 PROVIDED_KINDS = frozenset(
     {"StorageClass", "IngressClass", "GatewayClass", "RuntimeClass", "ClusterRole"}
     | {"PersistentVolume"}
 )
-"""A cluster comes with some of these, even if git has others."""
+"""Kinds of which a cluster has preinstalled objects, even if the manifests define others."""
 _PROVIDED_NAMES = re.compile(
     r"(?:kube-root|openshift-service)-ca\.crt|istio-ca-root-cert|system-\w++-critical|flux-system"
     r"|kubernetes|.*@\w++"
 )
-_DEPLOYED_WITH_USERS = ("ServiceAccount", "PersistentVolumeClaim", "Service", "Role")
-"""If git has their namespace, it has these too."""
+"""Names that Kubernetes or an add-on provides. The last form is Traefik's `NAME@PROVIDER`."""
+_DEPLOYED_WITH_NAMESPACE = ("ServiceAccount", "PersistentVolumeClaim", "Service", "Role")
+"""Manifests that define a Namespace are expected to define its objects of these kinds too."""
 _TRAEFIK_KINDS = (("traefik.io", "Middleware"), ("traefik.containo.us", "Middleware"))
 
 
 def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
-    """Find new references to an object that neither side has, and that nothing used before."""
-    missing = list(_list_missing_targets(cluster))
-    objects = cluster.before.objects.values() if missing else ()
-    used = {link.target for item in objects for link in list_links(item)}
-    for item, link in missing:
-        target = link.target
-        if target in used or operators.is_created_again(cluster, target):
-            continue
-        # What a Flux or Argo CD object refers to is expected in git. Others may come from an
-        # operator, or from a source that isn't rendered.
-        is_deployer_link = operators.is_deployer(item) and target.kind not in LOCAL_KINDS
-        if not is_deployer_link and operators.may_exist_elsewhere(
-            cluster, target.namespace, [target.name]
-        ):
-            continue
-        defined = _list_defined(cluster.after, target.kind)
-        meant = next((other for other in defined if _is_similar(other, target)), None)
-        meant = meant or _find_unused(cluster, target)
-        # People often create Secrets by hand, beside those in git.
-        has_siblings = target.kind != "Secret" and any(map(target.is_sibling, defined))
-        has_namespace = cluster.after.find(Address("Namespace", "", target.namespace))
-        if not (meant or has_siblings or (has_namespace and target.kind in _DEPLOYED_WITH_USERS)):
-            continue
-        message = f"{item} {link.verb} {target}, which the manifests don't have"
-        if meant:
-            message += f". They have {'/'.join(filter(None, meant))}"
-        is_followed = item.release and item.release.deployer_rules.tool is DeployTool.FLUX
-        is_certain = (
-            link.verb == "depends on" and is_followed and not cluster.input.has_render_problems
-        )
-        severity = Severity.BREAKS if is_certain else Severity.NOTE
-        yield item.report(severity, Check.MISSING_OBJECT, link.path, message)
+    """Find new references to an object that neither revision has, and that nothing used before.
 
+        envFrom: [{configMapRef: {name: limits}}]  # the namespace has only ConfigMap/flags
 
-def find_missing_secret_keys(state: ClusterState) -> Iterator[RawFinding]:
-    """Find references to a key that a SealedSecret or an ExternalSecret doesn't create."""
-    makers = {name: x for x in state.objects.values() if (name := operators.find_owned_secret(x))}
-    for item in state.objects.values() if makers else ():
-        for link in () if item.is_idle else filter(is_checkable, list_links(item)):
-            maker = makers.get(link.target) if link.part and not link.is_implied else None
-            if maker and (keys := operators.list_secret_keys(maker)) and link.part not in keys:
-                message = f"{item} {link.verb} key `{link.part}`, which {maker} doesn't create"
-                check = Check.MISSING_KEY_OR_PORT
-                yield item.report(Severity.BREAKS, check, link.path, message, maker)
-
-
-def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
-    """Find Ingresses whose annotation misses its Middleware, so that Traefik drops their routes.
-
-    Source: Traefik's docs, "Provider Namespace". It calls one `NAMESPACE-NAME@kubernetescrd`.
+    The pods don't start, unless something outside the manifests creates `limits`.
     """
-    before, after = _name_middlewares(cluster.before), _name_middlewares(cluster.after)
-    namespaces = {item.identity.namespace for item in after.values()}
-    if "" in namespaces or is_unresolved(list(after)):
-        return  # the full name of some Middleware is unknown
-    known_prefixes = tuple(f"{namespace}-" for namespace in namespaces)
-    for item in cluster.after.list_kind(("networking.k8s.io", "Ingress")):
-        old = cluster.before.objects.get(item.identity)
-        for name in list_middlewares(item):
-            was_missing = old and name in list_middlewares(old) and name not in before
-            if name in after or was_missing or is_unresolved(name):
-                continue
-            removed = before.get(name)
-            lacks_provider = not name.endswith(CRD_PROVIDER)  # Traefik then never finds it
-            suffix = f"-{name.removesuffix(CRD_PROVIDER)}{CRD_PROVIDER}"
-            similar_names = [other for other in after if f"-{other}".endswith(suffix)]
-            is_certain = removed or similar_names or lacks_provider
-            if not is_certain and not name.startswith(known_prefixes):
-                continue  # another repository may have the Middlewares of that namespace
-            if cluster.input.lacks_related_sources and not (removed or lacks_provider):
-                continue  # an application that wasn't rendered may have it
-            message = f"{item} uses the middleware `{name}`, which the manifests don't have"
-            if similar_names:
-                message += f". Did you mean `{similar_names[0]}`?"
-            severity = (
-                Severity.BREAKS
-                if is_certain and not cluster.input.has_render_problems
-                else Severity.NOTE
-            )
-            yield item.report(severity, Check.MISSING_OBJECT, MIDDLEWARES, message, removed)
+    dangling = list(_list_dangling_links(cluster))
+    if not dangling:
+        return
+
+    already_used = _list_link_targets(cluster.before)
+    for referrer, link in dangling:
+        target = link.target
+        if target in already_used or _may_be_created_elsewhere(cluster, referrer, target):
+            continue
+
+        defined = _list_defined(cluster.after, target.kind)
+        intended = _guess_intended(cluster, target, defined)
+        if not intended and not _is_expected_in_manifests(cluster.after, target, defined):
+            continue
+
+        message = f"{referrer} {link.verb} {target}, which the manifests don't have"
+        if intended:
+            message += f". They have {'/'.join(filter(None, intended))}"
+
+        # The plan follows the tree of Flux objects, so a full render would show the dependency.
+        release = referrer.release
+        is_deployed_by_flux = release and release.deployer_rules.tool is DeployTool.FLUX
+        is_flux_dependency = is_deployed_by_flux and link.verb is LinkVerb.DEPENDS_ON
+        is_certain = is_flux_dependency and not cluster.input.has_render_problems
+        severity = Severity.BREAKS if is_certain else Severity.NOTE
+        yield referrer.report(severity, Check.MISSING_OBJECT, link.path, message)
 
 
-def _name_middlewares(state: ClusterState) -> dict[str, ClusterObject]:
-    return {
-        f"{item.identity.namespace}-{item.identity.name}{CRD_PROVIDER}": item
-        for item in state.list_kind(*_TRAEFIK_KINDS)
-    }
+def _list_dangling_links(cluster: Transition) -> Iterator[tuple[ClusterObject, Link]]:
+    """Yield the links from created or updated objects to objects that neither revision has."""
+    old_versions = {new: old for old, new in cluster.successors}
+    for _, referrer in cluster.list_written():
+        old_links = list_links(old_versions[referrer]) if referrer in old_versions else ()
+        working_paths = {link.path for link in old_links if cluster.before.find(link.target)}
+        for link in list_checkable_links(referrer):
+            if link.part or link.path in working_paths:
+                continue  # checked in `references.py`
+            if link.verb is LinkVerb.GETS_DNS_NAMES_FROM:
+                continue  # a StatefulSet works without its Service
 
-
-def _list_missing_targets(cluster: Transition) -> Iterator[tuple[ClusterObject, Link]]:
-    """Yield the links to unknown objects, except those that `check_changed_references` checks."""
-    previous = {new: old for old, new in cluster.successors}
-    for _, item in cluster.list_written():
-        old_links = list_links(previous[item]) if item in previous else ()
-        resolved = {link.path for link in old_links if cluster.before.find(link.target)}
-        for link in () if item.is_idle else filter(is_checkable, list_links(item)):
             target = link.target
             is_known = cluster.after.find(target) or cluster.before.find(target)
             is_provided = target.kind in PROVIDED_KINDS or _PROVIDED_NAMES.fullmatch(target.name)
-            # A StatefulSet works without its Service.
-            is_needed = not link.part and link.path[-1] != "serviceName"
-            if is_needed and not (is_known or is_provided or link.path in resolved):
-                yield item, link
+            if not is_known and not is_provided:
+                yield referrer, link
+
+
+def _may_be_created_elsewhere(
+    cluster: Transition, referrer: ClusterObject, target: Address
+) -> bool:
+    if operators.is_created_again(cluster, target):
+        return True
+    # The repositories, dependencies and projects of Flux and Argo CD objects are expected in git.
+    if operators.is_deployer(referrer) and target.kind not in LOCAL_KINDS:
+        return False
+    return operators.may_exist_elsewhere(cluster, target.namespace, [target.name])
+
+
+def _guess_intended(
+    cluster: Transition, target: Address, defined: Sequence[Address]
+) -> Address | None:
+    """Guess the intended object, assuming that the reference has a wrong name or namespace."""
+    for candidate in defined:
+        if candidate.namespace == target.namespace:
+            if is_typo(candidate.name, target.name):
+                return candidate
+        elif candidate.name == target.name and target.kind not in LOCAL_KINDS:
+            return candidate
+
+    # If a change refers to Secret/database, and adds an unused Secret/db, it probably means `db`.
+    if target.kind in ("Secret", "ConfigMap"):
+        used = _list_link_targets(cluster.after)
+        for candidate in _list_defined(ClusterState(cluster.added), target.kind):
+            if candidate.is_sibling(target) and candidate not in used:
+                return candidate
+    return None
+
+
+def _is_expected_in_manifests(
+    state: ClusterState, target: Address, defined: Sequence[Address]
+) -> bool:
+    """Return whether the manifests seem to manage this kind of object in the target's namespace."""
+    if target.kind == "Secret":
+        return False  # people often create Secrets by hand, beside those in git
+    if any(map(target.is_sibling, defined)):
+        return True
+    namespace = state.find(Address("Namespace", "", target.namespace))
+    return namespace is not None and target.kind in _DEPLOYED_WITH_NAMESPACE
 
 
 def _list_defined(state: ClusterState, kind: str) -> list[Address]:
-    """Return the objects of a kind, with the Secrets that other objects stand for."""
+    """Return the objects of a kind, including the Secrets of ExternalSecrets and SealedSecrets."""
     owned = filter(None, map(operators.find_owned_secret, state.objects.values()))
     return sorted(address for address in (*state.by_address, *owned) if address.kind == kind)
 
 
-def _is_similar(known: Address, target: Address) -> bool:
-    if known.namespace == target.namespace:
-        return is_typo(known.name, target.name)
-    return known.name == target.name and target.kind not in LOCAL_KINDS
+def _list_link_targets(state: ClusterState) -> set[Address]:
+    return {link.target for referrer in state.objects.values() for link in list_links(referrer)}
 
 
-def _find_unused(cluster: Transition, target: Address) -> Address | None:
-    """Return an object of the target's kind and namespace that is new, and that nothing uses."""
-    used = {link.target for item in cluster.after.objects.values() for link in list_links(item)}
-    added = _list_defined(ClusterState(cluster.added), target.kind)
-    unused = (item for item in added if item[:2] == target[:2] and item not in used)
-    return next(unused, None) if target.kind in ("Secret", "ConfigMap") else None
+def find_missing_secret_keys(state: ClusterState) -> Iterator[RawFinding]:
+    """Find references to a key that a SealedSecret or an ExternalSecret doesn't create.
+
+        encryptedData: {USER: ...}           # SealedSecret/db
+        secretKeyRef: {name: db, key: user}  # container
+
+    The generated Secret has no `user`, so the container doesn't start.
+    """
+    generators = operators.map_secret_generators(state.objects.values())
+    if not generators:
+        return
+
+    for referrer in state.objects.values():
+        for link in list_checkable_links(referrer):
+            generator = generators.get(link.target)
+            if generator is None or not link.part or link.is_implied:
+                continue
+
+            keys = operators.list_secret_keys(generator)
+            if keys and link.part not in keys:
+                message = (
+                    f"{referrer} {link.verb} key `{link.part}`, which {generator} doesn't create"
+                )
+                yield referrer.report(
+                    Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause=generator
+                )
+
+
+def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
+    """Find Ingresses whose annotation names a Traefik Middleware that doesn't exist.
+
+        traefik.ingress.kubernetes.io/router.middlewares: auth@kubernetescrd
+
+    The full name of `auth` in the namespace `edge` is `edge-auth@kubernetescrd`, so Traefik doesn't
+    find it, and drops the Ingress's routes. Source: Traefik's docs, "Provider Namespace".
+    """
+    old_middlewares = _index_middlewares(cluster.before)
+    middlewares = _index_middlewares(cluster.after)
+    namespaces = {middleware.identity.namespace for middleware in middlewares.values()}
+    if "" in namespaces or is_unresolved(list(middlewares)):
+        return  # the full name of some Middleware is unknown
+
+    known_prefixes = tuple(f"{namespace}-" for namespace in namespaces)
+    worst_severity = Severity.NOTE if cluster.input.has_render_problems else Severity.BREAKS
+    for ingress in cluster.after.list_kind(("networking.k8s.io", "Ingress")):
+        old = cluster.before.objects.get(ingress.identity)
+        for name in list_middlewares(ingress):
+            was_missing = old and name in list_middlewares(old) and name not in old_middlewares
+            if name in middlewares or was_missing or is_unresolved(name):
+                continue
+
+            removed = old_middlewares.get(name)
+            full_name = _complete_middleware_name(name, middlewares)
+            if removed or not name.endswith(CRD_PROVIDER):  # Traefik requires the suffix
+                severity = worst_severity
+            elif cluster.input.lacks_related_sources:
+                continue  # an application that wasn't rendered may have it
+            elif full_name:
+                severity = worst_severity
+            elif name.startswith(known_prefixes):
+                severity = Severity.NOTE
+            else:
+                continue  # another repository may have the Middlewares of that namespace
+
+            message = f"{ingress} uses the middleware `{name}`, which the manifests don't have"
+            if full_name:
+                message += f". Did you mean `{full_name}`?"
+            yield ingress.report(
+                severity, Check.MISSING_OBJECT, MIDDLEWARES, message, cause=removed
+            )
+
+
+def _complete_middleware_name(name: str, full_names: Iterable[str]) -> str | None:
+    """Return the full name for a name that lacks its namespace or its provider."""
+    suffix = f"-{name.removesuffix(CRD_PROVIDER)}{CRD_PROVIDER}"
+    return next((full_name for full_name in full_names if f"-{full_name}".endswith(suffix)), None)
+
+
+def _index_middlewares(state: ClusterState) -> dict[str, ClusterObject]:
+    """Return the Middlewares by their full name in Traefik."""
+    return {
+        f"{middleware.identity.namespace}-{middleware.identity.name}{CRD_PROVIDER}": middleware
+        for middleware in state.list_kind(*_TRAEFIK_KINDS)
+    }

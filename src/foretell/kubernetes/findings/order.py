@@ -1,4 +1,7 @@
-"""Checks for objects that a deployer applies before what they need, so that it never finishes.
+"""Checks for objects that are applied before their prerequisites, so the deployment gets stuck.
+
+A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. An
+object's `release` describes its deployer, and is shared by the objects that are deployed together.
 
 Sources: Helm's docs, "Chart Hooks" and "Custom Resource Definitions". Argo CD's docs, "Sync Phases
 and Waves" and "Sync Options". Flux's FAQ on the order of CRDs.
@@ -6,169 +9,243 @@ and Waves" and "Sync Options". Flux's FAQ on the order of CRDs.
 
 import re
 from collections.abc import Iterator, Sequence
+from enum import IntEnum
+from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import CRD, read_crd_scopes
-from foretell.kubernetes.diff.releases import DeployTool, split_crds_directory
+from foretell.kubernetes.diff.identity import CRD, GroupKind, KubeObject, read_crd_scopes
+from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, split_crds_directory
 from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition
-from foretell.kubernetes.findings.links import PULLS, Link, list_links, list_parts
-from foretell.kubernetes.findings.references import is_checkable
+from foretell.kubernetes.findings.links import (
+    Link,
+    LinkVerb,
+    list_checkable_links,
+    list_links,
+    list_parts,
+)
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field
 
 _NEEDED_TO_START = ("ConfigMap", "Secret", "ServiceAccount", "PersistentVolumeClaim")
 _INTEGER = re.compile(r"[-+]?\d{1,9}")
-_PRE, _MAIN, _POST = range(3)
+_HELM_HOOK = "helm.sh/hook"
+_HELM_WEIGHT = "helm.sh/hook-weight"
+_MAIN_HOOKS = ("", "Sync")
+"""Hook names of the main phase. An ordinary object has no hook annotation, which reads as ""."""
+
+
+class _Phase(IntEnum):
+    PRE = 0
+    MAIN = 1
+    POST = 2
+
+
+class _Step(NamedTuple):
+    """When an object is applied. Smaller steps come first."""
+
+    phase: _Phase
+    weight: int  # Helm's hook weight, or Argo CD's sync wave
 
 
 def check_early_workloads(cluster: Transition) -> Iterator[RawFinding]:
-    """Find hooks and early waves whose pods need an object that the same deployment adds later."""
-    written = {
-        x.address: x for _, x in cluster.list_written() if x.address.kind in _NEEDED_TO_START
+    """Find hooks and early waves whose pods need an object that the same deployment adds later.
+
+        annotations: {helm.sh/hook: pre-upgrade}  # a Job
+        serviceAccountName: migrate               # its new ServiceAccount, which isn't a hook
+
+    Helm waits for the Job before it creates the ServiceAccount, so the Job's pod never starts.
+    """
+    providers = {
+        new.address: new
+        for _, new in cluster.list_written()
+        if new.address.kind in _NEEDED_TO_START
     }
-    written |= {secret: x for x in cluster.added if (secret := operators.find_owned_secret(x))}
-    for item in cluster.after.objects.values() if written else ():
-        if not (item.pod and item.application) or item.is_idle or item.identity.kind == "CronJob":
+    providers |= operators.map_secret_generators(cluster.added)
+    if not providers:
+        return
+
+    for workload in cluster.after.objects.values():
+        starts_pods = workload.pod and not workload.is_idle and workload.identity.kind != "CronJob"
+        if not starts_pods or workload.application is None:
             continue
-        old = cluster.before.objects.get(item.identity)
-        # If the current version needs it too, the cluster has it from elsewhere.
-        used = {(link.target, link.part) for link in list_links(old)} if old else set()
-        for link in filter(is_checkable, list_links(item)):
-            target = written.get(link.target)
-            if not target or target.release is not item.release or (link.target, link.part) in used:
+
+        for link in _list_new_requirements(cluster, workload):
+            provider = providers.get(link.target)
+            if provider is None or provider.release is not workload.release:
                 continue
-            if link.verb == PULLS or not _is_added(cluster, link, target):
-                continue
-            step, later = _find_step(item, item), _find_step(target, item)
-            if step and later and step < later:
+
+            if _is_added(cluster, link, provider) and _is_applied_before(workload, provider):
                 key = f"key `{link.part}` of " if link.part else ""
-                message = f"{item} {link.verb} {key}{link.target}, which is created only after it"
-                message += ". Create that in an earlier hook or sync wave"
-                yield item.report(Severity.BREAKS, Check.WRONG_ORDER, link.path, message, target)
+                message = (
+                    f"{workload} {link.verb} {key}{link.target}, which is created only after it"
+                    ". Create that in an earlier hook or sync wave"
+                )
+                yield workload.report(
+                    Severity.BREAKS, Check.WRONG_ORDER, link.path, message, cause=provider
+                )
 
 
-def _is_added(cluster: Transition, link: Link, target: ClusterObject) -> bool:
-    """Return whether the change adds what a link needs: a key of an old object, or a new object.
+def _list_new_requirements(cluster: Transition, workload: ClusterObject) -> Iterator[Link]:
+    """Yield the references that pods need to start. A missing pull secret alone doesn't stop them.
+
+    If the old version had the same reference, the cluster must have that object from elsewhere.
+    """
+    old = cluster.before.objects.get(workload.identity)
+    already_needed = {(link.target, link.part) for link in list_links(old)} if old else set()
+    for link in list_checkable_links(workload):
+        if link.verb is not LinkVerb.PULLS_WITH and (link.target, link.part) not in already_needed:
+            yield link
+
+
+def _is_added(cluster: Transition, link: Link, provider: ClusterObject) -> bool:
+    """Return whether a link leads to a new object, or to a new key of an existing object.
 
     The keys of a new object don't count, because there is also a link to that object as a whole.
     """
     old_target = cluster.before.find(link.target)
     if not link.part:
         return old_target is None
-    return old_target is not None and link.part in list_parts(target) - list_parts(old_target)
+    return old_target is not None and link.part in list_parts(provider) - list_parts(old_target)
 
 
-def _find_step(item: ClusterObject, workload: ClusterObject) -> tuple[int, int] | None:
-    """Return an object's phase and its weight or wave, or None if the deployer has no order."""
-    release, annotations = workload.release, item.annotations
+def _is_applied_before(workload: ClusterObject, provider: ClusterObject) -> bool:
+    """Return whether their common deployer applies the workload in an earlier step."""
+    release = workload.release
     tool = release.deployer_rules.tool if release else DeployTool.UNKNOWN
-    hooks = str(annotations.get("helm.sh/hook", ""))
-    weight = annotations.get("helm.sh/hook-weight")
-    if tool is DeployTool.HELM:
-        assert release
+    if tool in (DeployTool.FLUX, DeployTool.FLUX_OPERATOR):
+        return False  # they have neither hooks nor waves
+
+    if release and tool is DeployTool.HELM:
         assert workload.application
-        is_upgrade = any(
-            old.deployer == release.deployer for old in workload.application.current_releases
-        )
-        deployer_rules = release.deployer_rules
-        if not (
-            deployer_rules.runs_upgrade_hooks if is_upgrade else deployer_rules.runs_install_hooks
-        ):
-            return None
-        action = "upgrade" if is_upgrade else "install"
-        pre, post = [f"pre-{action}"], [f"post-{action}"]
-        if not hooks:
-            weight = None  # Helm orders only hooks by weight
-    elif tool in (DeployTool.FLUX, DeployTool.FLUX_OPERATOR):
-        return None
+        old_releases = workload.application.current_releases
+        is_upgrade = any(old.deployer == release.deployer for old in old_releases)
+        rules = release.deployer_rules
+        runs_hooks = rules.runs_upgrade_hooks if is_upgrade else rules.runs_install_hooks
+        if not runs_hooks:
+            return False
+
+        workload_step = _read_helm_step(workload.annotations, is_upgrade=is_upgrade)
+        provider_step = _read_helm_step(provider.annotations, is_upgrade=is_upgrade)
     else:
-        hooks = str(annotations.get("argocd.argoproj.io/hook", hooks))
-        weight = annotations.get("argocd.argoproj.io/sync-wave", weight)
-        pre, post = ["PreSync", "pre-install", "pre-upgrade"], ["PostSync", "post-install"]
-    phases = {phase.strip() for phase in hooks.split(",")}
+        # An unknown tool gets Argo CD's rules too, which cover the annotations of both tools.
+        workload_step = _read_argo_step(workload.annotations)
+        provider_step = _read_argo_step(provider.annotations)
+
+    return workload_step is not None and provider_step is not None and workload_step < provider_step
+
+
+def _read_helm_step(annotations: KubeObject, *, is_upgrade: bool) -> _Step | None:
+    action = "upgrade" if is_upgrade else "install"
+    hooks = str(annotations.get(_HELM_HOOK, ""))
+    weight = annotations.get(_HELM_WEIGHT) if hooks else None  # Helm orders only hooks by weight
+    return _parse_step(hooks, weight, pre=[f"pre-{action}"], post=[f"post-{action}"])
+
+
+def _read_argo_step(annotations: KubeObject) -> _Step | None:
+    return _parse_step(
+        hooks=str(annotations.get("argocd.argoproj.io/hook", annotations.get(_HELM_HOOK, ""))),
+        weight=annotations.get("argocd.argoproj.io/sync-wave", annotations.get(_HELM_WEIGHT)),
+        pre=["PreSync", "pre-install", "pre-upgrade"],
+        post=["PostSync", "post-install"],
+    )
+
+
+def _parse_step(
+    hooks: str, weight: object, *, pre: Sequence[str], post: Sequence[str]
+) -> _Step | None:
+    """Return the earliest step of comma-separated hooks, or None for others, like `pre-delete`."""
+    hook_names = {name.strip() for name in hooks.split(",")}
     number = int(str(weight)) if _INTEGER.fullmatch(str(weight)) else 0
-    main = ["", "Sync"]  # an object that is no hook has the empty name
-    for phase, names in ((_PRE, pre), (_MAIN, main), (_POST, post)):
-        if phases.intersection(names):
-            return phase, number
+    for phase, names in ((_Phase.PRE, pre), (_Phase.MAIN, _MAIN_HOOKS), (_Phase.POST, post)):
+        if hook_names.intersection(names):
+            return _Step(phase, number)
     return None
 
 
 def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
-    """Find the first objects of a kind that are applied together with what installs their CRD."""
-    known = {item.identity.group_kind for item in cluster.before.objects.values()}
-    known |= read_crd_scopes(crd.value for crd in cluster.before.list_kind(CRD)).keys()
-    crds = {kind: x for x in cluster.after.list_kind(CRD) for kind in read_crd_scopes([x.value])}
-    installers = [item for _, item in cluster.list_written() if operators.is_deployer(item)]
-    for item in cluster.added:
-        kind, release = item.identity.group_kind, item.release
-        if kind in known or not release or not _needs_crd_first(item):
-            continue
-        crd = crds.get(kind)
-        own_installers = [
-            installer
-            for installer in installers
-            if installer.release and installer.release.deployer == release.deployer
-        ]
-        cause = _find_crd_source(cluster, item, crd, own_installers)
-        if cause:
-            known.add(kind)  # its first object is enough
-            source = "its CRD" if cause is crd else f"{cause}, which installs its CRD"
-            message = (
-                f"{item} is applied together with {source}. "
-                "Unless the cluster has that CRD already, neither is deployed"
-            )
-            severity = Severity.BREAKS if crd else Severity.NOTE
-            yield item.report(severity, Check.WRONG_ORDER, ("kind",), message)
+    """Find objects of a new kind that are applied together with the installer of their CRD.
 
-
-def _find_crd_source(
-    cluster: Transition,
-    item: ClusterObject,
-    crd: ClusterObject | None,
-    installers: Sequence[ClusterObject],
-) -> ClusterObject | None:
-    """Return what brings an object's CRD in the same deployment: the CRD, or one of `installers`.
-
-    `crd` is None if no render has it. The installer is then guessed from the API group.
+    Example: add HelmRelease/zoo-operator, whose chart has the CRD for Cage, and Cage/lions to one
+    Flux Kustomization. The unknown kind fails the whole apply, so the CRD is never installed.
     """
-    if crd is None:
-        group, _ = item.identity.group_kind
-        return next((other for other in installers if _may_install(cluster, other, group)), None)
+    existing_kinds = {identity.group_kind for identity in cluster.before.objects}
+    existing_kinds |= read_crd_scopes(crd.value for crd in cluster.before.list_kind(CRD)).keys()
+    crd_by_kind = {
+        kind: crd for crd in cluster.after.list_kind(CRD) for kind in read_crd_scopes([crd.value])
+    }
+    changed_deployers = [new for _, new in cluster.list_written() if operators.is_deployer(new)]
+
+    reported_kinds = set[GroupKind]()
+    for resource in cluster.added:
+        kind = resource.identity.group_kind
+        if kind in existing_kinds or kind in reported_kinds:
+            continue
+        release = resource.release
+        if release is None or not _needs_crd_first(resource, release):
+            continue
+
+        applied_together = [
+            deployer
+            for deployer in changed_deployers
+            if deployer.release and deployer.release.deployer == release.deployer
+        ]
+        crd = crd_by_kind.get(kind)
+        if crd:
+            installer = _find_installer(crd, release, applied_together)
+        else:
+            installer = _guess_installer(cluster, resource.identity.group, applied_together)
+        if installer is None:
+            continue
+
+        reported_kinds.add(kind)
+        description = "its CRD" if installer is crd else f"{installer}, which installs its CRD"
+        message = (
+            f"{resource} is applied together with {description}. "
+            "Unless the cluster has that CRD already, neither is deployed"
+        )
+        severity = Severity.BREAKS if crd else Severity.NOTE
+        yield resource.report(severity, Check.WRONG_ORDER, ("kind",), message)
+
+
+def _needs_crd_first(resource: ClusterObject, release: ReleaseObjects) -> bool:
+    """Return whether the deployer applies nothing as long as the resource's kind is unknown."""
+    rules = release.deployer_rules
+    if rules.tool is DeployTool.ARGO_CD:
+        return "SkipDryRunOnMissingResource=true" not in resource.sync_options
+    return rules.tool is DeployTool.FLUX or (rules.runs_helm and not resource.is_hook)
+
+
+def _find_installer(
+    crd: ClusterObject, release: ReleaseObjects, deployers: Sequence[ClusterObject]
+) -> ClusterObject | None:
+    """Return the CRD if it's an ordinary Helm template of `release`, or else its deployer."""
     if crd.release is None:
         return None
-    if crd.release is item.release and crd.release.deployer_rules.runs_helm and _is_template(crd):
-        return crd
-    return next(
-        (other for other in installers if other.identity.title == crd.release.deployer), None
-    )
+
+    if crd.release is release and release.deployer_rules.runs_helm:
+        # Helm applies hooks and the chart's `crds/` directory separately from its templates.
+        crds_text = release.crds_directory or split_crds_directory(release.text)[1]
+        if not crd.is_hook and crd.identity.name not in crds_text:
+            return crd
+
+    title = crd.release.deployer
+    return next((deployer for deployer in deployers if deployer.identity.title == title), None)
 
 
-def _needs_crd_first(item: ClusterObject) -> bool:
-    """Return whether the deployer applies nothing as long as the object's kind is unknown."""
-    assert item.release
-    deployer_rules = item.release.deployer_rules
-    if deployer_rules.tool is DeployTool.ARGO_CD:
-        return "SkipDryRunOnMissingResource=true" not in item.sync_options
-    return deployer_rules.tool is DeployTool.FLUX or (deployer_rules.runs_helm and not item.is_hook)
+def _guess_installer(
+    cluster: Transition, group: str, deployers: Sequence[ClusterObject]
+) -> ClusterObject | None:
+    """Find a new, unrendered chart that is named like a new API group: zoo-operator for zoo.io."""
+    for deployer in deployers:
+        identity = deployer.identity
+        if identity.kind not in ("HelmRelease", "Application"):
+            continue
+        if identity in cluster.before.objects or identity.title in cluster.input.rendered_deployers:
+            continue
 
-
-def _is_template(crd: ClusterObject) -> bool:
-    """Return whether Helm applies a CRD with the other objects, and not as a hook or in `crds/`."""
-    assert crd.release
-    directory = crd.release.crds_directory or split_crds_directory(crd.release.text)[1]
-    return not crd.is_hook and crd.identity.name not in directory
-
-
-def _may_install(cluster: Transition, deployer: ClusterObject, group: str) -> bool:
-    """Return whether a new chart that isn't rendered has the name of a new API group."""
-    spec = deployer.value.get("spec")
-    chart = get_field(spec, "chart", "spec", "chart") or get_field(spec, "source", "chart")
-    names = f"{deployer.identity.name} {chart}"
-    return (
-        deployer.identity.kind in ("HelmRelease", "Application")
-        and deployer.identity not in cluster.before.objects
-        and deployer.identity.title not in cluster.input.rendered_deployers
-        and all(group != item.identity.group for item in cluster.before.objects.values())
-        and any(name in names for name in operators.guess_chart_names(group))
-    )
+        spec = deployer.value.get("spec")
+        chart = get_field(spec, "chart", "spec", "chart") or get_field(spec, "source", "chart")
+        if any(word in f"{identity.name} {chart}" for word in operators.guess_chart_names(group)):
+            is_new_group = all(old.group != group for old in cluster.before.objects)
+            return deployer if is_new_group else None
+    return None

@@ -1,11 +1,15 @@
-"""Checks for ServiceAccounts and workloads that lose their roles.
+"""Checks for ServiceAccounts and workloads that lose RBAC permissions.
+
+Removing a permission is often deliberate, and gets a note. A finding has the severity `breaks` only
+if the loss looks accidental: a typo, or an incomplete rename.
 
 Source: the Kubernetes docs, "Using RBAC Authorization".
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice, product
+from typing import NamedTuple
 
 from foretell.kubernetes.findings.cluster import (
     Address,
@@ -16,7 +20,7 @@ from foretell.kubernetes.findings.cluster import (
 )
 from foretell.kubernetes.findings.links import list_links
 from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved, list_images
-from foretell.kubernetes.findings.references import find_renamed, is_typo
+from foretell.kubernetes.findings.renames import find_renamed, is_typo
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import find_strings, get_map, get_maps
 from foretell.text.wording import join_names
@@ -24,116 +28,182 @@ from foretell.text.wording import join_names
 _BINDINGS = [("rbac.authorization.k8s.io", kind) for kind in ("RoleBinding", "ClusterRoleBinding")]
 _ROLES = [("rbac.authorization.k8s.io", kind) for kind in ("Role", "ClusterRole")]
 _MAX_GRANTS_PER_RULE = 10_000
+"""Bounds the work for one rule, whose grants are the product of four lists."""
 _SUBJECTS = ("subjects",)
 
 
+class RoleGrant(NamedTuple):
+    """One permission of a role. Each field can be the wildcard `*`."""
+
+    verb: str
+    resource: str  # or a non-resource URL, such as `/metrics`
+    api_group: str
+    resource_name: str
+
+    def is_covered_by(self, grants: set["RoleGrant"]) -> bool:
+        """Return whether `grants` has this permission, with or without wildcards in any fields."""
+        variants = product(*((field, "*") for field in self))
+        return not grants.isdisjoint(variants)
+
+
 def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
-    """Find workloads whose account had bindings, and that have none afterwards."""
-    old_bindings, bindings = _map_bindings(cluster.before), _map_bindings(cluster.after)
-    for old, item in dict.fromkeys((*cluster.successors, *cluster.list_lasting(*POD_PATHS))):
-        before, after = find_account(old), find_account(item)
-        if not item.pod or item.is_idle or after in bindings or is_unresolved(after):
+    """Find workloads whose ServiceAccount had bindings, and has none afterwards.
+
+        serviceAccountName: robot                      # pod: the account was renamed from `bot`
+        subjects: [{kind: ServiceAccount, name: bot}]  # RoleBinding
+
+    The pods start, but the API server denies the requests that the role allowed.
+    """
+    old_bindings = _index_bindings(cluster.before)
+    new_bindings = _index_bindings(cluster.after)
+    # `successors` includes moves to another namespace, and `list_lasting` unchanged workloads.
+    for old, new in dict.fromkeys((*cluster.successors, *cluster.list_lasting(*POD_PATHS))):
+        if not new.pod or new.is_idle:
             continue
-        for old_binding in old_bindings.get(before, ()):
+        old_account = find_account(old)
+        new_account = find_account(new)
+        if new_account in new_bindings or is_unresolved(new_account):
+            continue
+
+        for old_binding in old_bindings.get(old_account, ()):
             binding = cluster.after.objects.get(old_binding.identity)
-            if binding in bindings.get(before, ()):
-                is_renamed = cluster.before.find(before) and not cluster.after.find(before)
+            if binding in new_bindings.get(old_account, ()):
+                cause = new
+                is_renamed = cluster.before.find(old_account) and not cluster.after.find(
+                    old_account
+                )
                 severity = Severity.BREAKS if is_renamed else Severity.NOTE
-                message = f"{item} now runs as {after}, but {binding} still grants its role to"
-                message, cause = f"{message} {before}", item
+                message = (
+                    f"{new} now runs as {new_account}, "
+                    f"but {binding} still grants its role to {old_account}"
+                )
             else:
-                is_slip = binding and _misnames(cluster.after, binding, old_binding, after)
-                severity = Severity.BREAKS if is_slip else Severity.NOTE
-                message = f"{old_binding} no longer grants its role to {before}, which {item} used"
                 cause = old_binding
-            yield old_binding.report(severity, Check.LOST_PERMISSIONS, _SUBJECTS, message, cause)
+                added = _list_subjects(binding) - _list_subjects(old_binding) if binding else set()
+                is_misnamed = _misnames_account(cluster.after, added, new_account)
+                severity = Severity.BREAKS if is_misnamed else Severity.NOTE
+                message = (
+                    f"{old_binding} no longer grants its role to {old_account}, which {new} used"
+                )
+            yield old_binding.report(
+                severity, Check.LOST_PERMISSIONS, _SUBJECTS, message, cause=cause
+            )
+
+
+def _misnames_account(state: ClusterState, subjects: set[Address], account: Address) -> bool:
+    """Return whether an unknown subject is `account` with a wrong namespace or a typo."""
+    return any(
+        subject.name == account.name or is_typo(subject.name, account.name)
+        for subject in subjects
+        if not state.find(subject) and not is_unresolved(subject)
+    )
 
 
 def check_renamed_subjects(cluster: Transition) -> Iterator[RawFinding]:
-    """Find bindings that keep the old name of a ServiceAccount which no known workload uses."""
-    removed = [item for item in cluster.removed if item.identity.kind == "ServiceAccount"]
+    """Find bindings that keep the old name of a ServiceAccount which no known workload uses.
+
+        subjects: [{kind: ServiceAccount, name: bot}]  # the change renames `bot` to `ci`
+
+    Clients that authenticate as `ci` don't get the role.
+    """
+    removed = [old for old in cluster.removed if old.identity.kind == "ServiceAccount"]
     if not removed:
         return
-    bindings = _map_bindings(cluster.after)
-    used = set(map(find_account, cluster.before.list_kind(*POD_PATHS)))
+
+    bindings = _index_bindings(cluster.after)
+    workload_accounts = set(map(find_account, cluster.before.list_kind(*POD_PATHS)))
     for old in removed:
+        if old.address in workload_accounts:
+            continue  # left to `check_lost_permissions`
         new = find_renamed(cluster, old)
-        if new is None or new.address in bindings or old.address in used:
+        if new is None or new.address in bindings:
             continue
+
         for binding in bindings.get(old.address, ()):
             message = f"{binding} still grants its role to {old}, which this change renames"
             severity = Severity.NOTE if is_unresolved(new.address) else Severity.BREAKS
-            yield binding.report(severity, Check.LOST_PERMISSIONS, _SUBJECTS, message, old)
+            yield binding.report(severity, Check.LOST_PERMISSIONS, _SUBJECTS, message, cause=old)
 
 
 def check_lost_verbs(cluster: Transition) -> Iterator[RawFinding]:
     """Find roles that allow less, while a workload that has them keeps its images.
 
-    A new version of a program often needs less, and its chart then trims the role.
+        rules: [{apiGroups: [""], resources: [pods], verbs: [get]}]  # was [get, list]
+
+    The same code keeps running, but can no longer list pods. A workload with a new image is
+    skipped: a new version often needs less, and its chart then trims the role.
     """
-    roles = [pair for pair in cluster.list_lasting(*_ROLES) if cluster.is_changed(pair[1])]
-    bindings = _map_bindings(cluster.after) if roles else {}
-    for old, item in cluster.list_lasting(*POD_PATHS) if roles else ():
-        if item.is_idle or list_images(old.pod) != list_images(item.pod):
+    changed_roles = [
+        (old, new) for old, new in cluster.list_lasting(*_ROLES) if cluster.is_changed(new)
+    ]
+    if not changed_roles:
+        return
+
+    bindings = _index_bindings(cluster.after)
+    for old, workload in cluster.list_lasting(*POD_PATHS):
+        if workload.is_idle or list_images(old.pod) != list_images(workload.pod):
             continue
-        links = (link for one in bindings.get(find_account(item), ()) for link in list_links(one))
-        held = list(filter(None, (cluster.after.find(link.target) for link in links)))
-        granted = {grant[:3] for role in held for grant in list_grants(role)}
-        for old_role, role in (pair for pair in roles if pair[1] in held):
+
+        held_roles = list(_list_roles(cluster.after, bindings.get(find_account(workload), ())))
+        # Names are ignored, so restricting a rule to `resourceNames` doesn't count as a loss.
+        held_grants = {
+            grant._replace(resource_name="*") for role in held_roles for grant in list_grants(role)
+        }
+        for old_role, role in changed_roles:
+            # A controller fills in the rules of an aggregated role.
+            if role not in held_roles or "aggregationRule" in role.value:
+                continue
+
             lost = [
-                f"`{verb} {resource}`"
-                for verb, resource, group, _ in list_grants(old_role)
-                if granted.isdisjoint(product((verb, "*"), (resource, "*"), (group, "*")))
-                and not resource.startswith("/")
+                f"`{grant.verb} {grant.resource}`"
+                for grant in list_grants(old_role)
+                if not grant.is_covered_by(held_grants) and not grant.resource.startswith("/")
             ]
-            if lost and "aggregationRule" not in role.value:
-                message = f"{role} no longer allows {item} to {join_names(lost)}"
+            if lost:
+                message = f"{role} no longer allows {workload} to {join_names(lost)}"
                 yield role.report(Severity.NOTE, Check.LOST_PERMISSIONS, ("rules",), message)
 
 
-def list_grants(role: ClusterObject) -> Iterator[tuple[str, ...]]:
-    """Yield each verb, resource or URL, API group and name that a role allows."""
+def _list_roles(state: ClusterState, bindings: Iterable[ClusterObject]) -> Iterator[ClusterObject]:
+    for binding in bindings:
+        for link in list_links(binding):
+            if role := state.find(link.target):
+                yield role
+
+
+def list_grants(role: ClusterObject) -> Iterator[RoleGrant]:
+    """Expand the rules of a role into single permissions."""
     for rule in get_maps(role.value, "rules"):
-        resources = [rule.get("resources"), rule.get("nonResourceURLs")]
-        parts = (
-            rule.get("verbs"),
-            resources,
-            rule.get("apiGroups") or "",
-            rule.get("resourceNames") or "*",
+        combinations = product(
+            find_strings(rule.get("verbs")),
+            find_strings([rule.get("resources"), rule.get("nonResourceURLs")]),
+            find_strings(rule.get("apiGroups") or ""),
+            find_strings(rule.get("resourceNames") or "*"),
         )
-        yield from islice(product(*map(find_strings, parts)), _MAX_GRANTS_PER_RULE)
+        yield from map(RoleGrant._make, islice(combinations, _MAX_GRANTS_PER_RULE))
 
 
-def _misnames(
-    snapshot: ClusterState, binding: ClusterObject, old_binding: ClusterObject, account: Address
-) -> bool:
-    """Return whether a new subject is unknown, and is `account` with a typo or elsewhere."""
-    return any(
-        subject.name == account.name or is_typo(subject.name, account.name)
-        for subject in _list_subjects(binding) - _list_subjects(old_binding)
-        if not snapshot.find(subject) and not is_unresolved(subject)
-    )
-
-
-def find_account(item: ClusterObject) -> Address:
+def find_account(workload: ClusterObject) -> Address:
     """Return the ServiceAccount that a workload runs as."""
-    spec = get_map(item.pod, "spec")
+    spec = get_map(workload.pod, "spec")
     name = spec.get("serviceAccountName") or spec.get("serviceAccount") or "default"
-    return Address("ServiceAccount", item.identity.namespace, str(name))
+    return Address("ServiceAccount", workload.identity.namespace, str(name))
 
 
 def _list_subjects(binding: ClusterObject) -> set[Address]:
+    """Return the ServiceAccounts among a binding's subjects."""
     namespace = binding.identity.namespace
     return {
-        Address("ServiceAccount", str(item.get("namespace") or namespace), str(item.get("name")))
-        for item in get_maps(binding.value, "subjects")
-        if item.get("kind") == "ServiceAccount"
+        Address("ServiceAccount", str(entry.get("namespace") or namespace), str(entry.get("name")))
+        for entry in get_maps(binding.value, "subjects")
+        if entry.get("kind") == "ServiceAccount"
     }
 
 
-def _map_bindings(snapshot: ClusterState) -> Mapping[Address, list[ClusterObject]]:
+def _index_bindings(state: ClusterState) -> Mapping[Address, list[ClusterObject]]:
+    """Map each ServiceAccount to the bindings that name it."""
     bindings = defaultdict(list)
-    for binding in snapshot.list_kind(*_BINDINGS):
+    for binding in state.list_kind(*_BINDINGS):
         for account in _list_subjects(binding):
             bindings[account].append(binding)
     return dict(bindings)

@@ -1,6 +1,13 @@
-"""Checks for references that held before the change, and don't afterwards."""
+"""Checks for references between objects that a change breaks.
 
-import re
+A `Link` is a reference from one object (the *referrer*) to another (its `target`), or to a *part*
+of that object: a key, a port or a listener.
+
+The manifests aren't the whole cluster. If an operator, or a chart or directory that wasn't rendered
+(`has_render_problems`), may provide the target, a finding becomes a note or is dropped.
+`new_references.py` checks new references to unknown objects.
+"""
+
 from collections.abc import Iterator
 
 from foretell.kubernetes.diff.identity import NAMESPACE
@@ -13,132 +20,283 @@ from foretell.kubernetes.findings.cluster import (
     Transition,
     join_objects,
 )
-from foretell.kubernetes.findings.links import PULLS, Link, list_links, list_parts
+from foretell.kubernetes.findings.links import (
+    Link,
+    LinkVerb,
+    list_checkable_links,
+    list_links,
+    list_parts,
+)
 from foretell.kubernetes.findings.pods import is_unresolved
+from foretell.kubernetes.findings.renames import find_renamed, is_typo
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field
 
 _PART_NOUNS = {"ConfigMap": "key", "Secret": "key", "Service": "port", "Gateway": "listener"}
-_MIN_TYPO_LENGTH = 5
-_SERIAL = re.compile(r"\d|\b[a-z]{1,2}\b")
 
 
 def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
-    """Find references to objects that the change deletes or renames."""
-    removed = {item.address: item for item in cluster.removed}
-    for old in (change.before for change in cluster.changes if change.before):
-        if address := operators.find_owned_secret(old):
-            removed[address] = old
-    gone = {address for address in removed if not cluster.after.find(address)}
-    for item, link in _list_needed_links(cluster) if gone else ():
+    """Find references to objects that the change deletes or renames.
+
+        envFrom: [{configMapRef: {name: flags}}]  # the change renames `flags` to `toggles`
+
+    Running pods continue, but new ones don't start.
+    """
+    cause_by_address = {old.address: old for old in cluster.removed}
+    # Editing or deleting an ExternalSecret can remove its Secret. `is_created_again` below rules
+    # out the Secrets that are still generated.
+    old_versions = (change.before for change in cluster.changes if change.before)
+    cause_by_address |= operators.map_secret_generators(old_versions)
+    gone = {address for address in cause_by_address if not cluster.after.find(address)}
+    if not gone:
+        return
+
+    for referrer, link in _list_needed_links(cluster):
         if link.part or link.target not in gone or operators.is_created_again(cluster, link.target):
             continue
-        cause = removed[link.target]
-        verb = "renames" if find_renamed(cluster, cause) else "deletes"
-        message = f"{item} still {link.verb} {link.target}, which this change {verb}"
+
+        cause = cause_by_address[link.target]
+        message = f"{referrer} still {link.verb} {link.target}, which "
         if cause.address != link.target:
-            message = f"{item} still {link.verb} {link.target}, which {cause} no longer creates"
-        diagnostic = _find_diagnostic(cluster, item, link, cause)
-        severity, message = Severity.NOTE if diagnostic else Severity.BREAKS, message + diagnostic
-        yield item.report(severity, Check.MISSING_OBJECT, link.path, message, cause)
+            message += f"{cause} no longer creates"
+        elif find_renamed(cluster, cause):
+            message += "this change renames"
+        else:
+            message += "this change deletes"
+
+        severity = Severity.BREAKS
+        if caveat := _explain_harmless_removal(cluster, referrer, link, cause):
+            severity = Severity.NOTE
+            message += caveat
+        yield referrer.report(severity, Check.MISSING_OBJECT, link.path, message, cause=cause)
+
+
+def _explain_harmless_removal(
+    cluster: Transition, referrer: ClusterObject, link: Link, cause: ClusterObject
+) -> str | None:
+    """Return a message suffix with the reason why a removal may be harmless, if there is one."""
+    is_claim = referrer.identity.kind == "PersistentVolumeClaim"
+    is_existing_claim = is_claim and referrer.identity in cluster.before.objects
+    if link.target.kind == "StorageClass" and is_existing_claim:
+        return ". A bound claim keeps its volume"
+
+    if link.verb is LinkVerb.PULLS_WITH:
+        pull_secrets = (other.target for other in list_links(referrer) if other.verb is link.verb)
+        if any(map(cluster.after.find, pull_secrets)):
+            return ". Its other pull secrets may suffice"
+
+    is_flux_object = cause.identity.group.endswith("toolkit.fluxcd.io")
+    if cluster.input.has_render_problems and not is_flux_object:
+        return ", unless a source that isn't rendered has it"
+    return None
 
 
 def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
     """Find references that led to a known object, and now lead to an unknown one.
 
-    Something else may create that object. So it only breaks if the known one was clearly meant.
+        envFrom: [{configMapRef: {name: flagss}}]  # was `flags`
+
+    The new pods don't start. An unrelated name, such as `shared`, gets only a note, because
+    something outside the manifests may create that object.
     """
-    for old, item in cluster.successors:
-        targets = {link.path: link.target for link in list_links(old) if not link.part}
-        for link in filter(is_checkable, list_links(item)):
-            target, previous = link.target, targets.get(link.path)
-            if link.part or not previous or not cluster.before.find(previous) or item.is_idle:
+    for old, new in cluster.successors:
+        old_targets = {link.path: link.target for link in list_links(old) if not link.part}
+        for link in list_checkable_links(new):
+            old_target = old_targets.get(link.path)
+            if link.part or old_target is None or not cluster.before.find(old_target):
                 continue
+            target = link.target
+            if target in old_targets.values():
+                continue  # unchanged, or only moved within the object
             is_known = cluster.after.find(target) or cluster.before.find(target)
-            if is_known or target in targets.values():
+            if is_known or operators.is_created_again(cluster, target):
                 continue
-            if operators.is_created_again(cluster, target):
-                continue
-            message = f"{item} now {link.verb} {target}, which the manifests don't have"
-            meant = _find_similar(cluster, previous, target)
-            if meant:
-                message += f". They have {meant.identity.title}"
-            is_certain = (meant or link.verb == "scales") and not operators.may_exist_elsewhere(
-                cluster, target.namespace, [target.name]
+
+            message = f"{new} now {link.verb} {target}, which the manifests don't have"
+            intended = _guess_intended(cluster, old_target, target)
+            if intended:
+                message += f". They have {intended.identity.title}"
+
+            looks_accidental = intended is not None or link.verb is LinkVerb.SCALES
+            is_certain = (
+                looks_accidental
+                and target.kind != "Secret"  # Secrets are often created by hand
+                and not operators.may_exist_elsewhere(cluster, target.namespace, [target.name])
             )
-            severity = Severity.BREAKS if is_certain and target.kind != "Secret" else Severity.NOTE
-            yield item.report(severity, Check.MISSING_OBJECT, link.path, message)
+            severity = Severity.BREAKS if is_certain else Severity.NOTE
+            yield new.report(severity, Check.MISSING_OBJECT, link.path, message)
+
+
+def _guess_intended(cluster: Transition, old: Address, new: Address) -> ClusterObject | None:
+    """Guess the intended object of a reference that changes from `old` to the unknown `new`."""
+    old_object = cluster.before.find(old)
+    remaining = cluster.after.find(old)
+    if old_object and not remaining:
+        return find_renamed(cluster, old_object)
+
+    only_namespace_differs = (old.kind, old.name) == (new.kind, new.name)
+    # `api` becomes `api-v2`. Unlike ConfigMaps and Secrets, Services are rarely created by hand.
+    is_service_variant = new.kind == "Service" and new.name.startswith(f"{old.name}-")
+    if only_namespace_differs or is_service_variant:
+        return remaining
+
+    for address, candidate in cluster.after.by_address.items():
+        if address.is_sibling(new) and is_typo(address.name, new.name):
+            return candidate
+    return None
 
 
 def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
-    """Find objects in an unknown namespace whose name is almost that of one which stays in use.
+    """Find objects in an undefined namespace whose name is a typo of one that stays in use.
 
-    A deployer may create the namespace. So it only breaks if an object leaves the right one.
+        metadata: {name: flags, namespace: biling}  # was `billing`
+
+    The object is deleted from `billing`, and is refused or ends up in the wrong namespace. An
+    entirely new object gets only a note, because Helm or Argo CD may create its namespace.
     """
-    before, after = _list_namespaces(cluster.before), _list_namespaces(cluster.after)
-    for name in sorted(after - before - {""}):
-        meant = next((other for other in sorted(before & after) if is_typo(name, other)), None)
-        if not meant or is_unresolved(name) or cluster.after.find(Address("Namespace", "", name)):
+    old_names = _list_namespaces(cluster.before)
+    new_names = _list_namespaces(cluster.after)
+    lasting_names = sorted(old_names & new_names)
+    for name in sorted(new_names - old_names - {""}):
+        if is_unresolved(name) or cluster.after.find(Address("Namespace", "", name)):
             continue
-        items = [item for item in cluster.added if item.address.namespace == name]
-        removed = {item.identity for item in cluster.removed}
+        intended = next((other for other in lasting_names if is_typo(name, other)), None)
+        if intended is None:
+            continue
+
+        misplaced = [new for new in cluster.added if new.address.namespace == name]
+        removed = {old.identity for old in cluster.removed}
+        is_move = any(new.identity._replace(namespace=intended) in removed for new in misplaced)
         is_certain = (
-            any(item.identity._replace(namespace=meant) in removed for item in items)
-            and cluster.after.find(Address("Namespace", "", meant))
+            is_move
+            and cluster.after.find(Address("Namespace", "", intended))
             and not operators.may_exist_elsewhere(cluster, name, [name])
         )
-        message = f"The manifests don't have the namespace `{name}` of {join_objects(items)}"
-        message += f". Did you mean `{meant}`?"
+
+        message = f"The manifests don't have the namespace `{name}` of {join_objects(misplaced)}"
+        message += f". Did you mean `{intended}`?"
         severity = Severity.BREAKS if is_certain else Severity.NOTE
-        yield items[0].report(severity, Check.MISSING_OBJECT, ("metadata", "namespace"), message)
+        path = ("metadata", "namespace")
+        yield misplaced[0].report(severity, Check.MISSING_OBJECT, path, message)
+
+
+def _list_namespaces(state: ClusterState) -> set[str]:
+    """Return the names of the namespaces that objects are in, or that a manifest defines."""
+    used = {resource.address.namespace for resource in state.objects.values()}
+    return used | {resource.identity.name for resource in state.list_kind(NAMESPACE)}
 
 
 def check_missing_parts(cluster: Transition) -> Iterator[RawFinding]:
-    """Find references to a key, a port or a listener that a known object doesn't have."""
-    for item, link in _list_needed_links(cluster):
-        target = cluster.after.find(link.target) if link.part else None
-        if not target or not (cluster.is_changed(item) or cluster.is_changed(target)):
+    """Find references to a key, a port or a listener that a known object doesn't have.
+
+        configMapKeyRef: {name: flags, key: beta}  # the change removes `beta` from `flags`
+
+    New pods don't start. Likewise, an Ingress loses its backend if the Service's port changes.
+    """
+    for referrer, link in _list_needed_links(cluster):
+        if not link.part:
             continue
-        if not _lacks_part(target, link.part) or _was_already_broken(cluster, item, link):
+        target = cluster.after.find(link.target)
+        if target is None or not (cluster.is_changed(referrer) or cluster.is_changed(target)):
             continue
-        old_target = cluster.before.find(link.target)
-        is_lost = old_target is not None and link.part in list_parts(old_target)
-        if not is_lost and (link.is_implied or not list_parts(target)):
-            continue  # an empty object is there for a controller to fill
-        if link.target.kind == "Secret" and operators.is_created_again(cluster, link.target):
+        if not _lacks_part(target, link.part) or _was_missing(cluster.before, referrer, link.part):
             continue
+
         part = f"{_PART_NOUNS[link.target.kind]} `{link.part}` of {link.target}"
-        message = (
-            f"{item} still {link.verb} {part}, which this change removes"
-            if is_lost
-            else f"{item} {link.verb} {part}, which doesn't exist"
+        old_target = cluster.before.find(link.target)
+        if old_target and link.part in list_parts(old_target):
+            cause = target
+            message = f"{referrer} still {link.verb} {part}, which this change removes"
+        elif link.is_implied:
+            continue  # for example, a leftover `subPath` that never matched a key
+        elif not list_parts(target):
+            continue  # an empty object is there for a controller to fill
+        else:
+            cause = referrer
+            message = f"{referrer} {link.verb} {part}, which doesn't exist"
+
+        if link.target.kind == "Secret" and operators.is_created_again(cluster, link.target):
+            continue  # an operator also writes this Secret, and may add the key
+        yield referrer.report(
+            Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause=cause
         )
-        cause = target if is_lost else item
-        yield item.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause)
+
+
+def _lacks_part(target: ClusterObject, part: str) -> bool:
+    """Return whether a part is certainly missing. An `ExternalName` Service works on any port."""
+    if target.identity.kind not in _PART_NOUNS or operators.may_get_more_keys(target):
+        return False
+    parts = list_parts(target)
+    is_alias = get_field(target.value, "spec", "type") == "ExternalName"
+    return part not in parts and not is_alias and not is_unresolved(list(parts))
+
+
+def _was_missing(base: ClusterState, referrer: ClusterObject, part: str) -> bool:
+    """Return whether the referrer already had a broken reference to a part of this name."""
+    old = base.objects.get(referrer.identity)
+    if old is None:
+        return False
+
+    for link in list_links(old):
+        if link.part == part and link.is_required:
+            target = base.find(link.target)
+            if target and _lacks_part(target, part):
+                return True
+    return False
 
 
 def check_dependency_cycles(cluster: Transition) -> Iterator[RawFinding]:
-    """Find Flux objects whose new `dependsOn` leads back to them."""
-    for item in (change.after for change in cluster.changes if change.after):
-        old = cluster.before.objects.get(item.identity)
-        known = [link.target for link in _list_dependencies(old)]
-        for link in _list_dependencies(item):
-            if link.target not in known and item.address in _follow(cluster.after, link.target):
-                message = f"{item} and {link.target} depend on each other, so neither is deployed"
-                yield item.report(Severity.BREAKS, Check.DEPENDENCY_CYCLE, link.path, message)
+    """Find Flux objects whose new `dependsOn` leads back to them, directly or indirectly.
+
+        dependsOn: [{name: base}]  # Kustomization/apps
+        dependsOn: [{name: apps}]  # added to Kustomization/base
+
+    Each waits for the other, so neither is deployed.
+    """
+    for _, new in cluster.list_written():
+        old = cluster.before.objects.get(new.identity)
+        old_dependencies = [link.target for link in _list_dependencies(old)]
+        for link in _list_dependencies(new):
+            if link.target in old_dependencies:
+                continue
+            if new.address in _list_reachable(cluster.after, link.target):
+                message = f"{new} and {link.target} depend on each other, so neither is deployed"
+                yield new.report(Severity.BREAKS, Check.DEPENDENCY_CYCLE, link.path, message)
+
+
+def _list_dependencies(referrer: ClusterObject | None) -> list[Link]:
+    if referrer is None or not get_field(referrer.value, "spec", "dependsOn"):
+        return []
+    return [link for link in list_links(referrer) if link.verb is LinkVerb.DEPENDS_ON]
+
+
+def _list_reachable(state: ClusterState, start: Address) -> set[Address]:
+    """Return `start` and its transitive dependencies."""
+    seen = set[Address]()
+    pending = [start]
+    while pending:
+        address = pending.pop()
+        if address not in seen:
+            seen.add(address)
+            pending.extend(link.target for link in _list_dependencies(state.find(address)))
+    return seen
 
 
 def check_deleted_scopes(cluster: Transition) -> Iterator[RawFinding]:
-    """Find deleted Namespaces and CRDs whose objects are still in the manifests."""
+    """Find deleted Namespaces and CRDs whose objects are still in the manifests.
+
+    Example: remove Namespace/app, but keep ConfigMap/flags in it. Kubernetes deletes the ConfigMap
+    with the Namespace. Likewise, deleting a CRD deletes all objects of its kind.
+    """
     for scope in cluster.removed:
         spec = scope.value.get("spec")
         if scope.identity.group_kind == NAMESPACE:
             lost = [
-                item for item in cluster.declared if item.address.namespace == scope.identity.name
+                kept for kept in cluster.declared if kept.address.namespace == scope.identity.name
             ]
         elif scope.identity.kind == "CustomResourceDefinition":
             kind = get_field(spec, "group"), get_field(spec, "names", "kind")
-            lost = [item for item in cluster.declared if item.identity.group_kind == kind]
+            lost = [kept for kept in cluster.declared if kept.identity.group_kind == kind]
         else:
             continue
         if lost and not cluster.after.find(scope.address):
@@ -149,118 +307,11 @@ def check_deleted_scopes(cluster: Transition) -> Iterator[RawFinding]:
 
 
 def _list_needed_links(cluster: Transition) -> Iterator[tuple[ClusterObject, Link]]:
-    """Yield the required links of all objects, except those of workloads that start no pods."""
-    for item in cluster.after.objects.values():
-        has_run = item.identity.kind == "Job" and not cluster.is_changed(item) and not item.is_hook
-        if not (has_run or item.is_idle):
-            yield from ((item, link) for link in filter(is_checkable, list_links(item)))
-
-
-def is_checkable(link: Link) -> bool:
-    """Return whether the object needs the link's target, and its real name is known."""
-    return link.is_required and not is_unresolved([link.part, *link.target])
-
-
-def _is_existing_claim(cluster: Transition, item: ClusterObject) -> bool:
-    return item.identity.kind == "PersistentVolumeClaim" and item.identity in cluster.before.objects
-
-
-def find_renamed(cluster: Transition, old: ClusterObject) -> ClusterObject | None:
-    """Return a new object in its namespace that has the same content."""
-    content = {**old.value, "metadata": None}
-    siblings = (item for item in cluster.added if item.identity.scope == old.identity.scope)
-    return next((item for item in siblings if {**item.value, "metadata": None} == content), None)
-
-
-def _list_namespaces(state: ClusterState) -> set[str]:
-    """Return the names of the namespaces that objects are in, or that a manifest defines."""
-    used = {item.address.namespace for item in state.objects.values()}
-    return used | {item.identity.name for item in state.list_kind(NAMESPACE)}
-
-
-def is_typo(name: str, other: str) -> bool:
-    """Return whether two names differ by one letter, or by two swapped ones.
-
-    Names that differ in a number or a short word are siblings instead: `db-2`, `db-ro`, `db-eu`.
-    """
-    if max(len(name), len(other)) < _MIN_TYPO_LENGTH or name == other:
-        return False
-    if _SERIAL.findall(name) != _SERIAL.findall(other):
-        return False
-    ending, other_ending = name, other
-    while ending[:1] == other_ending[:1]:  # skip to the first difference
-        ending, other_ending = ending[1:], other_ending[1:]
-    is_swapped = ending == other_ending[1:2] + other_ending[:1] + other_ending[2:]
-    has_wrong_letter = ending[1:] == other_ending[1:]
-    has_extra_letter = ending[1:] == other_ending
-    lacks_letter = ending == other_ending[1:]
-    return is_swapped or has_wrong_letter or has_extra_letter or lacks_letter
-
-
-def _find_similar(cluster: Transition, previous: Address, target: Address) -> ClusterObject | None:
-    """Return the object that a reference may mean, if it changed from `previous` to `target`.
-
-    If `previous` is gone, that is the object to which it was renamed. If the reference only got
-    another namespace, or a suffix on a Service's name, it's `previous` itself. Otherwise, it's an
-    object with almost the target's name.
-    """
-    snapshot = cluster.after
-    if not snapshot.find(previous) and (old := cluster.before.find(previous)):
-        return find_renamed(cluster, old)
-    # Unlike ConfigMaps and Secrets, Services are rarely created by hand.
-    is_variant = target.kind == "Service" and target.name.startswith(f"{previous.name}-")
-    if is_variant or (previous.kind, previous.name) == (target.kind, target.name):
-        return snapshot.find(previous)
-    for address, item in snapshot.by_address.items():
-        if address.is_sibling(target) and is_typo(item.identity.name, target.name):
-            return item
-    return None
-
-
-def _find_diagnostic(
-    cluster: Transition, item: ClusterObject, link: Link, cause: ClusterObject
-) -> str:
-    """Return the end of a message that says why a removal may be harmless, or ""."""
-    if link.target.kind == "StorageClass" and _is_existing_claim(cluster, item):
-        return ". A bound claim keeps its volume"
-    pull_secrets = (other.target for other in list_links(item) if other.verb == PULLS)
-    if link.verb == PULLS and any(map(cluster.after.find, pull_secrets)):
-        return ". Its other pull secrets may suffice"
-    if cluster.input.has_render_problems and not cause.identity.group.endswith("toolkit.fluxcd.io"):
-        return ", unless a source that isn't rendered has it"
-    return ""
-
-
-def _list_dependencies(item: ClusterObject | None) -> list[Link]:
-    links = list_links(item) if item and get_field(item.value, "spec", "dependsOn") else ()
-    return [link for link in links if link.verb == "depends on"]
-
-
-def _follow(snapshot: ClusterState, start: Address) -> set[Address]:
-    """Return `start` and all that it depends on, also indirectly."""
-    seen, pending = set[Address](), [start]
-    while pending:
-        if (address := pending.pop()) not in seen:
-            seen.add(address)
-            pending += (link.target for link in _list_dependencies(snapshot.find(address)))
-    return seen
-
-
-def _lacks_part(target: ClusterObject, part: str) -> bool:
-    if target.identity.kind not in _PART_NOUNS or operators.may_get_more_keys(target):
-        return False
-    parts = list_parts(target)
-    is_alias = get_field(target.value, "spec", "type") == "ExternalName"
-    return part not in parts and not is_alias and not is_unresolved(list(parts))
-
-
-def _was_already_broken(cluster: Transition, item: ClusterObject, link: Link) -> bool:
-    """Return whether the object needed this part before too, and didn't have it either."""
-    old = cluster.before.objects.get(item.identity)
-    for old_link in list_links(old) if old else ():
-        if old_link.part != link.part or not old_link.is_required:
+    """Yield the links that must work after the change, each with its referrer."""
+    for referrer in cluster.after.objects.values():
+        # An unchanged Job has already run, unless it's a hook.
+        is_one_off = referrer.identity.kind == "Job" and not referrer.is_hook
+        if is_one_off and not cluster.is_changed(referrer):
             continue
-        old_target = cluster.before.find(old_link.target)
-        if old_target and _lacks_part(old_target, link.part):
-            return True
-    return False
+        for link in list_checkable_links(referrer):
+            yield referrer, link

@@ -1,38 +1,37 @@
-"""Checks for changes that the API server or the deployer refuses.
+"""Checks that predict, without an API server, that the cluster refuses an object.
 
-Sources: the Kubernetes docs, "Deprecated API Migration Guide", "ConfigMaps" and "Annotations", and
-`encodeRelease` in Helm's pkg/storage/driver/util.go.
+The severity `fails` blocks a pull request. So if the refusal depends on something that the
+manifests don't show, such as a value in the live cluster, the finding is only a note.
+
+Source: the Kubernetes docs, "Deprecated API Migration Guide".
 """
 
-import json
-import zlib
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping
 
 from foretell.kubernetes.diff.identity import CRD, GroupKind, read_crd_scopes
 from foretell.kubernetes.diff.releases import DeployTool
-from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition
+from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding, Transition
 from foretell.kubernetes.findings.pods import is_unresolved
-from foretell.kubernetes.findings.references import is_typo
+from foretell.kubernetes.findings.renames import is_typo
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import FieldPath, get_at, get_dotted, get_field, get_map, get_maps
 from foretell.text.versions import read_minor_version
 
-_MAX_DATA_BYTES = 1024**2
-_MAX_ANNOTATION_BYTES = 256 * 1024
 ASSIGNED_FIELDS = ("spec.clusterIP", "spec.healthCheck", "spec.volumeName", "spec.storageClass")
 """The cluster fills these fields in if a manifest doesn't set them."""
 _PRIORITY_CLASS = ("scheduling.k8s.io", "PriorityClass")
 DEFAULT_MARKS: Mapping[GroupKind, FieldPath] = {
     _PRIORITY_CLASS: ("globalDefault",),
-    **{
-        (group, kind): ("metadata", "annotations", f"{kind.lower()}.kubernetes.io/is-default-class")
-        for group, kind in (
-            ("storage.k8s.io", "StorageClass"),
-            ("networking.k8s.io", "IngressClass"),
-        )
-    },
+    ("storage.k8s.io", "StorageClass"): (
+        "metadata",
+        "annotations",
+        "storageclass.kubernetes.io/is-default-class",
+    ),
+    ("networking.k8s.io", "IngressClass"): (
+        "metadata",
+        "annotations",
+        "ingressclass.kubernetes.io/is-default-class",
+    ),
 }
 """The field that makes a class the default of its kind."""
 _FLOW_CONTROL = "FlowSchema PriorityLevelConfiguration"
@@ -72,161 +71,112 @@ _REMOVED_APIS = {
 
 
 def check_immutable_fields(cluster: Transition) -> Iterator[RawFinding]:
-    """Find updates of immutable fields, unless the deployer recreates the object."""
-    for old, item, facts in cluster.updates:
-        if not facts.is_refused or item.is_hook or asks_for_recreation(item):
+    """Find updates of immutable fields, unless the object is recreated, as a hook is.
+
+        kind: Secret
+        type: example.com/a  # was Opaque
+
+    The API server refuses the update. The diff has already determined which fields are immutable.
+    """
+    for old, new, change in cluster.updates:
+        if not change.is_refused or new.is_hook or asks_for_recreation(new):
             continue
-        for path in facts.immutable_fields:
-            message = f"{item}: `{path}` is immutable"
-            if diagnostic := _find_diagnostic(old, item, path):
-                message += f". The update fails {diagnostic}"
-            severity = Severity.NOTE if diagnostic else Severity.FAILS
-            yield item.report(severity, Check.IMMUTABLE_FIELD, tuple(path.split(".")), message)
+
+        for path in change.immutable_fields:
+            message = f"{new}: `{path}` is immutable"
+            severity = Severity.FAILS
+            if condition := _find_failure_condition(old, new, path):
+                message += f". The update fails {condition}"
+                severity = Severity.NOTE
+            yield new.report(severity, Check.IMMUTABLE_FIELD, tuple(path.split(".")), message)
+
+
+def asks_for_recreation(resource: ClusterObject) -> bool:
+    """Return whether an object that an unknown tool deploys has Flux's or Argo CD's `force`."""
+    release = resource.release
+    if release and release.deployer_rules.tool not in (DeployTool.APPLY, DeployTool.UNKNOWN):
+        return False  # for a known tool, `diff/effects.py` has already evaluated the annotations
+
+    flux_force = str(resource.annotations.get("kustomize.toolkit.fluxcd.io/force"))
+    argo_options = str(resource.annotations.get("argocd.argoproj.io/sync-options"))
+    return flux_force.lower() == "enabled" or "Force=true" in argo_options
+
+
+def _find_failure_condition(old: ClusterObject, new: ClusterObject, path: str) -> str | None:
+    """Return the condition under which the update fails, or None if it always does."""
+    if get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None:
+        return "if the Job still exists"
+
+    old_value = get_dotted(old.value, path)
+    new_value = get_dotted(new.value, path)
+    # A new `clusterIP: 10.0.0.9` may repeat the assigned address, but `clusterIP: None` can't.
+    is_added_or_removed = old_value is None or new_value is None
+    if path.startswith(ASSIGNED_FIELDS) and is_added_or_removed and new_value != "None":
+        return "if the cluster has another value"
+
+    are_texts = isinstance(old_value, str) and isinstance(new_value, str)
+    if are_texts and is_unresolved([old_value, new_value]):
+        return "if the real values differ"
+    return None
 
 
 def check_removed_apis(cluster: Transition) -> Iterator[RawFinding]:
-    """Find objects that start to use an API which Kubernetes has removed."""
-    minor = read_minor_version(cluster.input.kube_version)
-    known = {_read_type(item) for item in cluster.before.objects.values()}
-    for item in (change.after for change in cluster.changes if change.after):
-        removal = _REMOVED_APIS.get(_read_type(item))
-        if removal is None or (minor and minor < removal):
+    """Find objects that start to use an API which Kubernetes has removed.
+
+        apiVersion: batch/v1beta1
+        kind: CronJob
+
+    Since Kubernetes 1.25, the API server doesn't serve this version, so the apply fails.
+    """
+    cluster_minor = read_minor_version(cluster.input.kube_version)
+    types_in_use = {_read_type(old) for old in cluster.before.objects.values()}
+    for _, new in cluster.list_written():
+        new_type = _read_type(new)
+        removed_in = _REMOVED_APIS.get(new_type)
+        if removed_in is None or (cluster_minor and cluster_minor < removed_in):
             continue
-        old = cluster.before.objects.get(item.identity)
-        if old is None or _read_type(old) != _read_type(item):
-            # If the cluster's version is unknown, other objects with this API show that it's old.
-            is_certain = minor is not None or _read_type(item) not in known
-            api_version = item.value["apiVersion"]
-            message = f"{item} uses `{api_version}`, which Kubernetes 1.{removal} has removed"
-            severity = Severity.FAILS if is_certain else Severity.NOTE
-            yield item.report(severity, Check.REMOVED_API, ("apiVersion",), message)
+        old = cluster.before.objects.get(new.identity)
+        if old and _read_type(old) == new_type:
+            continue
+
+        # If the cluster's version is unknown, other objects with this API suggest that it's old.
+        may_be_served = cluster_minor is None and new_type in types_in_use
+        severity = Severity.NOTE if may_be_served else Severity.FAILS
+        api_version = new.value["apiVersion"]
+        message = f"{new} uses `{api_version}`, which Kubernetes 1.{removed_in} has removed"
+        yield new.report(severity, Check.REMOVED_API, ("apiVersion",), message)
 
 
 def check_crd_versions(cluster: Transition) -> Iterator[RawFinding]:
-    """Find custom resources whose version a changed CRD stops serving."""
+    """Find custom resources whose version a changed CRD stops serving.
+
+        versions: [{name: v1, served: false}]  # the CRD of Pet: was `served: true`
+        apiVersion: a.example/v1               # Pet/cat
+
+    The next apply of the Pet fails, even if it's unchanged.
+    """
     for old, crd, _ in cluster.updates:
         if crd.identity.kind != "CustomResourceDefinition":
             continue
-        dropped = _list_served_types(old) - _list_served_types(crd)
-        for item in cluster.after.objects.values() if dropped else ():
-            if _read_type(item) in dropped:
-                message = f"{item} uses `{item.value['apiVersion']}`, which {crd} no longer serves"
-                yield item.report(Severity.FAILS, Check.REMOVED_API, ("apiVersion",), message, crd)
-
-
-def check_misspelled_kinds(cluster: Transition) -> Iterator[RawFinding]:
-    """Find the first use of a custom kind that is almost a known one of its API group.
-
-    Some real kinds are that similar, such as Route and Router, so `fails` needs more evidence.
-    """
-    known = {item.identity.group_kind for item in cluster.before.objects.values()}
-    known |= read_crd_scopes(crd.value for crd in cluster.after.list_kind(CRD)).keys()
-    for item in (item for item in cluster.added if item.identity.group_kind not in known):
-        group, kind = item.identity.group_kind
-        if "." not in group or (group.endswith(".k8s.io") and not group.startswith("gateway.")):
-            continue  # the API server knows all kinds of its own groups
-        for meant in sorted(name for other, name in known if other == group):
-            old = cluster.before.objects.get(item.identity._replace(kind=meant))
-            is_replaced = old in cluster.removed and old.value | {"kind": kind} == item.value
-            is_same_word = kind.lower() == meant.lower()
-            if is_same_word or is_typo(kind, meant):
-                severity = Severity.FAILS if is_same_word or is_replaced else Severity.NOTE
-                message = f"{item}: no known CRD defines `{kind}`. Did you mean `{meant}`?"
-                yield item.report(severity, Check.UNKNOWN_KIND, ("kind",), message)
-
-
-def check_default_classes(cluster: Transition) -> Iterator[RawFinding]:
-    """Find a second default class. Kubernetes refuses that only for a PriorityClass."""
-    for kind, path in DEFAULT_MARKS.items():
-        before, after = (
-            [item for item in side.list_kind(kind) if get_at(item.value, path) in (True, "true")]
-            for side in (cluster.before, cluster.after)
-        )
-        if len(before) < 2 <= len(after):
-            other, *_, item = sorted(after, key=lambda item: item not in before)
-            severity = Severity.FAILS if kind == _PRIORITY_CLASS else Severity.NOTE
-            effect = "only one can be" if kind == _PRIORITY_CLASS else "the newer one wins"
-            message = f"{item} and {other} are both the default, and {effect}"
-            yield item.report(severity, Check.SEVERAL_DEFAULTS, path, message)
-
-
-def check_data_size(cluster: Transition) -> Iterator[RawFinding]:
-    """Find ConfigMaps and Secrets that grow beyond 1 MiB."""
-    for change in cluster.changes:
-        item = change.after
-        if item and _measure_data(change.before) <= _MAX_DATA_BYTES < _measure_data(item):
-            message = f"{item} has more than 1 MiB of data"
-            yield item.report(Severity.FAILS, Check.TOO_LARGE, ("data",), message)
-
-
-def check_annotation_size(cluster: Transition) -> Iterator[RawFinding]:
-    """Find objects that outgrow the annotation in which client-side apply keeps a copy."""
-    for change in cluster.changes:
-        item = change.after
-        if item is None or len(_encode(item.value)) <= _MAX_ANNOTATION_BYTES:
+        dropped_types = _list_served_types(old) - _list_served_types(crd)
+        if not dropped_types:
             continue
-        was_small = not change.before or len(_encode(change.before.value)) <= _MAX_ANNOTATION_BYTES
-        if was_small and (is_client_side := item.is_applied_client_side) is not False:
-            message = f"{item} is too large for the annotation of client-side apply (256 KiB)"
-            severity = Severity.FAILS if is_client_side else Severity.NOTE
-            yield item.report(severity, Check.TOO_LARGE, ("metadata", "annotations"), message)
+
+        for resource in cluster.after.objects.values():
+            if _read_type(resource) in dropped_types:
+                api_version = resource.value["apiVersion"]
+                message = f"{resource} uses `{api_version}`, which {crd} no longer serves"
+                yield resource.report(
+                    Severity.FAILS, Check.REMOVED_API, ("apiVersion",), message, cause=crd
+                )
 
 
-def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
-    """Find Helm releases that outgrow the Secret in which Helm stores them.
-
-    That Secret also has the chart's files, which often double the size of the manifests.
-    """
-    releases = defaultdict[str | None, list[ClusterObject]](list)
-    for item in cluster.declared:
-        release = item.release
-        is_stored = item.identity.kind != "CustomResourceDefinition"  # it may be in a subchart
-        if item.application and is_stored and (release is None or release.deployer_rules.runs_helm):
-            releases[release.deployer if release else None].append(item)
-    for deployer, items in releases.items():
-        changed = next(filter(cluster.is_changed, items), None)
-        size = _measure_release(items) if changed else 0
-        if changed is None or size <= _MAX_DATA_BYTES // 2:
-            continue
-        is_certain = size > _MAX_DATA_BYTES and deployer is not None
-        limit = _MAX_DATA_BYTES if size > _MAX_DATA_BYTES else _MAX_DATA_BYTES // 2
-        old_items = filter(None, (cluster.before.objects.get(item.identity) for item in items))
-        if _measure_release(old_items) <= limit:
-            subject = "A Helm release" if deployer is None else "The Helm release"
-            verb = "exceeds" if is_certain else "may exceed"
-            message = f"{subject} with {changed} {verb} the 1 MiB that Helm can store"
-            severity = Severity.FAILS if is_certain else Severity.NOTE
-            yield changed.report(severity, Check.TOO_LARGE, (), message)
-
-
-def asks_for_recreation(item: ClusterObject) -> bool:
-    """Return whether an annotation makes some tool recreate an object whose deployer is unknown."""
-    if item.release and item.release.deployer_rules.tool not in (
-        DeployTool.APPLY,
-        DeployTool.UNKNOWN,
-    ):
-        return False  # the change's effect accounts for it
-    options = str(item.annotations.get("argocd.argoproj.io/sync-options"))
-    is_forced = str(item.annotations.get("kustomize.toolkit.fluxcd.io/force")).lower() == "enabled"
-    return is_forced or "Force=true" in options
-
-
-def _find_diagnostic(old: ClusterObject, item: ClusterObject, path: str) -> str:
-    """Return the condition under which the update fails, or "" if it always does."""
-    before, after = get_dotted(old.value, path), get_dotted(item.value, path)
-    if get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None:
-        return "if the Job still exists"
-    if path.startswith(ASSIGNED_FIELDS) and None in (before, after) and after != "None":
-        return "if the cluster has another value"
-    is_text = isinstance(before, str) and isinstance(after, str)
-    return "if the real values differ" if is_text and is_unresolved([before, after]) else ""
-
-
-def _read_type(item: ClusterObject) -> tuple[str, str]:
-    return item.value["apiVersion"], item.identity.kind
+def _read_type(resource: ClusterObject) -> tuple[str, str]:
+    return resource.value["apiVersion"], resource.identity.kind
 
 
 def _list_served_types(crd: ClusterObject) -> set[tuple[str, str]]:
+    """Return the `apiVersion` and `kind` of each version that a CRD serves."""
     spec = get_map(crd.value, "spec")
     return {
         (f"{spec.get('group')}/{version.get('name')}", str(get_field(spec, "names", "kind")))
@@ -235,25 +185,60 @@ def _list_served_types(crd: ClusterObject) -> set[tuple[str, str]]:
     }
 
 
-def _measure_data(item: ClusterObject | None) -> int:
-    if item is None or item.identity.group_kind not in (("", "ConfigMap"), ("", "Secret")):
-        return 0
-    is_secret = item.identity.kind == "Secret"
-    return sum(
-        len(str(text).rstrip("=")) * 3 // 4
-        if is_secret or key == "binaryData"
-        else len(str(text).encode(errors="replace"))
-        for key in ("data", "binaryData")
-        for text in get_map(item.value, key).values()
-    )
+def check_misspelled_kinds(cluster: Transition) -> Iterator[RawFinding]:
+    """Find the first use of a custom kind that is almost a known one of its API group.
+
+        kind: Ruoter  # was Router
+
+    No CRD defines that kind, so the apply fails.
+    """
+    known_kinds = {identity.group_kind for identity in cluster.before.objects}
+    known_kinds |= read_crd_scopes(crd.value for crd in cluster.after.list_kind(CRD)).keys()
+    for new in cluster.added:
+        group, kind = new.identity.group_kind
+        if (group, kind) in known_kinds:
+            continue
+        if "." not in group or (group.endswith(".k8s.io") and not group.startswith("gateway.")):
+            continue  # built-in groups are left to the validation by an API server
+
+        for intended in sorted(name for known_group, name in known_kinds if known_group == group):
+            only_case_differs = kind.lower() == intended.lower()
+            if not only_case_differs and not is_typo(kind, intended):
+                continue
+
+            # Real kinds can be this similar (Route and Router), so a typo alone gets a note.
+            old = cluster.before.objects.get(new.identity._replace(kind=intended))
+            only_kind_changes = old in cluster.removed and old.value | {"kind": kind} == new.value
+            severity = Severity.FAILS if only_case_differs or only_kind_changes else Severity.NOTE
+            message = f"{new}: no known CRD defines `{kind}`. Did you mean `{intended}`?"
+            yield new.report(severity, Check.UNKNOWN_KIND, ("kind",), message)
 
 
-def _measure_release(items: Iterable[ClusterObject]) -> int:
-    """Return the size of the manifests, compressed and in base64. 0 stands for a small one."""
-    content = b"".join(_encode(item.value) for item in items)
-    return len(zlib.compress(content, 9)) * 4 // 3 if len(content) > _MAX_DATA_BYTES // 4 else 0
+def check_default_classes(cluster: Transition) -> Iterator[RawFinding]:
+    """Find a second default PriorityClass, StorageClass or IngressClass.
+
+        kind: PriorityClass
+        globalDefault: true  # another PriorityClass has this already
+
+    The API server refuses the PriorityClass. For the other kinds, the newer default wins.
+    """
+    for kind, path in DEFAULT_MARKS.items():
+        old_defaults = _list_defaults(cluster.before, kind)
+        new_defaults = _list_defaults(cluster.after, kind)
+        if len(old_defaults) > 1 or len(new_defaults) <= 1:
+            continue
+
+        existing_first = sorted(new_defaults, key=lambda default: default not in old_defaults)
+        other, *_, added = existing_first
+        severity = Severity.FAILS if kind == _PRIORITY_CLASS else Severity.NOTE
+        effect = "only one can be" if kind == _PRIORITY_CLASS else "the newer one wins"
+        message = f"{added} and {other} are both the default, and {effect}"
+        yield added.report(severity, Check.SEVERAL_DEFAULTS, path, message)
 
 
-def _encode(value: Any) -> bytes:
-    text = json.dumps(value, separators=(",", ":"), ensure_ascii=False, default=str)
-    return text.encode(errors="replace")
+def _list_defaults(state: ClusterState, kind: GroupKind) -> list[ClusterObject]:
+    return [
+        candidate
+        for candidate in state.list_kind(kind)
+        if get_at(candidate.value, DEFAULT_MARKS[kind]) in (True, "true")
+    ]

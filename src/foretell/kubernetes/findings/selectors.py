@@ -1,6 +1,14 @@
-"""Checks for selectors that lose their pods, and for ports that pods no longer have."""
+"""Checks for label selectors that stop matching their pods, or start to match others.
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+Kubernetes accepts a selector that matches nothing, and the manifests don't show all pods: operators
+create some too. So these checks need evidence, such as a match before the change, or a typo. They
+skip unresolved labels, such as `app: ${APP}`.
+
+A Service's *backends* are the workloads whose pods it selects. To check the selector of another
+kind, add it to `_SELECTOR_FIELDS`.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from foretell.kubernetes.diff.identity import NAMESPACE, GroupKind, KubeObject
@@ -11,174 +19,270 @@ from foretell.kubernetes.findings.cluster import (
     Transition,
     join_objects,
 )
-from foretell.kubernetes.findings.links import list_links, list_parts
+from foretell.kubernetes.findings.links import list_links
 from foretell.kubernetes.findings.operators import may_exist_elsewhere
 from foretell.kubernetes.findings.pods import (
     POD_PATHS,
     ROLLING_KINDS,
     SERVING_KINDS,
     is_unresolved,
-    list_containers,
-    list_images,
-    list_ports,
     matches_selector,
-    mentions_port,
-    read_protocol,
 )
-from foretell.kubernetes.findings.references import is_typo
+from foretell.kubernetes.findings.renames import find_successor, is_typo
 from foretell.model.finding import Check, Severity
-from foretell.text.nested import FieldPath, find_by_pointer, find_strings, get_at, get_map, get_maps
+from foretell.text.nested import (
+    FieldPath,
+    find_by_pointer,
+    find_strings,
+    get_at,
+    get_field,
+    get_map,
+)
 
 SERVICE = ("", "Service")
+POD_MONITOR = ("monitoring.coreos.com", "PodMonitor")
+SERVICE_MONITOR = ("monitoring.coreos.com", "ServiceMonitor")
+_WORKLOAD_KINDS = tuple(POD_PATHS)
+_SELECTOR = ("spec", "selector")
 
 
-class _Selecting(NamedTuple):
-    """A selector at `pointer`, for objects of `kinds` in the same namespace."""
-
-    pointer: str
-    kinds: Sequence[GroupKind] = tuple(POD_PATHS)
+class _SelectorField(NamedTuple):
+    pointer: str  # a JSON pointer, in which `*` matches every entry
+    selected_kinds: Sequence[GroupKind] = _WORKLOAD_KINDS
 
 
 _REQUIRED_AFFINITY = (
     "/spec/template/spec/affinity/podAffinity/requiredDuringSchedulingIgnoredDuringExecution"
 )
-_MONITORS = {
-    ("monitoring.coreos.com", "PodMonitor"): "podMetricsEndpoints",
-    ("monitoring.coreos.com", "ServiceMonitor"): "endpoints",
-}
-_SELECTORS: Mapping[GroupKind, Sequence[_Selecting]] = {
-    ("policy", "PodDisruptionBudget"): (_Selecting("/spec/selector"),),
+_SELECTOR_FIELDS: Mapping[GroupKind, Sequence[_SelectorField]] = {
+    ("policy", "PodDisruptionBudget"): (_SelectorField("/spec/selector"),),
     ("networking.k8s.io", "NetworkPolicy"): (
-        _Selecting("/spec/podSelector"),
-        _Selecting("/spec/ingress/*/from/*/podSelector"),
-        _Selecting("/spec/egress/*/to/*/podSelector"),
-        _Selecting("/spec/ingress/*/from/*/namespaceSelector", [NAMESPACE]),
-        _Selecting("/spec/egress/*/to/*/namespaceSelector", [NAMESPACE]),
+        _SelectorField("/spec/podSelector"),
+        _SelectorField("/spec/ingress/*/from/*/podSelector"),
+        _SelectorField("/spec/egress/*/to/*/podSelector"),
+        _SelectorField("/spec/ingress/*/from/*/namespaceSelector", [NAMESPACE]),
+        _SelectorField("/spec/egress/*/to/*/namespaceSelector", [NAMESPACE]),
     ),
-    **dict.fromkeys(ROLLING_KINDS, (_Selecting(f"{_REQUIRED_AFFINITY}/*/labelSelector"),)),
-    ("monitoring.coreos.com", "PodMonitor"): (_Selecting("/spec/selector"),),
-    ("monitoring.coreos.com", "ServiceMonitor"): (_Selecting("/spec/selector", [SERVICE]),),
+    **dict.fromkeys(ROLLING_KINDS, (_SelectorField(f"{_REQUIRED_AFFINITY}/*/labelSelector"),)),
+    POD_MONITOR: (_SelectorField("/spec/selector"),),
+    SERVICE_MONITOR: (_SelectorField("/spec/selector", [SERVICE]),),
 }
 
 
 def check_service_selectors(cluster: Transition) -> Iterator[RawFinding]:
-    """Find Services that had running pods, and select none afterwards."""
+    """Find Services that had running pods, and select none afterwards.
+
+        labels: {app: backend}  # pod template: was `api`
+        selector: {app: api}    # Service
+
+    The Service has no endpoints, so connections to it fail.
+    """
     for old, service in cluster.list_lasting(SERVICE):
-        selector = get_map(service.value, "spec", "selector")
-        before = [item for item in list_backends(cluster.before, old) if not item.is_idle]
-        if not (before and selector) or list_backends(cluster.after, service):
+        selector = get_map(service.value, *_SELECTOR)
+        old_backends = [
+            backend for backend in list_backends(cluster.before, old) if not backend.is_idle
+        ]
+        if not old_backends or not selector or list_backends(cluster.after, service):
             continue
-        if is_unresolved(selector) or _has_unresolved_labels(cluster, before):
+        if is_unresolved(selector) or _has_unresolved_labels(cluster, old_backends):
             continue
-        message = f"The selector of {service} no longer matches {join_objects(before)}"
-        is_certain = not may_exist_elsewhere(
-            cluster, service.identity.namespace, list(find_strings(selector))
-        )
-        message += ", so it has no endpoints" if is_certain else ", or any other known pod"
-        severity = Severity.BREAKS if is_certain else Severity.NOTE
-        cause = service if cluster.is_changed(service) else before[0]
-        yield service.report(severity, Check.EMPTY_SELECTOR, ("spec", "selector"), message, cause)
+
+        message = f"The selector of {service} no longer matches {join_objects(old_backends)}"
+        if may_exist_elsewhere(cluster, service.identity.namespace, list(find_strings(selector))):
+            severity = Severity.NOTE
+            message += ", or any other known pod"
+        else:
+            severity = Severity.BREAKS
+            message += ", so it has no endpoints"
+        cause = service if cluster.is_changed(service) else old_backends[0]
+        yield service.report(severity, Check.EMPTY_SELECTOR, _SELECTOR, message, cause=cause)
 
 
 def check_new_services(cluster: Transition) -> Iterator[RawFinding]:
-    """Find new Services that select nothing, next to a workload that they were meant for."""
-    for service in (item for item in cluster.added if item.identity.group_kind == SERVICE):
-        selector, namespace = get_map(service.value, "spec", "selector"), service.identity.namespace
-        is_alias = get_map(service.value, "spec").get("type") == "ExternalName"
-        if is_alias or list_backends(cluster.after, service, tuple(POD_PATHS)):
+    """Find new Services that select nothing, although a workload has their name or similar labels.
+
+        labels: {app: storefront}   # pod template
+        selector: {app: storefrnt}  # new Service
+
+    The Service has no endpoints. That breaks traffic only if an existing route switches to it.
+    """
+    for service in cluster.added:
+        if service.identity.group_kind != SERVICE:
             continue
-        for item in cluster.after.select(namespace, {}, SERVING_KINDS) if selector else ():
-            labels = item.selectable_labels
-            wrong = [key for key, value in selector.items() if labels.get(key) != value]
-            has_typo = all(is_typo(str(selector[key]), str(labels.get(key, ""))) for key in wrong)
-            is_namesake = item.identity.name == service.identity.name
-            if (has_typo or is_namesake) and not is_unresolved([selector, labels]):
-                label = f"{wrong[0]}: {selector[wrong[0]]}"
-                message = f"The selector of {service} matches no known pod: {item} lacks `{label}`"
-                is_certain = has_typo and _takes_over_traffic(cluster, service)
-                severity = Severity.BREAKS if is_certain else Severity.NOTE
-                yield service.report(severity, Check.EMPTY_SELECTOR, ("spec", "selector"), message)
-                break
+        selector = _read_service_selector(service)
+        if not selector or list_backends(cluster.after, service, _WORKLOAD_KINDS):
+            continue
+
+        for workload in cluster.after.select(service.identity.namespace, {}, SERVING_KINDS):
+            labels = workload.selectable_labels
+            wrong_keys = [key for key, value in selector.items() if labels.get(key) != value]
+            has_typo = all(
+                is_typo(str(selector[key]), str(labels.get(key, ""))) for key in wrong_keys
+            )
+            is_intended = has_typo or workload.identity.name == service.identity.name
+            if not is_intended or is_unresolved([selector, labels]):
+                continue
+
+            label = f"{wrong_keys[0]}: {selector[wrong_keys[0]]}"
+            message = f"The selector of {service} matches no known pod: {workload} lacks `{label}`"
+            is_certain = has_typo and takes_over_traffic(cluster, service)
+            severity = Severity.BREAKS if is_certain else Severity.NOTE
+            yield service.report(severity, Check.EMPTY_SELECTOR, _SELECTOR, message)
+            break
+
+
+def check_added_backends(cluster: Transition) -> Iterator[RawFinding]:
+    """Find Services that start to select another workload, beside an existing backend.
+
+    Example: copy Deployment/api to `worker`, and keep the pod label `app: api`. Service/api then
+    sends some of its requests to the workers.
+    """
+    for old, service in cluster.list_lasting(SERVICE):
+        old_backends = set(list_backends(cluster.before, old, _WORKLOAD_KINDS))
+        backends = list_backends(cluster.after, service, _WORKLOAD_KINDS)
+        added = [new for new in backends if new not in old_backends and not new.is_hook]
+        if added and old_backends.intersection(backends):
+            message = f"{service} now also selects the pods of {join_objects(added)}"
+            cause = service if cluster.is_changed(service) else added[0]
+            yield service.report(
+                Severity.NOTE, Check.WIDER_SELECTOR, _SELECTOR, message, cause=cause
+            )
 
 
 def check_other_selectors(cluster: Transition) -> Iterator[RawFinding]:
-    """Find budgets, policies and monitors that select nothing, although their objects remain."""
-    for kind, fields in _SELECTORS.items():
-        for old, item in cluster.list_lasting(kind):
-            for pointer, kinds in fields:
-                yield from _check_selector(cluster, old, item, pointer, kinds)
+    """Find selectors in `_SELECTOR_FIELDS` that match nothing, although their old matches remain.
+
+        labels: {app: backend}               # pod template: was `api`
+        selector: {matchLabels: {app: api}}  # PodDisruptionBudget
+
+    The budget no longer protects the pods. Likewise, a policy or a monitor no longer covers them.
+    """
+    for kind, fields in _SELECTOR_FIELDS.items():
+        for old, new in cluster.list_lasting(kind):
+            for field in fields:
+                yield from _check_selector_field(cluster, old, new, field)
 
 
-def _check_selector(
-    cluster: Transition,
-    old: ClusterObject,
-    item: ClusterObject,
-    pointer: str,
-    kinds: Sequence[GroupKind],
+def _check_selector_field(
+    cluster: Transition, old: ClusterObject, new: ClusterObject, field: _SelectorField
 ) -> Iterator[RawFinding]:
-    namespace = item.identity.namespace
-    paths, old_paths = (list(find_by_pointer(side.value, pointer)) for side in (item, old))
-    for path in paths if paths == old_paths else ():  # otherwise, the rules can't be paired
-        selector, old_selector = get_at(item.value, path), get_at(old.value, path)
-        if not isinstance(selector, dict) or not isinstance(old_selector, dict):
+    namespace = new.identity.namespace
+    for path, old_selector, selector in _pair_selectors(old, new, field):
+        old_matches = cluster.before.select(namespace, old_selector, field.selected_kinds)
+        if not old_matches or cluster.after.select(namespace, selector, field.selected_kinds):
             continue
-        rule = get_at(item.value, path[:-1])
-        selects_in_other_namespaces = "namespaceSelector" in rule or "namespaces" in rule
-        if (selects_in_other_namespaces and NAMESPACE not in kinds) or is_unresolved(selector):
-            continue
-        before = cluster.before.select(namespace, old_selector, kinds)
-        if not before or cluster.after.select(namespace, selector, kinds):
-            continue
-        successors = filter(None, (find_successor(cluster, other) for other in before))
-        covered = _list_covered(cluster, item, pointer, kinds)
-        lost = [other for other in successors if other not in covered]
+
+        successors = filter(None, (find_successor(cluster, match) for match in old_matches))
+        still_selected = _list_still_selected(cluster, new, field)
+        lost = [successor for successor in successors if successor not in still_selected]
         if not lost or _has_unresolved_labels(cluster, lost):
             continue
+
+        # An edited selector may be aimed at a Namespace or at pods outside the manifests.
         is_edited = selector != old_selector
-        may_match_unseen_objects = is_edited and (
-            NAMESPACE in kinds
+        may_match_elsewhere = is_edited and (
+            NAMESPACE in field.selected_kinds
             or may_exist_elsewhere(cluster, namespace, list(find_strings(selector)))
         )
-        severity = Severity.NOTE if may_match_unseen_objects else Severity.BREAKS
-        message = f"A selector of {item} no longer matches {join_objects(lost)}"
-        yield item.report(
-            severity, Check.EMPTY_SELECTOR, path, message, item if is_edited else lost[0]
-        )
+        severity = Severity.NOTE if may_match_elsewhere else Severity.BREAKS
+        message = f"A selector of {new} no longer matches {join_objects(lost)}"
+        cause = new if is_edited else lost[0]
+        yield new.report(severity, Check.EMPTY_SELECTOR, path, message, cause=cause)
+
+
+def _pair_selectors(
+    old: ClusterObject, new: ClusterObject, field: _SelectorField
+) -> Iterator[tuple[FieldPath, KubeObject, KubeObject]]:
+    """Yield the path, the old value and the new value of each selector that can be evaluated."""
+    paths = list(find_by_pointer(new.value, field.pointer))
+    if paths != list(find_by_pointer(old.value, field.pointer)):
+        return  # rules were added or removed, so they can't be paired by position
+
+    for path in paths:
+        old_selector = get_at(old.value, path)
+        new_selector = get_at(new.value, path)
+        if not isinstance(old_selector, dict) or not isinstance(new_selector, dict):
+            continue
+
+        rule = get_at(new.value, path[:-1])
+        has_other_namespaces = "namespaceSelector" in rule or "namespaces" in rule
+        if has_other_namespaces and NAMESPACE not in field.selected_kinds:
+            continue  # pods and Services are looked up only in the object's own namespace
+        if not is_unresolved(new_selector):
+            yield path, old_selector, new_selector
+
+
+def _list_still_selected(
+    cluster: Transition, subject: ClusterObject, field: _SelectorField
+) -> set[ClusterObject]:
+    """Return the matches of all rules of `subject`, and of changed objects that may replace it."""
+    namespace = subject.identity.namespace
+    selected = set[ClusterObject]()
+    for peer in cluster.after.list_kind(subject.identity.group_kind):
+        may_replace_subject = cluster.is_changed(peer) and peer.identity.namespace == namespace
+        if peer != subject and not may_replace_subject:
+            continue
+
+        for path in find_by_pointer(peer.value, field.pointer):
+            selector = get_at(peer.value, path)
+            if isinstance(selector, dict):
+                selected.update(cluster.after.select(namespace, selector, field.selected_kinds))
+    return selected
 
 
 def check_selected_versions(cluster: Transition) -> Iterator[RawFinding]:
-    """Find objects of any kind that still select pods by a version label that changes."""
-    findings = []
-    for old, workload, _ in cluster.updates:
-        before, after = old.selectable_labels, workload.selectable_labels
-        versions = {
-            key: value
-            for key, value in after.items()
-            if key.lower().endswith(("version", "chart")) and before.get(key, value) != value
-        }
-        if not (workload.pod and versions):
+    """Find objects of any kind that still select pods by a version label that changes.
+
+        labels: {version: v2}               # pod template: was v1
+        subsets: [{labels: {version: v1}}]  # Istio's DestinationRule
+
+    The subset no longer has these pods. The selectors are guessed from field names, so this is a
+    note, and is dropped if one of the exact checks reports the same object.
+    """
+    findings: list[RawFinding] = []
+    for old, new, _ in cluster.updates:
+        if new.pod:
+            findings.extend(_find_outdated_selectors(cluster.after, old, new))
+    if not findings:
+        return
+
+    exact_findings = (*check_service_selectors(cluster), *check_other_selectors(cluster))
+    reported = {finding.subject for finding in exact_findings}
+    yield from (finding for finding in findings if finding.subject not in reported)
+
+
+def _find_outdated_selectors(
+    head: ClusterState, old: ClusterObject, new: ClusterObject
+) -> Iterator[RawFinding]:
+    """Find selectors that stop matching a workload because of its version labels alone."""
+    old_labels = old.selectable_labels
+    bumped_labels = old_labels | {
+        key: value
+        for key, value in new.selectable_labels.items()
+        if key in old_labels and key.lower().endswith(("version", "chart"))
+    }
+    if bumped_labels == old_labels:
+        return
+
+    for subject in head.objects.values():
+        if subject.pod or subject.identity.namespace not in ("", new.identity.namespace):
             continue
-        for item in cluster.after.objects.values():
-            if item.pod or item.identity.namespace not in ("", workload.identity.namespace):
-                continue
-            for path, selector in _find_selectors(item.value.get("spec"), ("spec",)):
-                still_matches = matches_selector(selector, before | versions)
-                if matches_selector(selector, before) and not still_matches:
-                    message = f"{item} still selects the old version label of {workload}"
-                    check = Check.EMPTY_SELECTOR
-                    findings.append(item.report(Severity.NOTE, check, path, message, workload))
-    if findings:
-        others = (*check_service_selectors(cluster), *check_other_selectors(cluster))
-        reported = {finding.subject for finding in others}
-        yield from (finding for finding in findings if finding.subject not in reported)
+        for path, selector in _guess_selectors(subject.value.get("spec"), ("spec",)):
+            did_match = matches_selector(selector, old_labels)
+            if did_match and not matches_selector(selector, bumped_labels):
+                message = f"{subject} still selects the old version label of {new}"
+                yield subject.report(Severity.NOTE, Check.EMPTY_SELECTOR, path, message, cause=new)
 
 
-def _find_selectors(value: object, path: FieldPath) -> Iterator[tuple[FieldPath, KubeObject]]:
-    """Yield the maps whose key says that they select by labels, such as a subset's of Istio."""
+def _guess_selectors(value: object, path: FieldPath) -> Iterator[tuple[FieldPath, KubeObject]]:
+    """Yield the maps at any depth that look like label selectors, each with its path.
+
+    Metadata, Helm values and CRD schemas are skipped: their `labels` don't select anything.
+    """
     key = str(path[-1]).lower()
     if isinstance(value, list):
         for index, element in enumerate(value):
-            yield from _find_selectors(element, (*path, index))
+            yield from _guess_selectors(element, (*path, index))
     elif isinstance(value, dict) and not key.endswith(("metadata", "values", "schema")):
         if value.keys() & {"matchLabels", "matchExpressions"}:
             yield path, value
@@ -186,204 +290,44 @@ def _find_selectors(value: object, path: FieldPath) -> Iterator[tuple[FieldPath,
         if key.endswith(("selector", "labels")):
             yield path, {"matchLabels": value}
         for name, child in value.items():
-            yield from _find_selectors(child, (*path, name))
-
-
-def find_successor(cluster: Transition, old: ClusterObject) -> ClusterObject | None:
-    """Return an object's proposed version. For a workload, it may be a new one with its images."""
-    siblings = (item for item in cluster.added if item.identity.scope == old.identity.scope)
-    renamed = (
-        item for item in siblings if old.pod and list_images(item.pod) == list_images(old.pod)
-    )
-    return cluster.after.objects.get(old.identity) or next(renamed, None)
-
-
-def _list_covered(
-    cluster: Transition, item: ClusterObject, pointer: str, kinds: Sequence[GroupKind]
-) -> set[ClusterObject]:
-    """Return the objects that are still selected after the change.
-
-    That can be by any rule of `item`, or by a changed object of its kind, which may replace it.
-    """
-    covered: set[ClusterObject] = set()
-    for peer in cluster.after.list_kind(item.identity.group_kind):
-        may_replace_item = cluster.is_changed(peer) and peer.identity.scope == item.identity.scope
-        if peer != item and not may_replace_item:
-            continue
-        for path in find_by_pointer(peer.value, pointer):
-            selector = get_at(peer.value, path)
-            if isinstance(selector, dict):
-                covered.update(cluster.after.select(item.identity.namespace, selector, kinds))
-    return covered
-
-
-def check_added_backends(cluster: Transition) -> Iterator[RawFinding]:
-    """Find Services that start to send traffic to a second workload."""
-    for old, service in cluster.list_lasting(SERVICE):
-        before = {item.identity for item in list_backends(cluster.before, old, tuple(POD_PATHS))}
-        after = list_backends(cluster.after, service, tuple(POD_PATHS))
-        added = [item for item in after if item.identity not in before and not item.is_hook]
-        if added and any(item.identity in before for item in after):
-            message = f"{service} now also selects the pods of {join_objects(added)}"
-            cause = service if cluster.is_changed(service) else added[0]
-            path = ("spec", "selector")
-            yield service.report(Severity.NOTE, Check.WIDER_SELECTOR, path, message, cause)
-
-
-def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
-    """Find ports of Services that led to a port of their pods, and no longer do.
-
-    A pod can listen on a number that it doesn't declare, so a number needs more evidence.
-    """
-    for old, service in cluster.list_lasting(SERVICE):
-        before, after = list_backends(cluster.before, old), list_backends(cluster.after, service)
-        if not (after and any(map(cluster.is_changed, (service, *after)))):
-            continue
-        old_ports, ports = _list_declared_ports(before), _list_declared_ports(after)
-        old_targets = _list_target_ports(old)
-        for index, (key, target) in enumerate(_list_target_ports(service).items()):
-            worked_before = old_targets.get(key, target) in old_ports
-            if not worked_before or target in ports or is_unresolved([target, *ports]):
-                continue
-            is_renumbered = any(port.isdigit() for port in ports - old_ports)
-            has_same_pods = not any(map(cluster.is_changed, after))
-            if target.isdigit() and not (is_renumbered or has_same_pods):
-                continue
-            if any(mentions_port(item.pod, target) for item in after):
-                continue
-            names = join_objects(after)
-            message = f"{service} targets port `{target}`, which {names} doesn't have"
-            path = ("spec", "ports", index, "targetPort")
-            cause = service if has_same_pods else next(filter(cluster.is_changed, after))
-            severity = Severity.NOTE if cluster.input.lacks_related_sources else Severity.BREAKS
-            yield service.report(severity, Check.MISSING_KEY_OR_PORT, path, message, cause)
-
-
-def check_new_target_ports(cluster: Transition) -> Iterator[RawFinding]:
-    """Find new Services that target an unknown name, or none of the numbers that pods declare."""
-    for service in (item for item in cluster.added if item.identity.group_kind == SERVICE):
-        backends = list_backends(cluster.after, service)
-        ports = _list_declared_ports(backends)
-        targets = list(_list_target_ports(service).values())
-        if not backends or is_unresolved([*targets, *ports]):
-            continue
-        has_working_port = not ports.isdisjoint(targets)
-        for index, target in enumerate(targets):
-            # A pod can listen on a number that it doesn't declare. That is likely if it declares
-            # none at all, or if another port of the Service fits.
-            may_listen = target.isdigit() and (has_working_port or not ports)
-            if target in ports or may_listen or any(mentions_port(b.pod, target) for b in backends):
-                continue
-            message = f"{service} targets port `{target}`, which {backends[0]} doesn't declare"
-            is_certain = not has_working_port and not target.isdigit()
-            is_certain = is_certain and _takes_over_traffic(cluster, service)
-            severity = Severity.BREAKS if is_certain else Severity.NOTE
-            path = ("spec", "ports", index, "targetPort")
-            yield service.report(severity, Check.MISSING_KEY_OR_PORT, path, message)
-
-
-def check_protocols(cluster: Transition) -> Iterator[RawFinding]:
-    """Find ports of Services whose protocol no longer is that of their pods.
-
-    That breaks a port that is targeted by its name. A number may still work, so it gets a note.
-    """
-    for old, service in cluster.list_lasting(SERVICE):
-        before, after = list_backends(cluster.before, old), list_backends(cluster.after, service)
-        working_targets = {
-            target
-            for (_, protocol), target in _list_target_ports(old).items()
-            if protocol in _list_protocols(before, target)
-        }
-        ports = _list_target_ports(service)
-        for index, ((_, protocol), target) in enumerate(ports.items()):
-            declared = _list_protocols(after, target)
-            is_served = any(
-                other_target == target and other_protocol in declared
-                for (_, other_protocol), other_target in ports.items()
-            )
-            if target not in working_targets or not declared or is_served:
-                continue
-            if is_unresolved([protocol, *declared]):
-                continue
-            message = f"{service} sends {protocol} to port `{target}` of {join_objects(after)}"
-            message += f", which is for {min(declared)}"
-            severity = Severity.NOTE if target.isdigit() else Severity.BREAKS
-            cause = service if cluster.is_changed(service) else after[0]
-            path = ("spec", "ports", index, "protocol")
-            yield service.report(severity, Check.MISSING_KEY_OR_PORT, path, message, cause)
-
-
-def check_monitored_ports(cluster: Transition) -> Iterator[RawFinding]:
-    """Find monitors that scrape a named port which their Services or pods no longer have."""
-    for kind, key in _MONITORS.items():
-        for old, item in cluster.list_lasting(kind):
-            before, after = (
-                _list_monitored(*side) for side in ((cluster.before, old), (cluster.after, item))
-            )
-            old_ports, ports = (
-                {port for other in side for port in list_ports(other.pod) | list_parts(other)}
-                for side in (before, after)
-            )
-            for path in find_by_pointer(item.value, f"/spec/{key}/*/port") if after else ():
-                port = str(get_at(item.value, path))
-                if port in old_ports - ports and not is_unresolved(list(ports)):
-                    message = f"{item} scrapes port `{port}`, which {after[0]} no longer has"
-                    check = Check.MISSING_KEY_OR_PORT
-                    yield item.report(Severity.BREAKS, check, path, message, after[0])
-
-
-def _list_monitored(snapshot: ClusterState, monitor: ClusterObject) -> list[ClusterObject]:
-    (field,) = _SELECTORS[monitor.identity.group_kind]
-    selector = get_map(monitor.value, "spec", "selector")
-    return snapshot.select(monitor.identity.namespace, selector, field.kinds)
+            yield from _guess_selectors(child, (*path, name))
 
 
 def list_backends(
-    snapshot: ClusterState, service: ClusterObject, kinds: Sequence[GroupKind] = SERVING_KINDS
+    state: ClusterState, service: ClusterObject, kinds: Sequence[GroupKind] = SERVING_KINDS
 ) -> list[ClusterObject]:
-    """Return the workloads whose pods a Service selects."""
-    selector = get_map(service.value, "spec", "selector")
-    if not selector or get_map(service.value, "spec").get("type") == "ExternalName":
+    """Return the workloads whose pods a Service selects. By default, Jobs don't count."""
+    selector = _read_service_selector(service)
+    if not selector:
         return []
-    return snapshot.select(service.identity.namespace, {"matchLabels": selector}, kinds)
+    return state.select(service.identity.namespace, {"matchLabels": selector}, kinds)
 
 
-def _list_declared_ports(workloads: Iterable[ClusterObject]) -> set[str]:
-    return {port for workload in workloads for port in list_ports(workload.pod)}
+def _read_service_selector(service: ClusterObject) -> KubeObject:
+    if get_field(service.value, "spec", "type") == "ExternalName":
+        return {}  # Kubernetes ignores the selector of a DNS alias
+    return get_map(service.value, *_SELECTOR)
 
 
-def _list_target_ports(service: ClusterObject) -> dict[tuple[str, str], str]:
-    """Map the number and protocol of each port to its target."""
-    return {
-        (str(port.get("port")), read_protocol(port)): str(
-            port.get("targetPort") or port.get("port")
-        )
-        for port in get_maps(service.value, "spec", "ports")
-    }
+def list_monitored(state: ClusterState, monitor: ClusterObject) -> list[ClusterObject]:
+    """Return the workloads that a PodMonitor selects, or the Services of a ServiceMonitor."""
+    (field,) = _SELECTOR_FIELDS[monitor.identity.group_kind]
+    selector = get_map(monitor.value, *_SELECTOR)
+    return state.select(monitor.identity.namespace, selector, field.selected_kinds)
 
 
-def _list_protocols(workloads: Sequence[ClusterObject], target: str) -> set[str]:
-    """Return the protocols for which the workloads declare the port with this name or number."""
-    containers = (container for item in workloads for _, container in list_containers(item.pod))
-    ports = (port for container in containers for port in get_maps(container, "ports"))
-    return {
-        read_protocol(port)
-        for port in ports
-        if target in (port.get("name"), str(port.get("containerPort")))
-    }
-
-
-def _takes_over_traffic(cluster: Transition, service: ClusterObject) -> bool:
-    """Return whether an existing route or webhook leaves a known Service for this one."""
-    for old, item, _ in cluster.updates:
-        targets = {link.path: link.target for link in list_links(old)}
-        paths = (link.path for link in list_links(item) if link.target == service.address)
-        previous = {targets[path] for path in paths if path in targets} - {service.address}
-        if any(map(cluster.before.find, previous)):
+def takes_over_traffic(cluster: Transition, service: ClusterObject) -> bool:
+    """Return whether an existing route or webhook switches from a known Service to this one."""
+    for old, new, _ in cluster.updates:
+        old_targets = {link.path: link.target for link in list_links(old)}
+        paths = (link.path for link in list_links(new) if link.target == service.address)
+        replaced = {old_targets[path] for path in paths if path in old_targets} - {service.address}
+        if any(map(cluster.before.find, replaced)):
             return True
     return False
 
 
 def _has_unresolved_labels(cluster: Transition, objects: Sequence[ClusterObject]) -> bool:
-    successors = (cluster.after.objects.get(item.identity) for item in objects)
-    return any(item and is_unresolved(item.selectable_labels) for item in successors)
+    """Return whether the new version of any of these objects has a variable in its labels."""
+    successors = (cluster.after.objects.get(resource.identity) for resource in objects)
+    return any(resource and is_unresolved(resource.selectable_labels) for resource in successors)

@@ -1,0 +1,132 @@
+"""Checks for objects and Helm releases that a change pushes over a size limit.
+
+Source: the Kubernetes docs, "ConfigMaps" and "Annotations".
+"""
+
+import json
+import zlib
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition
+from foretell.model.finding import Check, Severity
+from foretell.text.nested import get_map
+
+_MAX_DATA_BYTES = 1024**2
+_MAX_ANNOTATION_BYTES = 256 * 1024
+_RISKY_RELEASE_BYTES = _MAX_DATA_BYTES // 2
+"""Only the manifests are measured. Helm also stores the chart, which often doubles the size."""
+_SMALL_RELEASE_BYTES = _MAX_DATA_BYTES // 4
+"""Manifests up to this size stay below both limits even without compression."""
+
+
+def check_data_size(cluster: Transition) -> Iterator[RawFinding]:
+    """Find ConfigMaps and Secrets that grow beyond 1 MiB.
+
+    Example: a file in a ConfigMap grows from 280 kB to 1.1 MB. The API server refuses the update.
+    """
+    for old, new in cluster.list_written():
+        old_size = _measure_data(old) if old else 0
+        if old_size <= _MAX_DATA_BYTES < _measure_data(new):
+            message = f"{new} has more than 1 MiB of data"
+            yield new.report(Severity.FAILS, Check.TOO_LARGE, ("data",), message)
+
+
+def _measure_data(config: ClusterObject) -> int:
+    """Return the decoded size of the values in a ConfigMap or Secret, or 0 for other kinds."""
+    if config.identity.group_kind not in (("", "ConfigMap"), ("", "Secret")):
+        return 0
+
+    size = 0
+    for field in ("data", "binaryData"):
+        is_base64 = config.identity.kind == "Secret" or field == "binaryData"
+        for text in map(str, get_map(config.value, field).values()):
+            if is_base64:
+                size += len(text.rstrip("=")) * 3 // 4  # 4 characters encode 3 bytes
+            else:
+                size += len(text.encode(errors="replace"))
+    return size
+
+
+def check_annotation_size(cluster: Transition) -> Iterator[RawFinding]:
+    """Find objects that outgrow the annotation in which client-side apply keeps a copy of them.
+
+    Example: a ConfigMap grows to 280 kB, and Argo CD applies it without `ServerSideApply=true`.
+    The API server refuses it, because annotations are limited to 256 KiB.
+    """
+    for old, new in cluster.list_written():
+        if len(_encode(new.value)) <= _MAX_ANNOTATION_BYTES:
+            continue
+        if old and len(_encode(old.value)) > _MAX_ANNOTATION_BYTES:
+            continue
+        is_client_side = new.is_applied_client_side  # None if the deploying tool is unknown
+        if is_client_side is False:
+            continue
+
+        message = f"{new} is too large for the annotation of client-side apply (256 KiB)"
+        severity = Severity.FAILS if is_client_side else Severity.NOTE
+        yield new.report(severity, Check.TOO_LARGE, ("metadata", "annotations"), message)
+
+
+def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
+    """Find Helm releases that outgrow the Secret in which Helm stores them.
+
+    Example: a chart gets a fourth ConfigMap with 210 kB of incompressible data. Each is valid, but
+    the encoded release exceeds 1 MiB, so the upgrade fails.
+    """
+    for deployer, objects in _group_by_helm_release(cluster.declared).items():
+        changed = next(filter(cluster.is_changed, objects), None)
+        if changed is None:
+            continue
+        size = _measure_release(objects)
+        if size <= _RISKY_RELEASE_BYTES:
+            continue
+
+        exceeded_limit = _MAX_DATA_BYTES if size > _MAX_DATA_BYTES else _RISKY_RELEASE_BYTES
+        old_objects = filter(None, (cluster.before.objects.get(new.identity) for new in objects))
+        if _measure_release(old_objects) > exceeded_limit:
+            continue
+
+        is_certain = size > _MAX_DATA_BYTES and deployer is not None
+        subject = "A Helm release" if deployer is None else "The Helm release"
+        verb = "exceeds" if is_certain else "may exceed"
+        message = f"{subject} with {changed} {verb} the 1 MiB that Helm can store"
+        severity = Severity.FAILS if is_certain else Severity.NOTE
+        yield changed.report(severity, Check.TOO_LARGE, (), message)
+
+
+def _group_by_helm_release(
+    objects: Iterable[ClusterObject],
+) -> dict[str | None, list[ClusterObject]]:
+    """Group objects by their deployer, such as a HelmRelease. None stands for an unknown one."""
+    groups = defaultdict[str | None, list[ClusterObject]](list)
+    for resource in objects:
+        if resource.application is None:
+            continue  # rendered only as context for the checks
+        if resource.identity.kind == "CustomResourceDefinition":
+            continue  # it may be in a subchart, and then isn't necessarily stored
+
+        release = resource.release
+        if release is None:
+            groups[None].append(resource)
+        elif release.deployer_rules.runs_helm:
+            groups[release.deployer].append(resource)
+    return groups
+
+
+def _measure_release(objects: Iterable[ClusterObject]) -> int:
+    """Estimate the stored size of manifests: compressed JSON, in base64. A small one counts as 0.
+
+    Mirrors `encodeRelease` in pkg/storage/driver/util.go (Helm 3.19.0 and 4.2.0).
+    """
+    content = b"".join(_encode(resource.value) for resource in objects)
+    if len(content) <= _SMALL_RELEASE_BYTES:
+        return 0
+    compressed = zlib.compress(content, zlib.Z_BEST_COMPRESSION)
+    return len(compressed) * 4 // 3  # 4 characters encode 3 bytes
+
+
+def _encode(value: KubeObject) -> bytes:
+    text = json.dumps(value, separators=(",", ":"), ensure_ascii=False, default=str)
+    return text.encode(errors="replace")
