@@ -142,11 +142,12 @@ def _read_helm_step(annotations: KubeObject, *, is_upgrade: bool) -> _Step | Non
 
 
 def _read_argo_step(annotations: KubeObject) -> _Step | None:
+    """Mirrors the table of Helm hooks in docs/user-guide/helm.md (Argo CD 3.5.13)."""
     return _parse_step(
         hooks=str(annotations.get("argocd.argoproj.io/hook", annotations.get(_HELM_HOOK, ""))),
         weight=annotations.get("argocd.argoproj.io/sync-wave", annotations.get(_HELM_WEIGHT)),
         pre=["PreSync", "pre-install", "pre-upgrade"],
-        post=["PostSync", "post-install"],
+        post=["PostSync", "post-install", "post-upgrade"],
     )
 
 

@@ -52,6 +52,7 @@ def owning(
         (ARGO, {"argocd.argoproj.io/hook": "PreSync"}, {WAVE: "-5"}, BREAKS),
         (ARGO, {HOOK: "pre-install"}, {}, BREAKS),
         (ARGO, {}, {WAVE: "1"}, BREAKS),
+        (ARGO, {}, {HOOK: "post-upgrade"}, BREAKS),
         (ARGO, {}, {}, []),
         (FLUX, {HOOK: "pre-upgrade"}, {}, []),
     ],
