@@ -320,3 +320,27 @@ async def test_templates_for_helmfile_before_version_1_are_evaluated(planner: Pl
     edit = {"helmfile.yaml": text.replace("web.yaml.gotmpl", "plain.yaml"), "plain.yaml": "a: 1"}
     done = await plan(planner, {"helmfile.yaml": text}, edit, path="helmfile.yaml")
     assert done.changed_files == ("helmfile.yaml", "plain.yaml")
+
+
+async def test_set_counts_for_a_release_with_unreadable_values(planner: Planner) -> None:
+    old, new = (
+        helmfile(release(values=["two.yaml"], set=[{"name": "a", "value": value}]))
+        for value in ("old", "new")
+    )
+    done = await plan(planner, {**old, "two.yaml": "a: 1\n---\nb: 2"}, new)
+    assert done.results[0].has_changes is None
+
+
+async def test_environment_values_count_for_a_templated_patch(planner: Planner) -> None:
+    files = helmfile(release(values=[], strategicMergePatches=["web.yaml.gotmpl"]))
+    done = await plan(planner, files, LARGE)
+    assert done.results[0].has_changes is None
+
+
+async def test_the_environment_can_move_a_release_to_another_cluster(planner: Planner) -> None:
+    old, new = (
+        helmfile(release(values=[]), start=f"environments:\n  prod:\n    kubeContext: {name}\n")
+        for name in ("eu", "us")
+    )
+    done = await plan(planner, old, new)
+    assert done.results[0].has_changes

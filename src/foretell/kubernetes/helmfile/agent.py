@@ -143,7 +143,12 @@ class HelmfileAgent(ManifestsAgent):
                 tries_variables=tries_variables,
             )
         return await self.tools.isolation.run(
-            read_releases, build, checkout.root, checkout.path, namespace=config.namespace
+            read_releases,
+            build,
+            checkout.root,
+            checkout.path,
+            namespace=config.namespace,
+            environment=config.environment,
         )
 
 

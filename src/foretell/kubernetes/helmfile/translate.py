@@ -73,7 +73,9 @@ _NOT_SHOWN = (
 """The fields to leave out of a release's settings in the report."""
 
 
-def read_releases(build: Build, root: Path, path: str, *, namespace: str) -> ReleaseSet:
+def read_releases(
+    build: Build, root: Path, path: str, *, namespace: str, environment: str
+) -> ReleaseSet:
     """Return the releases of the helmfile at `path` in the checkout `root`.
 
     Args:
@@ -95,7 +97,12 @@ def read_releases(build: Build, root: Path, path: str, *, namespace: str) -> Rel
     features = set(build.features)
     for state in build.states:
         translator = _Translator(
-            reader, state, repositories, namespace, has_placeholders=bool(build.features)
+            reader,
+            state,
+            repositories,
+            namespace=namespace,
+            environment=environment,
+            has_placeholders=bool(build.features),
         )
         steps += translator.read_hooks(state.fields)
         steps += translator.read_unsupported_fields()
@@ -131,6 +138,7 @@ class _Translator:
     state: State
     repositories: Sequence[Fields]
     namespace: str
+    environment: str
     has_placeholders: bool
 
     def is_selected(self, release: Fields) -> bool:
@@ -174,7 +182,7 @@ class _Translator:
     def translate(self, entry: Fields) -> HelmfileRelease:
         """Translate an entry of `releases`. If it can't be rendered, its spec has the reason."""
         fields = Fields({**self.state.fields.get_map("helmDefaults").value, **entry.value})
-        release = self._identify(fields)
+        release = self._identify(fields, self._choose_kube_context(entry))
         if fields.value.get("installed") is False:
             return release
 
@@ -195,7 +203,7 @@ class _Translator:
                 spec = self._describe_failure(error, fields, settings, unreadable=None)
         return replace(release, spec=spec, settings=settings, unevaluated_steps=tuple(steps))
 
-    def _identify(self, fields: Fields) -> HelmfileRelease:
+    def _identify(self, fields: Fields, kube_context: str) -> HelmfileRelease:
         """Return a release without its chart. Top-level fields win, as in `ApplyOverrides`."""
         state = self.state.fields
         deployer = RenderedObject(
@@ -208,8 +216,14 @@ class _Translator:
             file=self.state.file,
             deployers=("",),  # no other object deploys it
         )
-        kube_context = state.get_str("kubeContext") or fields.get_str("kubeContext")
         return HelmfileRelease(deployer, kube_context, _read_deployer_rules(fields))
+
+    def _choose_kube_context(self, entry: Fields) -> str:
+        """Mirrors `getKubeContext`, after `ApplyOverrides`. Return "" for the current context."""
+        state = self.state.fields
+        environment = state.get_map("environments").get_map(self.environment)
+        candidates = (state, entry, environment, state.get_map("helmDefaults"))
+        return next(filter(None, (fields.get_str("kubeContext") for fields in candidates)), "")
 
     def _make_spec(self, fields: Fields, namespace: str, settings: Mapping[str, Any]) -> DeploySpec:
         source = self._read_source(fields, namespace, settings["values"])
@@ -228,7 +242,7 @@ class _Translator:
         settings: Mapping[str, Any],
         unreadable: UnreadableValues | None,
     ) -> UnevaluatedStep:
-        """Return the step for a release that can't be rendered, with all that could change it."""
+        """Return the step for a release that can't be rendered, with its settings and files."""
         path_fields = fields.pick(*_PATH_FIELDS)
         paths = self._find_paths(path_fields)
         values_digest = None
@@ -236,8 +250,15 @@ class _Translator:
             paths += unreadable.files
             values_digest = unreadable.digest
 
+        # `settings` lacks these if the values couldn't be merged.
+        set_entries = fields.pick("set", "setString")
+        # helmfile evaluates a patch such as `patch.yaml.gotmpl` with the environment's values.
+        has_templates = any(path.endswith(".gotmpl") for path in self._find_paths(path_fields))
+        environment = self.state.fields.value.get("renderedvalues") if has_templates else None
+
+        inputs = [path_fields, settings, values_digest, set_entries, environment]
+        fingerprint = digest("settings", encode(inputs))
         problem = make_problem(None, error, may_fail=bool(unreadable) and self.has_placeholders)
-        fingerprint = digest("settings", encode([path_fields, settings, values_digest]))
         return UnevaluatedStep(replace(problem, fingerprint=fingerprint), paths)
 
     def _read_file(self, name: str) -> bytes:
