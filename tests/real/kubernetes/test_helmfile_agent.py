@@ -11,7 +11,7 @@ import pytest
 
 from foretell.kubernetes.helmfile import agent
 from foretell.kubernetes.helmfile.agent import HelmfileAgent
-from foretell.kubernetes.helmfile.cli import Build
+from foretell.kubernetes.helmfile.build import Build
 from foretell.model.result import Done
 from foretell.reasons import Reason
 from foretell.system.settings import make_settings

@@ -125,8 +125,12 @@ async def _compare_and_check(
     if not (diff_config.has_findings and result.unmasked):
         return diff
 
-    before, after = (side.releases if side else () for side in (current, proposed))
-    application = ComparedApplication(result.resources, result.unmasked, "", after, before)
+    application = ComparedApplication(
+        result.resources,
+        result.unmasked,
+        releases=proposed.releases if proposed else (),
+        current_releases=current.releases if current else (),
+    )
     cluster = ClusterInput(
         [application],
         diff_config.settings,
@@ -158,12 +162,10 @@ def compare_renders(
     async def compare_with_ignore_rules() -> ManifestDiff:
         async with (
             open_compare_options(diff_config.settings) as (options, rules),
-            IgnoreRules() as deployer_rules,  # like Argo CD, don't warn if an expression fails
+            IgnoreRules() as argo_rules,  # like Argo CD, don't warn if an expression fails
         ):
             jq_filters = {
-                expression: deployer_rules.make_jq_filter(
-                    f"an ignore rule of {deployer}", expression
-                )
+                expression: argo_rules.make_jq_filter(f"an ignore rule of {deployer}", expression)
                 for expression, deployer in expressions.items()
             }
             # Use a thread: a jq `ignore` rule blocks while it waits for this event loop to run jq.

@@ -2,6 +2,8 @@
 
 A *target* is one application on one cluster. Its current and its proposed side each render to
 `Manifests`. A simple agent needs only `Manifests(text)`: the other fields refine the comparison.
+
+Results are cached, so a new field belongs in `Manifests.digest` or `compare._make_cache_key`.
 """
 
 from collections.abc import Collection, Mapping

@@ -4,7 +4,7 @@ A helmfile can run commands, and a pull request can edit it. So each revision ta
 
 1. `inputs.py` estimates the files that the helmfile reads, to skip it if none of them changes.
 2. `checkout_copy.py` copies the checkout, and `placeholders.py` edits the copy to need no commands.
-3. `cli.py` runs `helmfile build` on the copy, confined by `command.py`.
+3. `build.py` runs `helmfile build` on the copy, confined by `command.py`.
 4. `translate.py` turns its output into releases, and `sources.py` hands those to `gitops/`.
 
 Start reading at `agent.py`.

@@ -23,7 +23,7 @@ from foretell.kubernetes.gitops.agent import OpenSide
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.gitops.skipped import may_deploy_files
-from foretell.kubernetes.helmfile.cli import build_helmfile
+from foretell.kubernetes.helmfile.build import build_helmfile
 from foretell.kubernetes.helmfile.inputs import add_named_inputs
 from foretell.kubernetes.helmfile.releases import (
     NO_RELEASE,

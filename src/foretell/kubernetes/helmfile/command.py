@@ -1,7 +1,8 @@
 """Start `helmfile build` so that a hostile helmfile can do no harm.
 
 The kernel confines it: it can read only a copy of the checkout, open no socket, and start only
-helm. See docs/adr/0029-confine-helmfile-and-render-its-releases.md.
+helm. Without Landlock, it runs only if the user has allowed it to run unconfined.
+See docs/adr/0029-confine-helmfile-and-render-its-releases.md.
 """
 
 import os
@@ -74,7 +75,7 @@ class BuildCommand:
         return as_version_0, retried if retried.returncode == 0 else completed
 
     async def run(self, *arguments: str, variables: Iterable[str] = ()) -> CompletedProcess:
-        """Run helmfile, with each of the environment `variables` set to "true"."""
+        """Run helmfile again after `run_first`, with the environment `variables` set to "true"."""
         limits = Limits(
             self.timeout,
             MAX_MEMORY_BYTES,

@@ -52,6 +52,7 @@ _HARMLESS_OPTIONS = frozenset(
 )  # fmt: skip
 """The options of helm that neither change what it renders, nor start a tool."""
 _FOLLOWED_OPTIONS = frozenset({"--include-crds", "--no-hooks", "--skip-crds", "--skip-tests"})
+"""The options that only select which of the rendered objects are deployed."""
 
 
 def read_helm_options(release: Fields) -> set[str]:

@@ -30,25 +30,22 @@ _HELMFILE_SUFFIXES = (".yaml", ".yml", ".gotmpl")
 _CODE_SUFFIXES = (*_HELMFILE_SUFFIXES, ".tpl")
 _RELEASES = re.compile(rb"(?m)^releases:")
 _INCLUDES_ANY_FILE = re.compile(rb"(?m)helmfiles:|^bases:(?>[^\n{*]|\n(?![a-zA-Z]))*+[{*]")
-"""Matches where a helmfile may include another one whose name it doesn't spell out."""
+"""Matches `helmfiles:`, or `bases:` with a template or a wildcard, which may include any file."""
 _NAME = re.compile(r"[\w.-]++")
 
 
 def add_possible_inputs(reads: Reads, path: str) -> None:
     """Record the helmfile's directory, and all that its files name as `../…`, recursively."""
     start = reads.add(path) or ""
-    own_directory = start if os.path.isdir(reads.root / start) else posixpath.dirname(start)
-    _add_reachable_files(reads, start, own_directory, named_paths=None)
+    _Search(reads, start).run()
 
 
 def add_named_inputs(reads: Reads, path: str) -> None:
     """Like `add_possible_inputs`, but don't assume that a root helmfile reads all files."""
     start = reads.add(path) or ""
-    if "/" in start or not os.path.isfile(reads.root / start):
-        add_possible_inputs(reads, path)
-        return
-
-    _add_reachable_files(reads, start, own_directory="", named_paths=_NamedPaths(reads, start))
+    is_root_file = "/" not in start and os.path.isfile(reads.root / start)
+    named_paths = _NamedPaths(reads, start) if is_root_file else None
+    _Search(reads, start, named_paths).run()
 
 
 class _NamedPaths:
@@ -87,49 +84,67 @@ class _NamedPaths:
                 self.patterns.add(pattern)
 
     def _may_exist(self, pattern: str) -> bool:
+        """Return whether the root has an entry that starts like the path, as `app{{` for `apps`."""
         first_name = posixpath.normpath(pattern).partition("/")[0]
         return any(name.startswith(first_name.rstrip("{$*%?[")) for name in self._top_names)
 
 
-def _add_reachable_files(
-    reads: Reads, start: str, own_directory: str, named_paths: _NamedPaths | None
-) -> None:
-    # A path in a base or a values file is relative to the helmfile that uses it. So each reference
-    # is tried from every directory that may have a helmfile. "" refers to that directory itself.
-    directories = {own_directory}
-    references = {""}
-    words = {"default"}  # the possible names and namespaces of releases
-    other_helmfiles = _list_other_helmfiles(reads, start, own_directory)
+class _Search:
+    """Follows the paths in a helmfile's files, and records each file that they lead to.
 
-    visited = set[str]()
-    while True:
+    A path in a base or a values file is relative to the helmfile that uses it. So each reference is
+    tried from every directory that may have a helmfile.
+    """
+
+    def __init__(self, reads: Reads, start: str, named_paths: _NamedPaths | None = None) -> None:
+        self._reads = reads
+        self._named_paths = named_paths
+        self._home = start if os.path.isdir(reads.root / start) else posixpath.dirname(start)
+        self._other_helmfiles = _list_other_helmfiles(reads, start, self._home)
+
+        self._directories = {self._home}
+        self._references = {""}  # each directory itself
+        self._release_words = {"default"}  # the possible names and namespaces of releases
+
+    def run(self) -> None:
+        scanned = set[str]()
+        while new_files := self._record_files() - scanned:
+            for file in new_files:
+                self._scan(file)
+            scanned |= new_files
+
+    def _record_files(self) -> set[str]:
         patterns = {
-            posixpath.join(directory, name) for directory in directories for name in references
+            posixpath.join(directory, reference)
+            for directory in self._directories
+            for reference in self._references
         }
-        if named_paths:  # they take the place of the whole root directory
-            patterns = (patterns - {""}) | named_paths.patterns
-        files = {file for pattern in patterns for file in add_matching_files(reads, pattern, words)}
-        if files <= visited:
-            return
+        if self._named_paths:  # they take the place of the whole root directory
+            patterns = (patterns - {""}) | self._named_paths.patterns
 
-        for file in files - visited:
-            content = read_input(reads.root, file)
-            directory = posixpath.dirname(file)
-            may_be_helmfile = file.endswith(_HELMFILE_SUFFIXES) and "/templates/" not in file
-            if may_be_helmfile and _HAS_OWN_PATHS.search(content):
-                directories.add(directory)
-            if named_paths:
-                named_paths.add_file(file, may_be_helmfile=may_be_helmfile)
+        files = set[str]()
+        for pattern in patterns:
+            files.update(add_matching_files(self._reads, pattern, self._release_words))
+        return files
 
-            names_releases = b"releases:" in content or file.startswith(own_directory)
-            if may_be_helmfile and names_releases and file not in other_helmfiles:
-                words.update(_NAME.findall(content.decode(errors="replace")))
+    def _scan(self, file: str) -> None:
+        content = read_input(self._reads.root, file)
+        directory = posixpath.dirname(file)
+        may_be_helmfile = file.endswith(_HELMFILE_SUFFIXES) and "/templates/" not in file
+        if may_be_helmfile and _HAS_OWN_PATHS.search(content):
+            self._directories.add(directory)
+        if self._named_paths:
+            self._named_paths.add_file(file, may_be_helmfile=may_be_helmfile)
 
-            if b".." in content:
-                for name in list_references(content.decode(errors="replace")):
-                    relative_to_file = posixpath.join("/", directory, name)
-                    references.update((name, relative_to_file))
-        visited |= files
+        # The releases of an unrelated helmfile in the same directory must not widen the search.
+        names_releases = b"releases:" in content or file.startswith(self._home)
+        if may_be_helmfile and names_releases and file not in self._other_helmfiles:
+            self._release_words.update(_NAME.findall(content.decode(errors="replace")))
+
+        if b".." in content:
+            for reference in list_references(content.decode(errors="replace")):
+                relative_to_file = posixpath.join("/", directory, reference)
+                self._references.update((reference, relative_to_file))
 
 
 def _list_other_helmfiles(reads: Reads, start: str, directory: str) -> set[str]:

@@ -14,6 +14,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from foretell.kubernetes.helmfile.environment_secrets import move_secrets_to_values
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
 
 SECRET = f"{PLACEHOLDER_PREFIX}secret"
@@ -28,7 +29,8 @@ _LITERAL = (
 )
 """A string, character or comment, as in Go's text/template. Its text may be `}}`."""
 _ACTION = re.compile(rf"\{{\{{(?>{_LITERAL}|\\.|[^}}]|\}}(?!\}}))*+")
-"""Outside of a literal, Go refuses a backslash. It escapes the quotes of a template in YAML."""
+"""Matches an action up to its closing `}}`. A backslash skips the next character, because quotes
+are escaped if the template is inside a YAML string."""
 _FUNCTIONS = (
     r"requiredEnv|env|expandenv|exec|envExec|rand(?:AlphaNum|Alpha|Numeric|Ascii)|uuidv4|now"
     r"|tpl|fetchSecretValue|expandSecretRefs|getHostByName|randInt|randBytes|shuffle|ago"
@@ -54,17 +56,9 @@ _REFERENCE = re.compile(r"(?:secret)?ref\+(?=[\w%]{1,40}://)")
 _REFERENCED_FILE = re.compile(r"ref\+(?:file|sops|tfstate)://([^\s#?+\"']++)")
 _ENCRYPTED = re.compile(r"ENC\[AES256_GCM,[^\[\]\s]*+\]")
 _EVENTS = re.compile(r"events\"?:(?>[\s\[\],\"'-]++|(?:pre|post)\w++(?!:)|cleanup)++")
+"""Matches a hook's `events`, as a flow list or a block list."""
 _PLAN_EVENT = re.compile(r"prepare|cleanup")
 """The events that even `helmfile build` triggers."""
-
-# The `environments` section
-_ENVIRONMENTS = re.compile(r"(?m)^environments:.*+(?>\n(?![\w-]).*+)*+")
-_FLOW_LIST = re.compile(r"(?m)^( ++)(values|secrets): *+\[((?>[^\[\]{}\n]|\{\{|\}\})*+)\] *+$")
-_LIST = r"(values|secrets): *+$((?>\n(?:\1[ -].*+| *+(?:#.*+)?$))*+)"
-"""Captures a key and the lines of its block list. Group 1 must be the key's indentation."""
-_LISTS = re.compile(rf"(?m)^( ++){_LIST}(?:((?>\n\1\w++: \w.*+)*+)\n\1{_LIST})?")
-"""Matches the `values` and `secrets` of an environment, and the fields between them."""
-_ITEM = re.compile(r"\n *+- ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +111,7 @@ def edit_file(path: str, text: str) -> EditedFile:
 
     edited = _EVENTS.sub(lambda events: _PLAN_EVENT.sub(r"\g<0>-skipped", events[0]), edited)
     if is_helmfile:
-        edited = _ENVIRONMENTS.sub(_read_secrets_as_values, edited.replace("\r\n", "\n"))
+        edited = move_secrets_to_values(edited.replace("\r\n", "\n"))
 
     return EditedFile(
         edited,
@@ -174,27 +168,3 @@ def _edit_action(action: str, features: set[str]) -> str:
 def _print_instead(call: re.Match[str], name: str) -> str:
     # This format takes any arguments, and prints none of them.
     return f'printf "{PLACEHOLDER_PREFIX}{name}%.0[1]T"' + call[0].removeprefix(call["function"])
-
-
-def _read_secrets_as_values(environments: re.Match[str]) -> str:
-    """Append the `secrets` of each environment to its `values`, which need no plug-in.
-
-    `values: [a.yaml]` and `secrets: [b.yaml]` become one block list of `values` with both files.
-    """
-    return _LISTS.sub(_join_lists, _FLOW_LIST.sub(_to_block_list, environments[0]))
-
-
-def _to_block_list(flow_list: re.Match[str]) -> str:
-    indent, key, items = flow_list.groups()
-    lines = (f"\n{indent}- {item.strip()}" for item in items.split(",") if item.strip())
-    return f"{indent}{key}:{''.join(lines)}"
-
-
-def _join_lists(lists: re.Match[str]) -> str:
-    indent, first_key, first, between, second_key, second = lists.groups("")
-    items = {second_key: second, first_key: first}
-    values = items.get("values", "")
-    secrets = items.get("secrets", "")
-    if item := _ITEM.search(values):
-        secrets = _ITEM.sub(item[0], secrets)  # the two lists may be indented differently
-    return f"{indent}values:{values}{secrets}{between}"

@@ -1,6 +1,7 @@
 """Merge the Helm values of a helmfile's release.
 
-Mirrors `generateValuesFiles` and `setFlags` in pkg/state (helmfile 1.5.2).
+Mirrors `generateValuesFiles` and `setFlags` in pkg/state (helmfile 1.5.2), except that a `set`
+entry with a `file` keeps its position. Helm applies `--set-file` after the other options.
 """
 
 import re

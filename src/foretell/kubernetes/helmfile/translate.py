@@ -19,7 +19,7 @@ from typing import Any
 from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
 from foretell.kubernetes.diff.releases import HELM, DeployerRules
 from foretell.kubernetes.gitops.readers import make_problem
-from foretell.kubernetes.helmfile.cli import Build
+from foretell.kubernetes.helmfile.build import Build
 from foretell.kubernetes.helmfile.fields import (
     OPTION_FIELDS,
     RELEASE_FIELDS,
@@ -49,7 +49,7 @@ from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.text.nested import find_strings
 
-_RELEASE_FIELD = re.compile(r"\{\{ *+\.Release\.(Name|Namespace) *+\}\}")
+_NAME_TEMPLATE = re.compile(r"\{\{ *+\.Release\.(Name|Namespace) *+\}\}")
 _PATH_FIELDS = (
     "chart",
     "postRenderer",
@@ -163,7 +163,7 @@ class _Translator:
         # helmfile evaluates a hook's templates only when it runs the hook. So fill in paths such as
         # `hooks/{{ .Release.Name }}.sh` here, and count the values as settings if it may use them.
         texts = [
-            _RELEASE_FIELD.sub(lambda match: fields.get_str(match[1].lower()), text)
+            _NAME_TEMPLATE.sub(lambda match: fields.get_str(match[1].lower()), text)
             for text in find_strings(hooks)
         ]
         uses_values = any("Values" in text for text in texts)

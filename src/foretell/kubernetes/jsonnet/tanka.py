@@ -190,7 +190,10 @@ def _find_objects(value: Any, path: str) -> Iterator[Mapping[str, Any]]:
 def _apply_environment(
     environment: Fields, objects: list[Mapping[str, Any]]
 ) -> Iterator[JsonnetObject]:
-    """Add an Environment's namespace, labels and annotations. Mirrors `process.Process`."""
+    """Add an Environment's namespace, labels and annotations. Mirrors `process.Process`.
+
+    Unlike Tanka, this also gives cluster-scoped objects a namespace.
+    """
     spec = environment.get_map("spec")
     server = spec.get_str("apiServer").removeprefix("https://")
     cluster = server or ",".join(spec.get_strs("contextNames"))

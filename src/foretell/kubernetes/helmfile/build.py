@@ -1,6 +1,6 @@
 """Evaluate a helmfile by running `helmfile build` on an edited copy of the checkout.
 
-helmfile runs up to three times:
+helmfile runs in up to three phases:
 
 1. Plainly, to list the releases and the names of their values files.
 2. With `--embed-values`, to evaluate the templates in those files. See `values_files.py`.
