@@ -1,6 +1,6 @@
 """YAML, exact JSON, line diffs and URLs. Pure: no I/O, clock or environment.
 
-These modules know nothing about plans, and every other package can use them. They're independent of
-each other, so start reading at the one you need: `yaml/` to parse a manifest, `diff/` to compare
-two values, or `wording.py` to write a message.
+These modules don't depend on plans, and every other package can use them. They're mostly
+independent, so start reading at the one you need: `yaml/` to parse a manifest, `diff/` to
+compare two values, or `wording.py` to write a message.
 """

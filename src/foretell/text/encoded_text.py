@@ -1,4 +1,10 @@
-"""Decode values that consist entirely of base64 or a `data:` URL, such as `user_data`."""
+"""Decode values that consist entirely of base64 or a `data:` URL, such as `user_data`.
+
+There are two uses, which fail in opposite directions. Masking searches the decoded text for
+secrets, so it decodes as much as it can: see `decode_text`, `gunzip_text` and `find_base64_blocks`.
+Reports show the decoded text instead of the base64, so `decode_for_display` decodes only text that
+masking has searched completely.
+"""
 
 import re
 import zlib
@@ -14,10 +20,14 @@ _BASE64 = re.compile(r"[A-Za-z0-9+/\n]{6,}+={0,2}\n*")
 _BASE64_BLOCK = re.compile(
     r"(?<![\w+/])[A-Za-z0-9+/]{16,}+(?:\n *+[A-Za-z0-9+/]++(?==*+$))*={0,2}", re.MULTILINE
 )
+"""Matches base64 inside other text, including its continuation on indented lines."""
 _SEPARATOR = re.compile(r"[\s:]")
-_DATA_URL = re.compile(r"(data:[^,;\s]*(?:;[^,;\s]+)*?(;base64)?,)(.*)", re.DOTALL)
+_DATA_URL = re.compile(
+    r"(?P<prefix>data:[^,;\s]*(?:;[^,;\s]+)*?(?P<base64>;base64)?,)(?P<content>.*)", re.DOTALL
+)
 _BINARY = re.compile(r"[\0-\x08\x0e-\x1f\x7f-\x9f]")
-_GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
+
+_GZIP_WBITS: Final = 16 + zlib.MAX_WBITS  # makes zlib expect a gzip header
 _GZIP_PREFIX: Final = "H4sI"
 """The start of gzip data in base64."""
 _GZIP_MAGIC: Final = b"\x1f\x8b"
@@ -27,8 +37,8 @@ _MAX_SEARCHED_EXPANSION: Final = 100
 
 This limit keeps the time of a search linear in the size of the input.
 """
-_MAX_DECOMPRESSED_BYTES: Final = 1024 * 1024
-_MAX_EXPANSION: Final = 20
+_MAX_DISPLAYED_BYTES: Final = 1024 * 1024
+_MAX_DISPLAYED_EXPANSION: Final = 20
 """Gzipped text is displayed only if it's less than this many times as long as its base64.
 
 This limit keeps a small input from flooding a report.
@@ -71,13 +81,19 @@ def gunzip_text(value: str) -> str | None:
 
 
 def decode_text(value: str) -> EncodedText | None:
-    """Return the text that the value encodes, or None for binary data and ordinary text."""
+    """Return the text that the value encodes, or None for binary data and ordinary text.
+
+    >>> decode_text("data:,hello%20world")
+    EncodedText(text='hello world', prefix='data:,', is_base64=False)
+    """
     if value.startswith("data:") and (url := _DATA_URL.fullmatch(value)):
-        prefix, is_base64, content = url[1], bool(url[2]), unquote(url[3])
-    elif _BASE64.fullmatch(value):
-        prefix, is_base64, content = "", True, value
-    else:
-        return None
+        return _decode(unquote(url["content"]), url["prefix"], is_base64=bool(url["base64"]))
+    if _BASE64.fullmatch(value):
+        return _decode(value, prefix="", is_base64=True)
+    return None
+
+
+def _decode(content: str, prefix: str, *, is_base64: bool) -> EncodedText | None:
     try:
         text = b64decode(content).decode() if is_base64 else content
     except ValueError:
@@ -104,26 +120,20 @@ def find_base64_blocks(text: str, *, gunzip: bool) -> Iterator[tuple[tuple[int, 
 
 
 def decode_for_display(masked: str) -> str | None:
-    """Decode and decompress a value whose secrets are masked. Return None if it isn't encoded.
-
-    Also returns None for gzipped data whose content can't be shown:
-
-    - It's binary, or too large to show in full.
-    - It's JSON, base64 or a `data:` URL. Masking doesn't decode such content after decompressing
-      it, so it may still have secrets.
-    """
+    """Decode a value whose secrets are masked. Return None if it must be shown as it is."""
     if decoded := decode_text(masked):
         return decoded.text
-    text = gunzip_text(masked) if _BASE64.fullmatch(masked) else ""
-    limit = min(len(masked) * _MAX_EXPANSION, _MAX_DECOMPRESSED_BYTES)
-    if not text or len(text.encode()) >= limit or "\ufffd" in text or _BINARY.search(text):
+
+    text = gunzip_text(masked) if _BASE64.fullmatch(masked) else None
+    if not text or "\ufffd" in text or _BINARY.search(text):
         return None
-    if (
-        text.startswith("data:")
-        or _BASE64.fullmatch(text)
-        or parse_json_container(text) is not None
-    ):
+    if len(text.encode()) >= min(len(masked) * _MAX_DISPLAYED_EXPANSION, _MAX_DISPLAYED_BYTES):
         return None
+
+    # Masking doesn't decode a second layer after decompressing, so that may still have secrets.
+    if text.startswith("data:") or _BASE64.fullmatch(text) or parse_json_container(text):
+        return None
+
     # Only the first gzip stream was decoded. Reject trailing data, which a diff wouldn't show.
     decompressor = zlib.decompressobj(wbits=_GZIP_WBITS)
     decompressor.decompress(b64decode(masked))

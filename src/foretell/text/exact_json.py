@@ -1,7 +1,10 @@
 """JSON whose numbers keep their original text.
 
-Numbers in a plan are often ids. A float would change long ones, and plan hashes distinguish `1`
-from `1.0`.
+Numbers in a Terraform plan are often ids. A float would change long ones, and plan hashes
+distinguish `1` from `1.0`.
+
+>>> dumps(loads('{"id": 12345678901234567890.10, "zero": -0}'))
+'{"id":12345678901234567890.10,"zero":-0}'
 """
 
 import json
@@ -60,6 +63,7 @@ def loads(document: str | bytes, *, source: str = "the document") -> Any:
         raise InvalidRequest(f"{source} is not text: byte {error.start} is not UTF-8") from None
     except RecursionError:
         raise InvalidRequest(f"{source} is nested too deeply to be read") from None
+
     _check_depth(value, source)
     return replace_surrogates(value) if _SURROGATE_ESCAPE.search(text) else value
 
@@ -140,16 +144,23 @@ def dumps(value: Any, *, indent: int | None = None) -> str:
     separators = (",", ":") if indent is None else (",", ": ")
     try:
         return json.dumps(value, ensure_ascii=False, indent=indent, separators=separators)
-    except (TypeError, ValueError):
+    except (TypeError, ValueError):  # the fast encoder rejects an ExactNumber
         return _encode(value, sort=False)
 
 
 def dump_canonical(value: Any, *, escape_html: bool = True) -> str:
-    """Encode JSON for hashes: sorted keys, no whitespace, and the escapes that Go uses."""
+    """Encode JSON for hashes: sorted keys, no whitespace, and the escapes that Go uses.
+
+    Stored hashes depend on each byte of the result, so the format must never change.
+
+    Args:
+        escape_html: Escape `<`, `>` and `&`, as Go's `encoding/json` does by default.
+    """
     try:
         text = _CANONICAL_ENCODER.encode(value)
-    except (TypeError, ValueError):
+    except (TypeError, ValueError):  # the fast encoder rejects an ExactNumber
         text = _encode(value, sort=True)
+
     if not escape_html:
         return text.replace("\u2028", "\\u2028").replace("\u2029", "\\u2029")
     # These characters can occur only inside strings of compact JSON.
@@ -189,7 +200,7 @@ def is_same_value(first: Any, second: Any) -> bool:
         case str(), str():
             return bool(first == second)
         case (bool(), _) | (_, bool()):
-            return False
+            return False  # equal booleans are identical, so they have returned above
         case dict(), dict():
             return len(first) == len(second) and all(
                 key in second and is_same_value(item, second[key]) for key, item in first.items()

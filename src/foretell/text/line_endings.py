@@ -3,10 +3,11 @@
 from typing import Any
 
 
-def describe_line_endings(before: str, after: str) -> str:
+def describe_line_endings(old: str, new: str) -> str:
     """Return a note if the line endings change, such as from CRLF to LF, else ""."""
-    old, new = _detect_line_endings(before), _detect_line_endings(after)
-    return f"line endings change from {old} to {new}" if old and new and old != new else ""
+    was = _detect_line_endings(old)
+    now = _detect_line_endings(new)
+    return f"line endings change from {was} to {now}" if was and now and was != now else ""
 
 
 def _detect_line_endings(text: str) -> str | None:
@@ -19,26 +20,30 @@ def _detect_line_endings(text: str) -> str | None:
     return f"mostly {ending}" if crlf_count and lf_count else ending
 
 
-def unify_line_endings(before: Any, after: Any) -> tuple[Any, Any] | None:
+def unify_line_endings(old: Any, new: Any) -> tuple[Any, Any] | None:
     """Convert CRLF to LF in the strings whose line endings differ between two JSON values.
 
     Returns None if no line endings differ, or if they are the only difference.
     """
-    old, new = _convert_changed_endings_to_lf(before, after)
-    return None if (old, new) == (before, after) or old == new else (old, new)
+    old_lf, new_lf = _convert_changed_endings_to_lf(old, new)
+    if (old_lf, new_lf) == (old, new) or old_lf == new_lf:
+        return None
+    return old_lf, new_lf
 
 
-def _convert_changed_endings_to_lf(before: Any, after: Any) -> tuple[Any, Any]:
-    match before, after:
-        case str(), str() if describe_line_endings(before, after):
-            return before.replace("\r\n", "\n"), after.replace("\r\n", "\n")
-        case dict(), dict() if before != after:
-            common_keys = [key for key in before if key in after]
-        case list(), list() if before != after:
-            common_keys = list(range(min(len(before), len(after))))
+def _convert_changed_endings_to_lf(old: Any, new: Any) -> tuple[Any, Any]:
+    match old, new:
+        case str(), str() if describe_line_endings(old, new):
+            return old.replace("\r\n", "\n"), new.replace("\r\n", "\n")
+        case dict(), dict() if old != new:
+            common_keys = [key for key in old if key in new]
+        case list(), list() if old != new:
+            common_keys = list(range(min(len(old), len(new))))
         case _:
-            return before, after
-    old, new = before.copy(), after.copy()
+            return old, new
+
+    old_lf = old.copy()
+    new_lf = new.copy()
     for key in common_keys:
-        old[key], new[key] = _convert_changed_endings_to_lf(before[key], after[key])
-    return old, new
+        old_lf[key], new_lf[key] = _convert_changed_endings_to_lf(old[key], new[key])
+    return old_lf, new_lf

@@ -1,4 +1,8 @@
-"""Find, compare and replace values inside nested mappings and lists."""
+"""Find, compare and replace values inside nested mappings and lists.
+
+The values are parsed YAML or JSON from a pull request, in which any field can have any type. So the
+getters return a default for a path that doesn't fit the value, and don't raise.
+"""
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import lru_cache
@@ -7,7 +11,7 @@ from typing import Any
 FieldPath = tuple[str | int, ...]
 """Keys and indexes from the top of a value."""
 MISSING: Any = object()
-"""A sentinel for a missing value."""
+"""Stands for a field that doesn't exist, as opposed to one that is `null`."""
 
 
 def get_at(value: Any, path: FieldPath) -> Any:
@@ -49,8 +53,9 @@ def find_strings(value: Any) -> Iterator[str]:
     if isinstance(value, str):
         yield value
     elif isinstance(value, Mapping | list | tuple):
-        for item in value.values() if isinstance(value, Mapping) else value:
-            yield from find_strings(item)
+        children = value.values() if isinstance(value, Mapping) else value
+        for child in children:
+            yield from find_strings(child)
 
 
 def find_maps(value: Any, skipped_keys: Collection[str] = ()) -> Iterator[dict[str, Any]]:
@@ -80,50 +85,57 @@ def replace_at(value: Any, changes: dict[FieldPath, Any]) -> Any:
     """Return a copy of `value` with `changes` at their paths.
 
     A path that doesn't exist is ignored. MISSING removes the value at its path.
+
+    >>> replace_at({"ports": [80, 443], "tls": False}, {("ports", 0): MISSING, ("tls",): True})
+    {'ports': [443], 'tls': True}
     """
     changes_by_segment: dict[str | int, dict[FieldPath, Any]] = {}
     for path, new_value in changes.items():
         if not path:
             return new_value
         changes_by_segment.setdefault(path[0], {})[path[1:]] = new_value
-    items = [
-        (
-            segment,
-            replace_at(item, changes_by_segment[segment])
-            if segment in changes_by_segment
-            else item,
-        )
-        for segment, item in _iter_children(value)
-    ]
+
+    children = {}
+    for segment, child in _iter_children(value):
+        child_changes = changes_by_segment.get(segment)
+        new_child = replace_at(child, child_changes) if child_changes else child
+        if new_child is not MISSING:
+            children[segment] = new_child
+
     if isinstance(value, dict):
-        return {segment: item for segment, item in items if item is not MISSING}
-    return [item for _, item in items if item is not MISSING] if isinstance(value, list) else value
+        return children
+    return list(children.values()) if isinstance(value, list) else value
 
 
-def find_differences(before: Any, after: Any, path: FieldPath = ()) -> Iterator[FieldPath]:
+def find_differences(old: Any, new: Any, path: FieldPath = ()) -> Iterator[FieldPath]:
     """Find the innermost paths at which two values differ.
 
     Lists of different lengths differ as a whole. 1, 1.0 and true are equal in Python, but different
     here.
     """
-    if isinstance(before, dict) and isinstance(after, dict):
-        for key in sorted(before.keys() | after.keys()):
-            sides = before.get(key, MISSING), after.get(key, MISSING)
-            yield from find_differences(*sides, (*path, key))
-    elif isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
-        for index, items in enumerate(zip(before, after, strict=True)):
-            yield from find_differences(*items, (*path, index))
-    elif type(before) is not type(after) or before != after:
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key in sorted(old.keys() | new.keys()):
+            yield from find_differences(old.get(key, MISSING), new.get(key, MISSING), (*path, key))
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for index, (old_item, new_item) in enumerate(zip(old, new, strict=True)):
+            yield from find_differences(old_item, new_item, (*path, index))
+    elif type(old) is not type(new) or old != new:
         yield path
 
 
-def is_equal(before: Any, after: Any) -> bool:
+def is_equal(old: Any, new: Any) -> bool:
     """Return whether two values are equal and have the same types: 1, 1.0 and true all differ."""
-    return next(find_differences(before, after), None) is None
+    return next(find_differences(old, new), None) is None
 
 
 def find_by_pointer(value: Any, pointer: str) -> Iterator[FieldPath]:
-    """Yield the paths that match a JSON pointer (RFC 6901). `*` matches any one segment."""
+    """Yield the paths that match a JSON pointer (RFC 6901). `*` matches any one segment.
+
+    The pointers "" and "/" match nothing.
+
+    >>> list(find_by_pointer({"ports": [{"name": "web"}, {}]}, "/ports/*/name"))
+    [('ports', 0, 'name')]
+    """
     if segments := _split_pointer(pointer):
         yield from _expand_pointer_segments(value, segments, ())
 

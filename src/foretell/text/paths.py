@@ -19,7 +19,8 @@ def join(*parts: str) -> str:
 
 def find_reachable(start: str, list_next: Callable[[str], Iterable[str]]) -> set[str]:
     """Return `start`, and all paths that `list_next` leads to from there."""
-    visited, pending = {start}, [start]
+    visited = {start}
+    pending = [start]
     while pending:
         for path in list_next(pending.pop()):
             if path not in visited:

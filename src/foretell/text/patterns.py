@@ -6,13 +6,11 @@ The syntax is that of RE2: https://github.com/google/re2/wiki/Syntax.
 import re
 from collections.abc import Callable
 from fnmatch import fnmatchcase
+from typing import Any
 
 import re2
 
-_OPTIONS = re2.Options()
-_OPTIONS.log_errors = False
-_OPTIONS.never_capture = True
-_OPTIONS.max_mem = 1024**2
+_MAX_PATTERN_BYTES = 1024**2
 _GLOB_ESCAPE = re.compile(r"\\(?:([*?[])|(.))")
 
 
@@ -23,26 +21,30 @@ def has_match(text: str, pattern: str) -> bool:
 
 def make_matcher(pattern: str) -> Callable[[str], bool]:
     """Return `has_match` for one pattern, which is compiled only once. Raises ValueError."""
-    try:
-        regex = re2.compile(pattern, _OPTIONS)
-    except re2.error as error:
-        raise ValueError(error.args[0].decode(errors="replace")) from error
+    regex = _compile(pattern, captures=False)
     return lambda text: regex.search(text) is not None
 
 
 def find_all(pattern: str, text: str) -> list[str | list[str | None]]:
     """Return each match, or its groups if it has any. Raises ValueError for an invalid pattern."""
+    regex = _compile(pattern, captures=True)
+    return [list(match.groups()) or match.group() for match in regex.finditer(text)]
+
+
+def _compile(pattern: str, *, captures: bool) -> Any:
     options = re2.Options()
-    options.log_errors, options.max_mem = False, _OPTIONS.max_mem
+    options.log_errors = False
+    options.never_capture = not captures
+    options.max_mem = _MAX_PATTERN_BYTES
     try:
-        regex = re2.compile(pattern, options)
+        return re2.compile(pattern, options)
     except re2.error as error:
         raise ValueError(error.args[0].decode(errors="replace")) from error
-    return [list(match.groups()) or match.group() for match in regex.finditer(text)]
 
 
 def matches_glob(text: str, glob: str) -> bool:
     """Return whether the text matches a pattern of Go's `path.Match`. `*` also matches `/`."""
     if "\\" in glob:
+        # fnmatch has no backslash escapes, so `\*` becomes `[*]`, and `\a` becomes `a`.
         glob = _GLOB_ESCAPE.sub(lambda match: match[2] or f"[{match[1]}]", glob)
     return fnmatchcase(text, glob.replace("[^", "[!"))

@@ -91,14 +91,18 @@ def parse_url_or_path(text: str) -> UrlOrPath:
     `scheme://…` is a URL, and so is `host:path` if no slash comes before the colon. Everything else
     is a path, and so is `file://…`. Raises InvalidRequest if `text` is invalid or ambiguous. The
     error message doesn't include `text`, which may contain a password.
+
+    >>> parse_url_or_path("git@example.com:shop/web.git")
+    Url(scheme='ssh', host='example.com', path='shop/web.git', port=None)
     """
     if (
         not text
-        or text.startswith("-")
+        or text.startswith("-")  # git would read it as an option
         or _INVALID_IN_PATH.search(text)
         or _REMOTE_HELPER.match(text)
     ):
         raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
+
     scheme, separator, remainder = text.partition("://")
     if separator and _SCHEME.fullmatch(scheme):
         return _parse_with_scheme(scheme.lower(), remainder)
@@ -153,8 +157,9 @@ def _parse_with_scheme(scheme: str, remainder: str) -> UrlOrPath:
 def _parse_scp_syntax(text: str) -> Url:
     """Parse `user@host:path`. Reject a Windows path such as `C:/charts`."""
     user, at, server = text.partition("/")[0].rpartition("@")
-    end = server.find("]:") + 1 if "]:" in server else server.find(":")  # IPv6 has brackets
-    host, path = server[:end], text[len(user) + len(at) + end + 1 :]
+    colon = server.find("]:") + 1 if "]:" in server else server.find(":")  # IPv6 has brackets
+    host = server[:colon]
+    path = text.removeprefix(f"{user}{at}{host}:")
     if len(host) < 2 or not path or ":" in user:
         raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
     return _make_url("ssh", f"{user}{at}{host}", path)
@@ -164,21 +169,31 @@ def _make_url(scheme: str, authority: str, path: str) -> Url:
     """Validate the parts and return the URL. `authority` is `[user[:password]@]host[:port]`."""
     userinfo, _, host = authority.rpartition("@")
     match = _HOST_AND_PORT.fullmatch(host)
-    user, _, password = map(unquote, userinfo.partition(":"))
-    if (
-        match is None
-        or _INVALID_IN_URL.search(path)
-        or _INVALID_IN_PATH.search(user + password)
-        or set(userinfo) & set("\\?#")
-        or not 0 < int(match["port"] or 1) < 65_536
-        or (scheme not in HTTP_SCHEMES and not re.fullmatch(r"(?:\w[\w.-]*)?", user, re.ASCII))
-    ):
+    if match is None or _INVALID_IN_URL.search(path) or not _is_valid_userinfo(userinfo, scheme):
         raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
+
+    port = int(match["port"]) if match["port"] else None
+    if port is not None and not 0 < port < 65_536:
+        raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
+
+    user, _, password = map(unquote, userinfo.partition(":"))
     return Url(
         scheme=scheme,
         host=(match["ipv6"] or match["host"]).lower().rstrip("."),
         path=path,
-        port=int(match["port"]) if match["port"] else None,
+        port=port,
         user=user,
         password=password,
     )
+
+
+def _is_valid_userinfo(userinfo: str, scheme: str) -> bool:
+    # Other parsers end the host at these characters: `https://evil.test#@good.test` is evil.test.
+    if set(userinfo) & set("\\?#"):
+        return False
+
+    user, _, password = map(unquote, userinfo.partition(":"))
+    if _INVALID_IN_PATH.search(user + password):
+        return False
+    # An SSH user becomes an argument of `ssh`, so it must not look like an option.
+    return scheme in HTTP_SCHEMES or bool(re.fullmatch(r"(?:\w[\w.-]*)?", user, re.ASCII))

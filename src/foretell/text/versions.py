@@ -25,13 +25,16 @@ def is_minor_update(old: str, new: str) -> bool:
     because a suffix such as `-pg15` names another variant. A text without a version, such as
     `latest`, `7` or a commit, is never a minor update.
     """
-    before, after = VERSION.split(old, maxsplit=1), VERSION.split(new, maxsplit=1)
-    if len(before) == 1 or len(after) == 1:
+    old_parts = VERSION.split(old, maxsplit=1)
+    new_parts = VERSION.split(new, maxsplit=1)
+    if len(old_parts) == 1 or len(new_parts) == 1:
         return False
-    old_prefix, old_version, old_suffix = before
-    new_prefix, new_version, new_suffix = after
+
+    old_prefix, old_version, old_suffix = old_parts
+    new_prefix, new_version, new_suffix = new_parts
     if (old_prefix, old_suffix) != (new_prefix, new_suffix):
         return False
+
     low = [int(number) for number in old_version.split(".")]
     high = [int(number) for number in new_version.split(".")]
     fixed_count = 2 if low[0] == 0 else 1
@@ -40,7 +43,10 @@ def is_minor_update(old: str, new: str) -> bool:
 
 def is_image_update(old: str, new: str) -> bool:
     """Return whether an image keeps its name, stays pinned if it was, and gets a minor update."""
-    before, after = IMAGE.fullmatch(old), IMAGE.fullmatch(new)
-    if not (before and after) or (before["digest"] and not after["digest"]):
+    old_image = IMAGE.fullmatch(old)
+    new_image = IMAGE.fullmatch(new)
+    if not (old_image and new_image) or (old_image["digest"] and not new_image["digest"]):
         return False
-    return before["name"] == after["name"] and is_minor_update(before["tag"], after["tag"])
+    return old_image["name"] == new_image["name"] and is_minor_update(
+        old_image["tag"], new_image["tag"]
+    )
