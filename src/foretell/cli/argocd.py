@@ -7,8 +7,8 @@ from pathlib import Path, PurePath
 from typing import TYPE_CHECKING
 
 from foretell.errors import InvalidRequest, NotFound
-from foretell.kubernetes.argocd.affected import CHART_FILES, KUSTOMIZATION_FILES
 from foretell.kubernetes.argocd.application import ApplicationSummary
+from foretell.kubernetes.argocd.application_files import CHART_FILES, KUSTOMIZATION_FILES
 from foretell.kubernetes.argocd.inventory import TOKEN_VARIABLE
 from foretell.kubernetes.argocd.repository import FileTree
 from foretell.system.git.changes import read_commit_files

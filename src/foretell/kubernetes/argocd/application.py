@@ -1,4 +1,4 @@
-"""An Argo CD Application as an inventory sees it: its metadata, and where it is defined."""
+"""Read the Applications and ApplicationSets that an Argo CD server returns."""
 
 import json
 import posixpath
@@ -12,9 +12,10 @@ from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
 from foretell.model.plan import JsonObject
 
 GROUP = "argoproj.io"
-APPLICATION, APPLICATION_SET = "Application", "ApplicationSet"
+APPLICATION = "Application"
+APPLICATION_SET = "ApplicationSet"
 PLAN_LABEL = "ctrlplane.dev/plan"
-"""Label of temporary Applications, which are never planned."""
+"""Marks the temporary Applications that Foretell creates to render a proposed spec."""
 GENERATE_PATHS = "argocd.argoproj.io/manifest-generate-paths"
 RESOURCES_FINALIZER = "resources-finalizer.argocd.argoproj.io"
 _SERVER_ANNOTATIONS = (
@@ -28,25 +29,29 @@ NamespacedName = tuple[str, str]
 
 @dataclass(frozen=True)
 class ApplicationSummary:
-    """The part of an Application that an inventory needs."""
+    """An Application's metadata and spec, and how a pull request changes its definition.
+
+    Attributes:
+        repository: The repository being planned or imported. Sources in it are *local*.
+        source_types: The type that the server detected for each source, such as `Helm`, if known.
+        parent: The ApplicationSet or app of apps that creates it, or "".
+        definition_change: A phrase such as "renamed to web", or "" if the definition is unchanged.
+        is_removed: The pull request removes it from its parent.
+        former_name: Its old name if the pull request renames it, or "".
+    """
 
     name: str
     namespace: str
     spec: ApplicationSpec
     repository: str = field(repr=False)
-    """The repository that is being planned or imported."""
     source_types: tuple[str, ...] = ()
-    """The detected type of each source (`Helm`, `Plugin`, …), if the server returned it."""
     labels: JsonObject = field(default_factory=dict)
     annotations: JsonObject = field(default_factory=dict)
     finalizers: tuple[str, ...] = ()
     parent: str = ""
-    """The ApplicationSet or Application that creates it, "" if there is none."""
     definition_change: str = ""
-    """How the planned commit changes the Application object, such as "renamed to web", or ""."""
     is_removed: bool = False
     former_name: str = ""
-    """Its name before the change, "" if it isn't renamed."""
 
     @property
     def key(self) -> NamespacedName:
@@ -84,10 +89,13 @@ class ApplicationSummary:
         for source in self.spec.sources:
             for name in source.values_files:
                 file = self.spec.resolve_file(source, name)
-                if file and self.is_local(file[0]):
-                    return posixpath.dirname(file[1]) or "."
+                if file and self.is_local(file.source):
+                    return posixpath.dirname(file.path) or "."
+        if self.local_sources:
+            return "."
+
         names = (source.directory or source.chart for source in self._all_sources)
-        return "." if self.local_sources else next(filter(None, names), ".")
+        return next(filter(None, names), ".")
 
     @property
     def _all_sources(self) -> list[ApplicationSource]:
@@ -121,7 +129,10 @@ def _find_parent(metadata: JsonObject, annotations: JsonObject) -> str:
     for owner in metadata.get("ownerReferences") or ():
         if isinstance(owner, Mapping) and owner.get("kind") == APPLICATION_SET:
             return str(owner.get("name") or "")
-    return str(annotations.get("argocd.argoproj.io/tracking-id") or "").partition(":")[0]
+
+    # The id starts with the parent's name, as in `root:argoproj.io/Application:argocd/web`.
+    tracking_id = str(annotations.get("argocd.argoproj.io/tracking-id") or "")
+    return tracking_id.partition(":")[0]
 
 
 def _to_string_map(value: Any) -> dict[str, str]:
@@ -129,7 +140,10 @@ def _to_string_map(value: Any) -> dict[str, str]:
 
 
 def has_cascade_finalizer(finalizers: Iterable[str]) -> bool:
-    """Return whether deleting an Application with these finalizers also deletes its objects."""
+    """Return whether deleting an Application with these finalizers also deletes its objects.
+
+    Mirrors `CascadedDeletion` in pkg/apis/application/v1alpha1/types.go (Argo CD 3.5.13).
+    """
     variants = {RESOURCES_FINALIZER + suffix for suffix in ("", "/foreground", "/background")}
     return not variants.isdisjoint(finalizers)
 
@@ -153,12 +167,15 @@ def pin_git_generators(
     """
 
     def pin(value: Any) -> Any:
+        """Search at any depth, because `matrix` and `merge` contain other generators."""
         if isinstance(value, list):
-            return [pin(item) for item in value]
+            return [pin(child) for child in value]
         if not isinstance(value, Mapping):
             return value
-        pinned = {key: pin(item) for key, item in value.items()}
-        if (git := pinned.get("git")) and isinstance(git, Mapping) and follows_branch(git):
+
+        pinned = {key: pin(child) for key, child in value.items()}
+        git = pinned.get("git")
+        if git and isinstance(git, Mapping) and follows_branch(git):
             pinned["git"] = {**git, "revision": commit}
         return pinned
 

@@ -1,6 +1,8 @@
-"""Determine which Applications exist after a commit, from their parents' manifests.
+"""Predict which Applications an Argo CD server will have after a commit.
 
-A parent is an app of apps or an ApplicationSet.
+A commit can add, change or remove an Application through its *parent*: the app of apps or the
+ApplicationSet that defines it. The caller renders each parent without and with the commit, and
+this module applies the difference to the Applications that are on the server now.
 """
 
 from collections import defaultdict
@@ -31,8 +33,9 @@ def index_documents(documents: Iterable[JsonObject], namespace: str = "") -> Doc
     indexed = {}
     for document in documents:
         metadata = document["metadata"]
-        key = metadata.get("namespace") or namespace, metadata.get("name", "")
-        indexed[key] = {**document, "metadata": {**metadata, "namespace": key[0]}}
+        actual_namespace = metadata.get("namespace") or namespace
+        key = actual_namespace, metadata.get("name", "")
+        indexed[key] = {**document, "metadata": {**metadata, "namespace": actual_namespace}}
     return indexed
 
 
@@ -43,15 +46,16 @@ def apply_definitions(
 ) -> list[ApplicationSummary]:
     """Return all Applications as the commit defines them, including the removed ones.
 
-    `existing` has the Applications on the server. A parent is an ApplicationSet or app of apps.
-    If the commit doesn't change an Application's definition, the server's version is kept, because
-    people and controllers may have edited it there.
+    `existing` has the Applications on the server. If the commit doesn't change a definition, the
+    server's version is kept, because people and controllers may have edited it there.
     """
     applications = dict(existing)
     for definitions in parents:
         reason = f"removed by its parent {definitions.parent}"
-        for key in (definitions.before.keys() - definitions.after.keys()) & existing.keys():
+        removed_keys = definitions.before.keys() - definitions.after.keys()
+        for key in removed_keys & existing.keys():
             applications[key] = replace(existing[key], definition_change=reason, is_removed=True)
+
     # Add only after all removals, so that an Application that moves to another parent is kept.
     for definitions in parents:
         for key, document in definitions.after.items():
@@ -80,9 +84,13 @@ def merge_renamed(
             spec = application.spec
             location = application.namespace, spec.project, application.path, *spec.destination
             candidates[location].append(application)
+
     for group in candidates.values():
-        if len(group) == 2 and group[0].is_removed != group[1].is_removed:
-            new, old = sorted(group, key=lambda application: application.is_removed)
+        removed = [application for application in group if application.is_removed]
+        added = [application for application in group if not application.is_removed]
+        if len(removed) == len(added) == 1:
+            old = removed[0]
+            new = added[0]
             del merged[old.key]
             reason = f"renamed to {new.name}"
             merged[new.key] = replace(new, former_name=old.name, definition_change=reason)

@@ -1,4 +1,10 @@
-"""Write an inventory with a deployment for each directory, and a target for each Application.
+"""Describe the Applications of an Argo CD server as an inventory, Foretell's list of plan targets.
+
+    Argo CD                       Inventory
+    the server                    a job agent, which renders through the server's API
+    AppProject `shop`             an environment
+    source directory `apps/web`   a deployment
+    Application `web-prod`        a resource, which both select by its metadata
 
 `docs/reference/inventory.md` describes the format.
 """
@@ -10,8 +16,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from foretell.inventory.repository import READS_LABEL
-from foretell.kubernetes.argocd.affected import find_source_files
 from foretell.kubernetes.argocd.application import ApplicationSummary
+from foretell.kubernetes.argocd.application_files import UnknownPaths, find_input_paths
 from foretell.kubernetes.argocd.repository import FileTree
 from foretell.text.yaml import dump
 
@@ -46,19 +52,21 @@ def build_inventory(
     Without `tree`, that list lacks chart dependencies and Kustomize bases.
     """
     ordered = sorted(applications, key=lambda app: (app.path, app.name, app.namespace))
+    projects = sorted({application.spec.project for application in ordered})
     paths = sorted({application.path for application in ordered})
+
+    deployments = []
+    for path, slug in zip(paths, make_slugs(paths), strict=True):
+        in_directory = [application for application in ordered if application.path == path]
+        deployments.append(_build_deployment(path, slug, in_directory, tree))
+
     header: dict[str, Any] = {"workspace": workspace} if workspace else {}
     return {
         **header,
         "jobAgents": [_build_agent(server, repository, ca_file)],
-        "environments": [
-            _build_environment(name) for name in sorted({app.spec.project for app in ordered})
-        ],
+        "environments": [_build_environment(project) for project in projects],
         "resources": [_build_resource(application) for application in ordered],
-        "deployments": [
-            _build_deployment(path, slug, [app for app in ordered if app.path == path], tree)
-            for path, slug in zip(paths, make_slugs(paths), strict=True)
-        ],
+        "deployments": deployments,
     }
 
 
@@ -102,12 +110,18 @@ def _build_deployment(
 
 
 def _list_source_paths(applications: Sequence[ApplicationSummary], tree: FileTree) -> list[str]:
-    """Return the paths that the Applications read, or [] if they can't be listed."""
-    source_files = [find_source_files(application, tree) for application in applications]
-    paths = {path for files in source_files for path in files.paths}
-    has_root_or_pattern = any(not path or _PATTERN_CHARACTERS & set(path) for path in paths)
-    if has_root_or_pattern or any(files.incomplete_reason for files in source_files):
+    """Return the outermost paths that the Applications read, or [] if no plain list covers them."""
+    paths: set[str] = set()
+    for application in applications:
+        input_paths = find_input_paths(application, tree)
+        if isinstance(input_paths, UnknownPaths):
+            return []
+        paths |= input_paths
+
+    reads_root = "" in paths
+    if reads_root or any(_PATTERN_CHARACTERS & set(path) for path in paths):
         return []
+
     directories = tuple(f"{path}/" for path in paths)
     return sorted(path for path in paths if not path.startswith(directories))
 
@@ -133,8 +147,8 @@ def _build_resource(application: ApplicationSummary) -> dict[str, Any]:
 
 def make_identifier(application: ApplicationSummary) -> str:
     """Return `NAMESPACE/NAME`. A renamed Application keeps its identifier."""
-    namespace, name = application.namespace, application.former_name or application.name
-    return f"{namespace}/{name}" if namespace else name
+    name = application.former_name or application.name
+    return f"{application.namespace}/{name}" if application.namespace else name
 
 
 def build_manifest(application: ApplicationSummary) -> dict[str, Any]:
@@ -162,6 +176,9 @@ def make_slugs(paths: Sequence[str]) -> list[str]:
     """Return a unique slug for each path.
 
     A slug that is too long or not unique ends in a digest of its path.
+
+    >>> make_slugs([".", "apps/Web"])
+    ['root', 'apps-web']
     """
     slugs = ["root" if path == "." else _make_slug(path) for path in paths]
     return [
@@ -181,6 +198,6 @@ def _append_digest(path: str, slug: str) -> str:
     digest = hashlib.sha256(path.encode()).hexdigest()[:8]
     slug = f"{slug}-{digest}"
     if len(slug) > _MAX_SLUG_LENGTH:
-        end_length = _MAX_SLUG_LENGTH - _SLUG_START_LENGTH - 1
+        end_length = _MAX_SLUG_LENGTH - _SLUG_START_LENGTH - len("-")
         slug = f"{slug[:_SLUG_START_LENGTH]}-{slug[-end_length:]}"
     return _make_slug(slug)

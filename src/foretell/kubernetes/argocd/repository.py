@@ -9,7 +9,7 @@ from foretell.errors import InvalidRequest
 from foretell.text.urls import Url, parse_url_or_path, to_git_syntax
 
 _OWNER_AND_NAME = re.compile(r"[\w.-]+(?:/[\w.-]+)+")
-# Argo CD treats names that look like a version, and version constraints, as tags.
+# A SHA-1 or SHA-256 commit id, an explicit tag, or a full version such as `v1.2.3`.
 _COMMIT_OR_TAG = re.compile(
     r"[0-9a-f]{40}(?:[0-9a-f]{24})?|refs/tags/.+|v?[0-9]+\.[0-9]+\.[0-9]+(?:[-+].*)?", re.DOTALL
 )
@@ -20,8 +20,11 @@ _CONSTRAINT = re.compile(r"[\s*~^<>=]")
 def is_same_repository(repository: str, url: str) -> bool:
     """Return whether `url` points to `repository` (a URL, or OWNER/NAME on any host).
 
-    As in Argo CD's own comparison, user names, ports, case and a trailing `.git` are ignored. An
-    SSH URL is the same as an HTTPS URL of that server.
+    The scheme, user name, port, case and a trailing `.git` are ignored, as when Argo CD matches a
+    push to its Applications: see `GetWebURLRegex` in util/webhook/webhook.go (Argo CD 3.5.13).
+
+    >>> is_same_repository("https://example.com/shop/web", "git@example.com:Shop/web.git")
+    True
     """
     host, path = _split_repo_url(url)
     if _OWNER_AND_NAME.fullmatch(repository):
@@ -65,8 +68,10 @@ def tracks_branch(revision: str, branch: str) -> bool:
 class FileTree:
     """The files of a repository at one commit.
 
-    `files` are all paths from the root, `links` the targets of symbolic links. `read` returns a
-    file's text, or None if it isn't a text file.
+    Args:
+        files: The path of every file, from the repository root.
+        read: Returns a file's text, or None if it isn't a text file.
+        links: Maps each symbolic link to its target, which is relative to the link's directory.
     """
 
     def __init__(

@@ -1,9 +1,9 @@
-"""The `spec` of an Argo CD Application, whether it comes from git, a template or the server.
+"""Read the `spec` of an Argo CD Application, whether it comes from git, a template or the server.
 
-The fields are those of `v1alpha1ApplicationSpec` in `assets/swagger.json` of argoproj/argo-cd. The
-Go functions that docstrings name, such as `GetSources`, are in
-pkg/apis/application/v1alpha1/types.go. Reading never fails: a map or list of another type counts as
-absent.
+Reading never fails: a field that should be a map or a list, but isn't, counts as absent.
+
+Mirrors `ApplicationSpec` in pkg/apis/application/v1alpha1/types.go (Argo CD 3.5.13). Docstrings
+name its Go methods, such as `GetSources`.
 """
 
 import posixpath
@@ -40,7 +40,7 @@ _TOOLS = SourceType.HELM, SourceType.KUSTOMIZE, SourceType.DIRECTORY, SourceType
 
 @dataclass(frozen=True, slots=True)
 class ApplicationSource:
-    """One source. `fields` are those of `v1alpha1ApplicationSource`."""
+    """`spec.source`, or one entry of `spec.sources`."""
 
     fields: JsonObject = field(repr=False)
 
@@ -116,6 +116,13 @@ class ApplicationSource:
         return replace(self, fields={**self.fields, **fields})
 
 
+class FileInSource(NamedTuple):
+    """A file, by its `path` from the root of the repository of `source`."""
+
+    source: ApplicationSource
+    path: str
+
+
 class Destination(NamedTuple):
     """Where the objects go. The cluster has a `name` or a `server`. Unset fields are ""."""
 
@@ -141,7 +148,7 @@ class Destination(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ApplicationSpec:
-    """What an Application deploys, and where. `fields` are as they were written."""
+    """An Application's sources, destination and project. `fields` is the unmodified `spec`."""
 
     fields: JsonObject = field(repr=False)
 
@@ -160,7 +167,10 @@ class ApplicationSpec:
 
     @property
     def is_hydrated(self) -> bool:
-        """Return whether Argo CD renders a dry source, commits the result, and syncs from there."""
+        """Return whether the Application uses Argo CD's source hydrator.
+
+        The hydrator renders the `drySource`, and commits the manifests to the `syncSource`.
+        """
         return self.fields.get("sourceHydrator") is not None
 
     @property
@@ -174,12 +184,13 @@ class ApplicationSpec:
         if dry_source := self.dry_source:
             sync = get_map(self.fields, "sourceHydrator", "syncSource")
             # Since Argo CD 3.5, the hydrated branch may be in another repository.
-            url, branch = sync.get("repoURL") or dry_source.repo_url, sync.get("targetBranch")
-            return [
-                ApplicationSource(
-                    {"repoURL": url, "path": sync.get("path"), "targetRevision": branch}
-                )
-            ]
+            fields = {
+                "repoURL": sync.get("repoURL") or dry_source.repo_url,
+                "path": sync.get("path"),
+                "targetRevision": sync.get("targetBranch"),
+            }
+            return [ApplicationSource(fields)]
+
         if self.has_multiple_sources:
             return list(map(ApplicationSource, get_maps(self.fields, "sources")))
         source = get_map(self.fields, "source")
@@ -191,20 +202,20 @@ class ApplicationSpec:
         fields = get_map(self.fields, "sourceHydrator", "drySource")
         return ApplicationSource(fields) if self.is_hydrated else None
 
-    def resolve_file(
-        self, source: ApplicationSource, name: str
-    ) -> tuple[ApplicationSource, str] | None:
+    def resolve_file(self, source: ApplicationSource, name: str) -> FileInSource | None:
         """Find a Helm file of `source`, such as `prod.yaml` or `$values/prod.yaml`.
 
-        Return the source that has the file, and the path from the root of its repository. Return
-        None for a URL, an unknown `$ref`, or a path with a variable.
+        Returns None for a URL, an unknown `$ref`, or a path with a variable.
         """
         ref, _, path = name.partition("/")
-        if ref_sources := [other for other in self.sources if other.ref and ref == f"${other.ref}"]:
-            source, name = ref_sources[0], f"/{path}"
+        ref_sources = [other for other in self.sources if other.ref and ref == f"${other.ref}"]
+        if ref_sources:
+            source = ref_sources[0]
+            name = f"/{path}"  # `$values` is the repository root, even if that source has a `path`
+
         if "://" in name or "$" in name:
             return None
-        return source, normalize_path(posixpath.join(source.directory, name))
+        return FileInSource(source, normalize_path(posixpath.join(source.directory, name)))
 
     def with_sources(self, sources: Sequence[ApplicationSource]) -> "ApplicationSpec":
         """Return a copy with `sources` in place of its own sources, and without a hydrator."""
@@ -231,19 +242,16 @@ def _get_text(value: JsonObject, *path: str) -> str:
 
 def _normalize(value: Any) -> Any:
     """Remove the empty and false fields that Argo CD drops, and the `jsonnet: {}` that it adds."""
-    if isinstance(value, Mapping):
-        items = {
-            key: item if key in _FREE_FORM_FIELDS else _normalize(item)
-            for key, item in value.items()
-        }
-        return {
-            key: item
-            for key, item in items.items()
-            if key in _KEPT_WHEN_EMPTY
-            or not (_is_empty(item) or (key in _SERVER_ADDED_MAPS and item == {}))
-        }
-    return [_normalize(item) for item in value] if isinstance(value, list) else value
+    if isinstance(value, list):
+        return [_normalize(element) for element in value]
+    if not isinstance(value, Mapping):
+        return value
 
-
-def _is_empty(value: Any) -> bool:
-    return value is None or value is False or value == "" or value == []
+    normalized = {}
+    for key, original in value.items():
+        child = original if key in _FREE_FORM_FIELDS else _normalize(original)
+        is_empty = child is None or child is False or child in ("", [])
+        is_added_by_server = key in _SERVER_ADDED_MAPS and child == {}
+        if key in _KEPT_WHEN_EMPTY or not (is_empty or is_added_by_server):
+            normalized[key] = child
+    return normalized

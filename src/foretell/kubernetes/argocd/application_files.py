@@ -1,0 +1,198 @@
+"""List the repository paths that an Argo CD Application reads, without rendering it.
+
+The search starts with each source's directory and the paths in its options. It then follows chart
+dependencies, kustomizations and symbolic links:
+
+    path: charts/web                   -> charts/web
+    valueFiles: [/envs/prod.yaml]      -> envs/prod.yaml
+    file://../lib in its Chart.yaml    -> charts/lib
+
+An extra path only costs a render, but a missing path hides a change. So if a source may read files
+that can't be listed, the result is `UnknownPaths`.
+"""
+
+import posixpath
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from foretell.errors import InvalidRequest
+from foretell.kubernetes.argocd.application import GENERATE_PATHS, ApplicationSummary
+from foretell.kubernetes.argocd.repository import FileTree
+from foretell.kubernetes.argocd.spec import ApplicationSource, SourceType, normalize_path
+from foretell.text.nested import find_strings, get_map, get_maps
+from foretell.text.yaml import load_documents
+
+CHART_FILES = ("Chart.yaml", "requirements.yaml")
+KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+_MAX_PATHS = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class UnknownPaths:
+    """The Application may read any file. The reason is shown to the user."""
+
+    reason: str
+
+
+def find_input_paths(
+    application: ApplicationSummary, tree: FileTree | None
+) -> set[str] | UnknownPaths:
+    """Return the directories, files and globs that the Application reads in this repository.
+
+    Paths are relative to the repository root, which is "". `tree` is None without a local clone.
+    """
+    if application.spec.is_hydrated:
+        return UnknownPaths("it is hydrated from another directory")
+
+    detected_types = dict(enumerate(application.source_types))
+    paths: set[str] = set()
+    for index, source in enumerate(application.spec.sources):
+        # Even a chart from elsewhere can read this repository, as in `$values/prod.yaml`.
+        option_paths = _find_paths_in_options(application, source)
+        if isinstance(option_paths, UnknownPaths):
+            return option_paths
+        paths |= option_paths
+
+        if application.is_local(source) and source.path:
+            source_paths = _find_source_paths(application, source, tree, detected_types.get(index))
+            if isinstance(source_paths, UnknownPaths):
+                return source_paths
+            paths |= source_paths
+
+    return paths if tree is None else _follow_references(paths, tree)
+
+
+def _find_paths_in_options(
+    application: ApplicationSummary, source: ApplicationSource
+) -> set[str] | UnknownPaths:
+    """Return the Helm files, Kustomize components and Jsonnet libraries in this repository."""
+    paths = set[str]()
+    helm = source.get_options(SourceType.HELM)
+    file_parameters = (str(entry.get("path") or "") for entry in get_maps(helm, "fileParameters"))
+    for name in filter(None, (*source.values_files, *file_parameters)):
+        expanded = name.replace("$ARGOCD_APP_NAME", application.name)
+        if file := application.spec.resolve_file(source, expanded):
+            if file.path and application.is_local(file.source):
+                paths.add(file.path)
+        elif "://" not in name:
+            return UnknownPaths(f"the path of the file {name} is unknown")
+
+    if application.is_local(source):
+        for component in source.get_options(SourceType.KUSTOMIZE).get("components") or ():
+            paths.add(_join(source.directory, str(component)))
+        jsonnet = get_map(source.get_options(SourceType.DIRECTORY), "jsonnet")
+        for library in jsonnet.get("libs") or ():
+            paths.add(normalize_path(str(library)))
+    return paths
+
+
+def _find_source_paths(
+    application: ApplicationSummary,
+    source: ApplicationSource,
+    tree: FileTree | None,
+    detected_type: str | None,
+) -> set[str] | UnknownPaths:
+    """Return the source's directory, or the paths that `manifest-generate-paths` lists instead.
+
+    That annotation is trusted even for plug-ins and Jsonnet, whose inputs are otherwise unknown.
+    """
+    paths = _read_manifest_generate_paths(application)
+    if not paths:
+        if unknown := detect_unknown_paths(source, tree, detected_type):
+            return unknown
+        paths = {source.directory}
+
+    # Override files, chart dependencies and Kustomize bases count regardless of the annotation.
+    for name in (".argocd-source.yaml", f".argocd-source-{application.name}.yaml"):
+        paths.add(_join(source.directory, name))
+    if tree is not None:
+        paths.update(_find_references(tree, source.directory))
+    return paths
+
+
+def _read_manifest_generate_paths(application: ApplicationSummary) -> set[str]:
+    """Resolve an annotation such as `.;/shared` against each source in this repository."""
+    annotation = str(application.annotations.get(GENERATE_PATHS) or "")
+    return {
+        _join(source.directory, path)
+        for path in filter(None, annotation.split(";"))
+        for source in application.local_sources
+    }
+
+
+def detect_unknown_paths(
+    source: ApplicationSource, tree: FileTree | None, detected_type: str | None = None
+) -> UnknownPaths | None:
+    """Return why the files that a source reads can't be listed, or None if they can.
+
+    `detected_type` comes from the server, which can choose a plug-in that the spec doesn't name.
+    """
+    if SourceType.PLUGIN in (detected_type, source.declared_type):
+        return UnknownPaths("a plugin may read any file")
+    if tree is None:
+        return UnknownPaths("there is no local clone to check")
+    if any(name.endswith((".jsonnet", ".libsonnet")) for name in tree.list_files(source.directory)):
+        return UnknownPaths("Jsonnet may import any file")
+    return None
+
+
+def _follow_references(start_paths: set[str], tree: FileTree) -> set[str] | UnknownPaths:
+    """Return the paths, and everything that they refer to directly or indirectly."""
+    paths = set(start_paths)
+    pending = sorted(paths)
+    while pending:
+        for reference in _find_references(tree, pending.pop()):
+            if reference not in paths:
+                paths.add(reference)
+                pending.append(reference)
+        if len(paths) > _MAX_PATHS:
+            return UnknownPaths(f"it reads more than {_MAX_PATHS:,} files and directories")
+    return paths
+
+
+def _find_references(tree: FileTree, path: str) -> Iterator[str]:
+    """Yield the link targets, local chart dependencies and Kustomize inputs of `path`."""
+    yield from map(normalize_path, tree.find_link_targets(path))
+
+    for file_name in CHART_FILES:
+        chart = _read_yaml(tree, posixpath.join(path, file_name))
+        for dependency in get_maps(chart, "dependencies"):
+            url = str(dependency.get("repository") or "")
+            if url.startswith("file://"):
+                yield _join(path, url.removeprefix("file://"))
+
+    for file_name in KUSTOMIZATION_FILES:
+        yield from _find_kustomization_paths(tree, path, file_name)
+
+
+def _find_kustomization_paths(tree: FileTree, directory: str, file_name: str) -> Iterator[str]:
+    """Yield every string in a kustomization that is an existing path, in any field.
+
+    A path that starts with `../` is included even if it doesn't exist: it may have been deleted.
+    """
+    for text in find_strings(_read_yaml(tree, posixpath.join(directory, file_name))):
+        without_key = text.rpartition("=")[2]  # configMapGenerator accepts KEY=PATH
+        for name in (text, without_key):
+            if not name or "\n" in name or "://" in name or name.startswith("/"):
+                continue
+            path = _join(directory, name)
+            if name.startswith("../") or tree.is_file(path) or tree.is_directory(path):
+                yield path
+
+
+def _join(directory: str, path: str) -> str:
+    """Resolve `path` against `directory`, or against the repository root if it starts with `/`."""
+    return normalize_path(posixpath.join(directory, path))
+
+
+def _read_yaml(tree: FileTree, path: str) -> Any:
+    text = tree.read_text(path)
+    if text is None:
+        return None
+    try:
+        documents = load_documents(text, source=path)
+    except InvalidRequest:
+        # Rendering fails until this file is fixed, so the paths that it refers to don't matter.
+        return None
+    return documents[0].value if documents else None
