@@ -1,4 +1,14 @@
-"""The fields of Argo CD's objects. A test compares them with its CRDs."""
+"""Classify every `spec` field of Applications and ApplicationSets, so none is silently ignored.
+
+Each `AllowList` describes one map. Its strings are field names, separated by spaces:
+
+- The first argument lists the fields that Foretell handles.
+- `irrelevant` fields can't change the deployed objects.
+- `unsupported` fields make the plan's result Unknown if they are set.
+- Any other keyword is a field that contains a map or a list of maps.
+
+tests/real/kubernetes/test_argo_allow_lists.py compares the lists with the CRDs of Argo CD 3.5.
+"""
 
 from collections.abc import Iterable
 
@@ -38,11 +48,11 @@ APPLICATION = AllowList(
     destination=AllowList("name server namespace"),
     source=SOURCE,
     sources=SOURCE,
-    # The dry source is checked as a SOURCE, because newer versions give it the options of a tool.
+    # `translate.py` checks `drySource` against SOURCE, as it can have `helm` and other options.
     sourceHydrator=AllowList("drySource", irrelevant="hydrateTo syncSource"),
     syncPolicy=AllowList(
         "syncOptions",
-        # The Application's own diff shows a namespace's metadata. No source renders it.
+        # No source renders `managedNamespaceMetadata`. An edit shows in the Application's diff.
         irrelevant="retry managedNamespaceMetadata",
         automated=AllowList("enabled prune allowEmpty", irrelevant="selfHeal"),
     ),
@@ -53,7 +63,10 @@ _PATH_RULE = AllowList("path exclude")
 
 
 _EXTERNAL_GENERATORS = "clusterDecisionResource plugin pullRequest scmProvider"
-"""Each of these makes only its own Applications unknown."""
+"""These query other systems. `generators.py` reports each one, and still runs the other generators.
+
+Listing them as `unsupported` would reject the whole ApplicationSet instead.
+"""
 _LIST = AllowList("elements elementsYaml template")
 _CLUSTERS = AllowList("values flatList template", selector=_SELECTOR)
 _GIT = AllowList(
@@ -88,7 +101,7 @@ APPLICATION_SET = AllowList(
 
 
 def describe_undeclared(paths: Iterable[str]) -> list[RenderProblem]:
-    """Return a render problem for each field that isn't in a list. A newer Argo CD may have it."""
+    """Report each unlisted field, which is a typo or comes from a newer Argo CD."""
     return [
         RenderProblem(
             f"{path} isn't a field of Argo CD 3.5. Check its spelling",

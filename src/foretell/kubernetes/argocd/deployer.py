@@ -1,7 +1,11 @@
-"""Read the rules by which Argo CD applies and deletes the objects of a deployer.
+"""Read the sync policy of a deployer: the Application or ApplicationSet that deploys objects.
 
-Source: Argo CD's docs, "Automated Sync Policy", "App Deletion", "Diffing Customization" and
-"Controlling Resource Modification". A field of the wrong type counts as unset here.
+The policy decides whether a change in git reaches the cluster. For example, without
+`automated.prune`, an object stays after its manifest is deleted. In `DeployerRules`, `delay` and
+each `no_*` field hold the explanation for the report, or "" if that restriction doesn't apply.
+
+A field of the wrong type counts as unset. The `read_*_rules` functions ignore `objects`: they
+share their signature with the Flux readers in `gitops/readers.py`.
 """
 
 import re
@@ -21,10 +25,6 @@ from foretell.text.nested import find_strings, get_field, get_map, get_maps
 JsonMap = Mapping[str, Any]
 
 
-def _list_finalizers(manifest: JsonMap) -> list[str]:
-    return list(find_strings(get_field(manifest, "metadata", "finalizers")))
-
-
 def read_application_rules(
     deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
@@ -35,12 +35,16 @@ def read_application_rules(
 
 
 def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> DeployerRules:
-    """Return the rules of an Application with this spec and these finalizers."""
+    """Return the rules of an Application with this spec and these finalizers.
+
+    Mirrors `autoSync` in controller/appcontroller.go (Argo CD 3.5.13).
+    """
     automated = get_field(spec, "syncPolicy", "automated")
     is_automated = isinstance(automated, dict) and automated.get("enabled") is not False
     prunes = is_automated and automated.get("prune") is True
     refuses_emptying = prunes and automated.get("allowEmpty") is not True
     options = tuple(find_strings(get_field(spec, "syncPolicy", "syncOptions")))
+
     return DeployerRules(
         DeployTool.ARGO_CD,
         delay="" if is_automated else "at the next manual sync",
@@ -56,13 +60,19 @@ def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> Deployer
 def read_application_set_rules(
     deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
-    """Return the rules of an ApplicationSet, for a controller that has no `--policy` of its own."""
+    """Return the rules of an ApplicationSet, assuming that its controller runs without `--policy`.
+
+    Mirrors `AllowUpdate` and `AllowDelete` in pkg/apis/application/v1alpha1/applicationset_types.go
+    (Argo CD 3.5.13).
+    """
     manifest = deployer.value
     spec = get_map(manifest, "spec")
     policy = get_field(spec, "syncPolicy", "applicationsSync")
     reason = f"applicationsSync: {policy}"
     no_prune = reason if policy in ("create-only", "create-update") else ""
-    # Kubernetes deletes the Applications, unless a finalizer lets the controller release them.
+
+    # Kubernetes garbage-collects the Applications of a deleted ApplicationSet. A policy that
+    # forbids deletion only holds if a finalizer lets the controller remove their ownerReferences.
     has_finalizer = RESOURCES_FINALIZER in _list_finalizers(manifest)
     deployer_rules = DeployerRules(
         DeployTool.APPLICATION_SET,
@@ -78,7 +88,10 @@ def read_application_set_rules(
 
 
 def _read_ignore_rule(rule: JsonMap) -> IgnoredFields:
-    """Read an entry of `ignoreDifferences`. Its `managedFieldsManagers` need a live cluster."""
+    """Read an entry of `ignoreDifferences`. Skip `managedFieldsManagers`, which needs a cluster.
+
+    Selects objects like `Normalize` in util/argo/normalizers/diff_normalizer.go (Argo CD 3.5.13).
+    """
     patterns = {key: re.escape(str(rule[key])) for key in ("namespace", "name") if rule.get(key)}
     for key in ("group", "kind"):  # globs, in which "" is the core group
         patterns[key] = re.escape(str(rule.get(key) or "")).replace(r"\*", ".*").replace(r"\?", ".")
@@ -87,3 +100,7 @@ def _read_ignore_rule(rule: JsonMap) -> IgnoredFields:
         jq=tuple(find_strings(rule.get("jqPathExpressions"))),
         patterns=patterns,
     )
+
+
+def _list_finalizers(manifest: JsonMap) -> list[str]:
+    return list(find_strings(get_field(manifest, "metadata", "finalizers")))

@@ -1,4 +1,7 @@
-"""Read a source of plain manifests and Jsonnet (Argo CD's docs, "Directory" and "Jsonnet")."""
+"""Read an Application's source that is a directory of plain manifests and Jsonnet files.
+
+Mirrors `findManifests` in reposerver/repository/repository.go (Argo CD 3.5.13).
+"""
 
 import posixpath
 import re
@@ -24,49 +27,58 @@ MANIFEST_SUFFIXES = (".yaml", ".yml", ".json", ".jsonnet")
 _SKIP_MARKER = b"+argocd:skip-file-rendering"
 _MANIFEST_KEYS = (b"apiVersion:", b"kind:", b"metadata:")
 _MAY_SPELL_KIND = re.compile(rb"kind|[\\!]")
-"""YAML can write that key only literally, with an escape, or with the tag `!!binary`."""
+"""YAML can spell the key `kind` only literally, with an escape, or with the tag `!!binary`."""
 
 
 def read_directory(
     reader: RepositoryReader, location: GitPath, options: Fields, environment: BuildEnvironment
 ) -> tuple[list[YamlDocument], list[JsonnetSource]]:
-    """Return the manifests, and the Jsonnet files that render more. `options` is `directory`."""
+    """Return the plain manifests and the Jsonnet files. `options` is the field `directory`."""
     directory = reader.find(location.path)
     include = expand_braces(options.get_str("include") or "*")
     exclude = expand_braces(options.get_str("exclude"))
-    documents, programs = [], []
+
+    documents = []
+    jsonnet_files = []
     for path in _list_files(reader, directory, recurse=options.get_bool("recurse")):
-        name, file = path.relative_to(directory).as_posix(), reader.relative_path(path)
+        name = path.relative_to(directory).as_posix()
+        file = reader.relative_path(path)
         if _matches_any(name, exclude) or not _matches_any(name, include):
             reader.record_exclusion(path)
             continue
-        content = replace(reader, reads=None).read(path)  # it's an input only if Argo CD uses it
+
+        # Peek without recording the read: a file that Argo CD skips must not count as deployed.
+        content = replace(reader, reads=None).read(path)
         if _SKIP_MARKER in content:
             continue
         if name.endswith(".jsonnet"):
-            programs.append(_read_jsonnet(location, file, options.get_map("jsonnet"), environment))
+            jsonnet_files.append(
+                _read_jsonnet(location, file, options.get_map("jsonnet"), environment)
+            )
             continue
+
         try:
             if _has_manifests(content, file):
                 documents.append(reader.read_document(path))
         except AmbiguousYaml as error:
             reader.skip_file(RenderProblem.from_error(error), path, content, is_standalone=True)
-    return documents, programs
+    return documents, jsonnet_files
 
 
 def _list_files(reader: RepositoryReader, directory: Path, *, recurse: bool) -> Iterator[Path]:
-    """Yield the files with a manifest's extension. Records a render problem for each submodule."""
+    """Yield the files with a manifest's extension. Follow links to files, but not directories."""
     paths = sorted(directory.iterdir())
-    if not paths:
+    if not paths:  # git has no empty directories, except for submodules that aren't checked out
         reader.record_submodule(directory)
+
     for path in paths:
         if path.is_dir() and not path.is_symlink():
             if recurse and path.name != ".git":
                 yield from _list_files(reader, path, recurse=True)
-        elif path.name.endswith(MANIFEST_SUFFIXES) and (
-            not path.is_symlink() or reader.find(reader.relative_path(path)).is_file()
-        ):
-            yield path
+        elif path.name.endswith(MANIFEST_SUFFIXES):
+            is_file = not path.is_symlink() or reader.find(reader.relative_path(path)).is_file()
+            if is_file:
+                yield path
 
 
 def _matches_any(name: str, patterns: list[str]) -> bool:
@@ -74,13 +86,18 @@ def _matches_any(name: str, patterns: list[str]) -> bool:
 
 
 def _has_manifests(content: bytes, file: str) -> bool:
-    """Return False for YAML that Argo CD skips. Raises AgentRejected for a file that it refuses."""
+    """Return whether a file contains objects. Raise an error if Argo CD would reject it.
+
+    Argo CD silently skips other YAML, such as Helm values. But an invalid document is an error if
+    the file looks like a manifest, or starts with a valid object (`getObjsFromYAMLOrJSON`).
+    """
     looks_like_manifest = file.endswith(".json") or all(key in content for key in _MANIFEST_KEYS)
     try:
         values = [document.value for document in load_plain_documents(content, source=file)]
     except InvalidRequest as error:
         if looks_like_manifest:
             raise
+        # Argo CD's parser may accept YAML that ours rejects, so skip it only if it has no `kind`.
         if _MAY_SPELL_KIND.search(content):
             raise NotRenderable(
                 f"{error.message}. Argo CD may still find objects in it: correct the file, or add "
@@ -88,6 +105,7 @@ def _has_manifests(content: bytes, file: str) -> bool:
                 Reason.MALFORMED_YAML,
             ) from None
         return False
+
     has_kind = [isinstance(value, dict) and bool(value.get("kind")) for value in values]
     if not all(has_kind) and (has_kind[0] or looks_like_manifest):
         raise AgentRejected(
@@ -100,6 +118,7 @@ def _has_manifests(content: bytes, file: str) -> bool:
 def _read_jsonnet(
     location: GitPath, file: str, options: Fields, environment: BuildEnvironment
 ) -> JsonnetSource:
+    """Return a Jsonnet file with its variables and import paths (`makeJsonnetVM`)."""
     variables = (
         JsonnetVariable(
             entry.get_str("name"),
@@ -110,6 +129,7 @@ def _read_jsonnet(
         for key in ("extVars", "tlas")
         for entry in options.get_maps(key)
     )
+    # Libraries are relative to the repository root, with or without a leading slash.
     libraries = (posixpath.normpath(f"./{path}") for path in options.get_strs("libs"))
     return JsonnetSource(
         replace(location, path=file), (location.path, *libraries), tuple(variables)

@@ -1,4 +1,8 @@
-"""The variables in the options of an Application's source (Argo CD's docs, "Build Environment")."""
+"""Substitute variables such as `$ARGOCD_APP_NAME` in the options of an Application's source.
+
+Mirrors `newEnv` in reposerver/repository/repository.go, and `Envsubst` in
+pkg/apis/application/v1alpha1/types.go (Argo CD 3.5.13).
+"""
 
 import re
 from collections.abc import Mapping
@@ -8,15 +12,20 @@ from typing import Self
 from foretell.kubernetes.sources.specs import ArgoSource, GitPath
 
 UNKNOWN_REVISION = "unknown"
-"""Stands for the commit that a merge will create. It's as long as a short revision."""
+"""Replaces the id of the future merge commit. Its 7 letters fit `$ARGOCD_APP_REVISION_SHORT`."""
 _REVISION = "ARGOCD_APP_REVISION"
-_VARIABLE = re.compile(r"\$(?:\{([^}]{0,500})\}|([-*#$@!?0-9]|\w+)|\{)", re.ASCII)
+_VARIABLE = re.compile(r"\$(?:\{(?P<braced>[^}]{0,500})\}|(?P<bare>[-*#$@!?0-9]|\w+)|\{)", re.ASCII)
 """The syntax of Go's `os.Expand`, which drops a `${` that isn't closed."""
 
 
 @dataclass(slots=True)
 class BuildEnvironment:
-    """Substitutes variables. `used` has the names that were looked up."""
+    """The variables of one source.
+
+    Attributes:
+        used: The names substituted so far. They show whether the render depends on a value that is
+            unknown, such as the merge commit.
+    """
 
     values: dict[str, str] = field(repr=False)
     used: set[str] = field(default_factory=set)
@@ -39,7 +48,7 @@ class BuildEnvironment:
                 _REVISION: revision,
                 f"{_REVISION}_SHORT": revision[:7],
                 f"{_REVISION}_SHORT_8": revision[:8],
-                "$": "$",
+                "$": "$",  # `$$` is an escaped dollar sign
             }
         )
 
@@ -50,7 +59,11 @@ class BuildEnvironment:
         return is_used and self.values[_REVISION] == UNKNOWN_REVISION
 
     def substitute(self, text: str) -> str:
-        """Replace `$NAME` and `${NAME}`. An unknown variable is empty, and `$$` is `$`."""
+        """Replace `$NAME` and `${NAME}`. An unknown variable is empty.
+
+        >>> BuildEnvironment({"STAGE": "prod"}).substitute("${STAGE}$UNSET.yaml")
+        'prod.yaml'
+        """
         return _VARIABLE.sub(self._look_up, text)
 
     def substitute_values(self, texts: Mapping[str, str]) -> dict[str, str]:
@@ -58,6 +71,6 @@ class BuildEnvironment:
         return {key: self.substitute(text) for key, text in texts.items()}
 
     def _look_up(self, match: re.Match[str]) -> str:
-        name = match[1] or match[2] or ""
+        name = match["braced"] or match["bare"] or ""
         self.used.add(name)
         return self.values.get(name, "")

@@ -1,4 +1,11 @@
-"""Translate the `kustomize` options of a source, which Argo CD applies with `kustomize edit`."""
+"""Translate the `kustomize` options of an Application's source into kustomization fields.
+
+Argo CD runs `kustomize edit` on the kustomization file before it builds. This module computes the
+same edits, and raises AgentRejected where that command would fail. For example,
+`images: [web:v2]` becomes `images: [{name: web, newTag: v2}]`.
+
+Mirrors `Build` in util/kustomize/kustomize.go (Argo CD 3.5.13).
+"""
 
 import re
 from typing import Any
@@ -11,27 +18,34 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import Directory, GitPath
 
 _KEEP = "*"
-"""In an image, this stands for the value that the kustomization has."""
+"""Keeps a value of the kustomization's image: `web=*:v2` sets the tag, and keeps `newName`."""
+_FORCE_OPTIONS = {
+    "commonAnnotations": "forceCommonAnnotations",
+    "commonLabels": "forceCommonLabels",
+}
 
 
 def read_kustomize_source(
     reader: RepositoryReader, location: GitPath, options: Fields, environment: BuildEnvironment
 ) -> Directory:
-    """Return the kustomization to build. Raises AgentRejected if kustomize refuses an option."""
-    existing = read_kustomization(reader, reader.find(location.path)) if options.value else options
+    """Return the directory to build, with the edits to its kustomization."""
+    existing = Fields({})
+    if options.value:
+        existing = read_kustomization(reader, reader.find(location.path))
+
     annotations = options.get_str_map("commonAnnotations")
     if options.get_bool("commonAnnotationsEnvsubst"):
         annotations = environment.substitute_values(annotations)
     _reject_existing(options, "commonAnnotations", existing.get_map("commonAnnotations"))
-    components = [
-        name
-        for name in options.get_strs("components")
-        if name not in existing.get_strs("components")
-        and not (
-            options.get_bool("ignoreMissingComponents")
-            and not reader.find(f"{location.path}/{name}").exists()
-        )
-    ]
+
+    components = []
+    for name in options.get_strs("components"):
+        if name in existing.get_strs("components"):
+            continue
+        is_required = not options.get_bool("ignoreMissingComponents")
+        if is_required or reader.find(f"{location.path}/{name}").exists():
+            components.append(name)
+
     overrides = {
         **options.pick("namePrefix", "nameSuffix", "namespace", "patches"),
         **_read_labels(options, existing, environment),
@@ -51,12 +65,14 @@ def read_kustomize_source(
 def _read_labels(
     options: Fields, existing: Fields, environment: BuildEnvironment
 ) -> dict[str, Any]:
+    """Return the field `commonLabels`, which also changes selectors, or `labels`, which doesn't."""
     labels = environment.substitute_values(options.get_str_map("commonLabels"))
     in_templates = options.get_bool("labelIncludeTemplates")
     if labels and options.get_bool("labelWithoutSelector"):
         for entry in existing.get_maps("labels"):
             _reject_existing(options, "commonLabels", entry.get_map("pairs"))
         return {"labels": [{"pairs": labels, "includeTemplates": in_templates}]}
+
     if labels and in_templates:
         raise AgentRejected(f"{options.prefix}labelIncludeTemplates needs labelWithoutSelector")
     _reject_existing(options, "commonLabels", existing.get_map("commonLabels"))
@@ -64,7 +80,8 @@ def _read_labels(
 
 
 def _reject_existing(options: Fields, key: str, existing: Fields) -> None:
-    force = f"forceC{key[1:]}"
+    """Refuse to overwrite a label or annotation, as `kustomize edit add` does without `--force`."""
+    force = _FORCE_OPTIONS[key]
     for name in options.get_map(key).value:
         if name in existing and not options.get_bool(force):
             raise AgentRejected(
@@ -80,10 +97,12 @@ def _read_images(
     images = {}
     for text in options.get_strs("images"):
         image = parse_image(environment.substitute(text))
-        if len(image) < 2 or "name" not in image:
+        has_replacement = any(key != "name" for key in image)
+        if "name" not in image or not has_replacement:
             raise AgentRejected(
                 f"{options.prefix}images: invalid format of image. Write NAME:TAG or NAME=IMAGE"
             )
+
         kept = current.get(image["name"], {})
         images[image["name"]] = {
             key: kept.get(key, "") if value == _KEEP else value for key, value in image.items()

@@ -1,9 +1,15 @@
-"""Apply an `.argocd-source*.yaml` file to the options of a source.
+"""Apply an `.argocd-source*.yaml` file to the options of an Application's source.
 
-Argo CD's docs ("Parameter Overrides") call it a merge patch. But `mergeSourceParameters` then
-decodes the result into the source as it was, with Go's encoding/json. So the case of a field's name
-doesn't matter, null removes no field, and an item of a list keeps the fields of the one that it
-replaces.
+Argo CD's docs call the file a merge patch. But Argo CD decodes the patched JSON into the Go struct
+that still holds the old options, which changes the rules:
+
+- Field names are case-insensitive.
+- Null doesn't remove a field.
+- A list element inherits the fields of the old element at the same index.
+
+Only `helm.valuesObject`, which is raw JSON, behaves like a real merge patch.
+
+Mirrors `mergeSourceParameters` in reposerver/repository/repository.go (Argo CD 3.5.13).
 """
 
 from collections.abc import Mapping
@@ -17,21 +23,31 @@ _FREE_FORM = AllowList()
 
 
 def apply_overrides(options: Any, patch: Any, fields: AllowList = SOURCE) -> Any:
-    """Return the patched options, with the field names that the CRD has."""
+    """Return the patched options. `fields` provides the correct case of the names at this level.
+
+    >>> options = {"helm": {"parameters": [{"name": "tag", "value": "v1"}]}}
+    >>> apply_overrides(options, {"Helm": {"parameters": [{"value": "v2"}]}})
+    {'helm': {'parameters': [{'name': 'tag', 'value': 'v2'}]}}
+    """
     if isinstance(patch, list):
-        items = dict(enumerate(options if isinstance(options, list) else ()))
-        return [apply_overrides(items.get(index), item, fields) for index, item in enumerate(patch)]
+        old_by_index = dict(enumerate(options)) if isinstance(options, list) else {}
+        return [
+            apply_overrides(old_by_index.get(index), new, fields) for index, new in enumerate(patch)
+        ]
     if not isinstance(patch, Mapping):
         return patch
+
     merged = dict(options) if isinstance(options, Mapping) else {}
-    names = {name.lower(): name for name in fields.names}
-    for key, item in patch.items():
-        name: str = names.get(key.lower()) or key
-        if name == "valuesObject" and item is not None:
-            merged[name] = _apply_merge_patch(merged.get(name), item)
-        elif item is not None:
-            nested = fields.nested.get(name, _FREE_FORM)
-            merged[name] = apply_overrides(merged.get(name), item, nested)
+    canonical_names = {name.lower(): name for name in fields.names}
+    for key, new in patch.items():
+        name: str = canonical_names.get(key.lower()) or key
+        if new is None:
+            continue
+        if name == "valuesObject":
+            merged[name] = _apply_merge_patch(merged.get(name), new)
+        else:
+            nested_fields = fields.nested.get(name, _FREE_FORM)
+            merged[name] = apply_overrides(merged.get(name), new, nested_fields)
     return merged
 
 
@@ -40,6 +56,12 @@ def _apply_merge_patch(value: Any, patch: Any) -> Any:
     if not isinstance(patch, Mapping):
         return patch
     if not isinstance(value, Mapping):
-        return merge_config(patch)
-    merged = {**value, **{key: _apply_merge_patch(value.get(key), patch[key]) for key in patch}}
-    return {key: item for key, item in merged.items() if key not in patch or item is not None}
+        return merge_config(patch)  # the patch without its nulls
+
+    merged = dict(value)
+    for key, new in patch.items():
+        if new is None:
+            merged.pop(key, None)
+        else:
+            merged[key] = _apply_merge_patch(value.get(key), new)
+    return merged

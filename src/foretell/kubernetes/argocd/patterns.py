@@ -1,4 +1,4 @@
-"""Match the file patterns of Argo CD. Each of its features has a syntax of its own."""
+"""Glob helpers for Argo CD's `valueFiles`, `directory.include` and git generators."""
 
 import posixpath
 import re
@@ -17,12 +17,14 @@ _MAX_ALTERNATIVES = 1000
 
 def expand_braces(pattern: str) -> list[str]:
     """Expand alternatives as a shell does: `{a,b}.yaml` becomes `a.yaml` and `b.yaml`."""
-    pending, expanded = [pattern], []
+    pending = [pattern]
+    expanded = []
     while pending:
         pattern = pending.pop()
         if braces := _INNERMOST_BRACES.search(pattern):
-            before, after = pattern[: braces.start()], pattern[braces.end() :]
-            pending += (before + choice + after for choice in braces[1].split(","))
+            prefix = pattern[: braces.start()]
+            suffix = pattern[braces.end() :]
+            pending += (prefix + choice + suffix for choice in braces[1].split(","))
         else:
             expanded.append(pattern)
         if len(pending) + len(expanded) > _MAX_ALTERNATIVES:
@@ -33,22 +35,29 @@ def expand_braces(pattern: str) -> list[str]:
 
 
 def list_candidates(reader: RepositoryReader, pattern: str) -> Iterator[str]:
-    """Yield the files below the directories at the start of a pattern, and record that search."""
-    directory = posixpath.dirname(WILDCARD.split(pattern.partition("{")[0], maxsplit=1)[0])
-    reader.find(directory)
+    """Return the paths that could match: for `apps/*/prod.yaml`, all files below `apps`."""
+    literal_prefix = WILDCARD.split(pattern.partition("{")[0], maxsplit=1)[0]
+    directory = posixpath.dirname(literal_prefix)
+    reader.find(directory)  # records the directory as an input of the render
     return (path for path in list_entries(reader.root, directory) if not path.startswith(".git/"))
 
 
 def matches_path(path: str, pattern: str) -> bool:
-    """Match so that `*` stays within one name, and `**` stands for any number of directories."""
-    patterns = expand_braces(pattern.replace("[^", "[!"))
-    return any(_matches_names(path.split("/"), item.split("/")) for item in patterns)
+    """Match a glob in `valueFiles`, for which Argo CD 3.5.13 uses the Go library doublestar.
+
+    >>> matches_path("envs/eu/prod.yaml", "envs/*.yaml")
+    False
+    >>> matches_path("envs/eu/prod.yaml", "envs/**/*.{yaml,yml}")
+    True
+    """
+    globs = expand_braces(pattern.replace("[^", "[!"))  # Go's `[^a]` is Python's `[!a]`
+    return any(_matches_names(path.split("/"), glob.split("/")) for glob in globs)
 
 
 def _matches_names(names: Sequence[str], patterns: Sequence[str]) -> bool:
-    if not (names and patterns):
-        return not (names or patterns)
+    if not names or not patterns:
+        return not names and not patterns
     if patterns[0] == "**":
-        rest = patterns[1:] or ["*"]
+        rest = patterns[1:] or ["*"]  # `envs/**` means `envs/**/*`
         return any(_matches_names(names[start:], rest) for start in range(len(names)))
     return fnmatchcase(names[0], patterns[0]) and _matches_names(names[1:], patterns[1:])

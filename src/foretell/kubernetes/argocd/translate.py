@@ -1,6 +1,11 @@
-"""Translate Argo CD's Applications and ApplicationSets into the sources to render.
+"""Validate an Argo CD Application or ApplicationSet, and list its sources and its destination.
 
-See "Application Specification Reference" in Argo CD's docs.
+This module reads only the object itself (the `deployer`). `source.py` and `application_set.py` read
+the repository later. AgentRejected means that Argo CD would refuse the object too, and
+NotRenderable that Foretell can't render it.
+
+The `read_*` functions ignore `objects`: they share their signature with the Flux readers in
+`gitops/readers.py`. Go functions that are named below are in util/argo/argo.go (Argo CD 3.5.13).
 """
 
 import posixpath
@@ -40,7 +45,7 @@ _REF_OR_ROOT = re.compile(r"\$[\w-]+/|/")
 
 
 def read_application_set(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
-    """Return what an ApplicationSet deploys: Applications in its own namespace."""
+    """Return the ApplicationSet as a source that renders Applications into its own namespace."""
     spec = deployer.fields.get_map("spec")
     problems = allow_lists.describe_undeclared(allow_lists.APPLICATION_SET.check(spec))
     if spec.pick("preservedFields"):
@@ -51,77 +56,48 @@ def read_application_set(deployer: RenderedObject, objects: Sequence[RenderedObj
 
 
 def read_application(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
-    """Return what an Application deploys. With the source hydrator, that is its dry source."""
+    """Return an Application's sources to render. With a `sourceHydrator`, that is `drySource`."""
     application = deployer.fields
     fields = application.get_map("spec")
     undeclared = allow_lists.APPLICATION.check(fields)
     undeclared += allow_lists.SOURCE.check(fields.get_map("sourceHydrator").get_map("drySource"))
+
     spec = ApplicationSpec(fields.value)
     sources = _read_sources(spec, fields)
-    destination, refs = _read_destination(spec, fields), _read_refs(sources)
-    rendered = (
+    destination = _read_destination(spec, fields)
+    refs = _read_refs(sources)
+
+    sources_to_render = tuple(
         ArgoSource(
-            _read_location(source, prefix),
-            _read_options(spec, source),
-            prefix,
-            deployer.name,
-            deployer.namespace,
-            spec.project,
-            destination.namespace,
-            refs,
-            _list_watched_paths(application, source),
+            location=_read_location(source, prefix),
+            options=_read_options(spec, source),
+            prefix=prefix,
+            application=deployer.name,
+            application_namespace=deployer.namespace,
+            project=spec.project,
+            namespace=destination.namespace,
+            refs=refs,
+            watched_paths=_list_watched_paths(application, source),
         )
         for prefix, source in sources.items()
         if source.declared_type is not SourceType.REF
     )
     return DeploySpec(
-        tuple(rendered),
-        destination.namespace or "default",
-        "" if destination.is_in_cluster else destination.cluster,
+        sources_to_render,
+        namespace=destination.namespace or "default",
+        cluster="" if destination.is_in_cluster else destination.cluster,
         problems=tuple(allow_lists.describe_undeclared(undeclared)),
     )
 
 
-def list_paths(deployer: RenderedObject) -> list[GitPath]:
-    """Return the paths that an Application or ApplicationSet names. Accepts any spec.
-
-    A path may have templates and wildcards.
-    """
-    sources = [item for item in find_maps(deployer.value.get("spec")) if "repoURL" in item]
-    paths = [path for source in sources for path in _list_source_paths(source)]
-    if any("directories" in source for source in sources):
-        # A path such as `{{path}}` stands for the generator's directories, not for any path.
-        return [location for location in paths if not location.path.startswith("{{")]
-    return paths
-
-
-def _list_source_paths(source: dict[str, Any]) -> Iterator[GitPath]:
-    revision = source.get("targetRevision") or source.get("revision") or ""
-    directory = GitPath(str(source.get("path", "")), str(source["repoURL"]), str(revision))
-    rules = (*get_maps(source, "directories"), *get_maps(source, "files"))
-    for path in find_strings([item.get("path") for item in (source, *rules)]):
-        yield replace(directory, path=path)
-    files = [
-        get_field(source, "helm", "valueFiles"),
-        [entry.get("path") for entry in get_maps(source, "helm", "fileParameters")],
-        get_field(source, "kustomize", "components"),
-        [f"/{name}" for name in find_strings(get_field(source, "directory", "jsonnet", "libs"))],
-    ]
-    for name in find_strings(files):
-        if prefix := _REF_OR_ROOT.match(name):
-            yield GitPath(name[prefix.end() :])
-        elif "path" in source:
-            yield replace(directory, path=f"{directory.path}/{name}")
-
-
 def _read_sources(spec: ApplicationSpec, fields: Fields) -> dict[str, ApplicationSource]:
-    """Return the sources by the path of their fields. Raises AgentRejected for a wrong type."""
+    """Return the sources by their prefix in error messages, such as `spec.sources[0].`."""
     sources = fields.get_maps("sources") or [fields.get_map("source")]
     if spec.is_hydrated:
         sources = [fields.get_map("sourceHydrator").get_map("drySource")]
     for source in sources:
         for key in ("repoURL", "path", "chart", "ref", "targetRevision"):
-            source.get_str(key)
+            source.get_str(key)  # rejects other types, as in an unquoted `targetRevision: 1.2`
     return {source.prefix: ApplicationSource(source.value) for source in sources}
 
 
@@ -133,25 +109,34 @@ def _read_destination(spec: ApplicationSpec, fields: Fields) -> Destination:
 
 
 def _read_location(source: ApplicationSource, prefix: str) -> GitPath | RemoteChart:
-    url, revision = source.repo_url.strip(), source.target_revision
+    """Return the chart or directory. Check the required fields (`validateSourcePermissions`)."""
+    url = source.repo_url.strip()
+    revision = source.target_revision
     if not url:
         raise NotRenderable(f"{prefix}repoURL is missing")
+
     if source.chart:
         if not revision:
             raise AgentRejected(f"{prefix}targetRevision is required if the source is a helm chart")
+        # Together with `chart`, a registry is written without a scheme: `ghcr.io/shop/charts`.
         return RemoteChart(url if "://" in url else f"oci://{url}", source.chart, revision)
+
     if url.startswith("oci://"):
         if source.directory:
             raise NotRenderable(f"{prefix}path: OCI artifacts other than charts aren't supported")
         registry, _, name = url.rpartition("/")
         return RemoteChart(registry, name, revision)
+
     if source.path.startswith("/") or not (source.path or source.ref):
         raise AgentRejected(f"{prefix}path: expected a relative path, or else a chart")
     return GitPath(source.path, url, revision)
 
 
 def _read_refs(sources: Mapping[str, ApplicationSource]) -> dict[str, GitPath | RemoteChart]:
-    """Return the sources that Helm's files can refer to, by `$NAME`."""
+    """Return the sources that `valueFiles` can refer to, by `$NAME`.
+
+    Mirrors `GetRefSources`, except that the `ref` of an Application's only source is ignored.
+    """
     refs = {}
     for prefix, source in sources.items():
         if source.ref and len(sources) > 1:
@@ -164,14 +149,18 @@ def _read_refs(sources: Mapping[str, ApplicationSource]) -> dict[str, GitPath | 
 
 
 def _read_options(spec: ApplicationSpec, source: ApplicationSource) -> dict[str, Any]:
-    """Return the options of each tool. Argo CD drops empty ones, unless it has `sources`."""
-    fields = source.fields
-    return {
-        tool: fields[tool]
-        for tool in TOOLS
-        if fields.get(tool) is not None
-        and (spec.has_multiple_sources or tool == "plugin" or _has_content(fields[tool]))
-    }
+    """Return the fields `helm`, `kustomize`, `directory` and `plugin` that select a tool.
+
+    Argo CD removes empty options such as `helm: {}`, but not `plugin: {}` (`NormalizeSource`).
+    Foretell does that only for `spec.source`, whereas Argo CD 3.5.13 also does for `spec.sources`.
+    """
+    options = {}
+    for tool in TOOLS:
+        value = source.fields.get(tool)
+        keeps_empty = spec.has_multiple_sources or tool == "plugin"
+        if value is not None and (keeps_empty or _has_content(value)):
+            options[tool] = value
+    return options
 
 
 def _has_content(options: Any) -> bool:
@@ -181,11 +170,51 @@ def _has_content(options: Any) -> bool:
 
 
 def _list_watched_paths(application: Fields, source: ApplicationSource) -> tuple[str, ...]:
-    """Return the paths of the annotation `manifest-generate-paths`, up to their wildcards."""
-    text = application.get_map("metadata").get_map("annotations").get_str(GENERATE_PATHS)
-    paths = (posixpath.join(source.directory, item.strip()) for item in text.split(";") if item)
-    directories = (
-        posixpath.dirname(path[: match.start()]) if (match := WILDCARD.search(path)) else path
-        for path in paths
-    )
-    return tuple(map(normalize_path, directories)) or ("",)
+    """Return the paths in which a change makes Argo CD render the source again.
+
+    That is the whole repository (""), unless the annotation `manifest-generate-paths` lists paths.
+    A glob such as `/shared/*.yaml` is widened to its directory.
+    """
+    annotation = application.get_map("metadata").get_map("annotations").get_str(GENERATE_PATHS)
+    paths = []
+    for entry in filter(None, annotation.split(";")):
+        path = posixpath.join(source.directory, entry.strip())
+        if wildcard := WILDCARD.search(path):
+            path = posixpath.dirname(path[: wildcard.start()])
+        paths.append(normalize_path(path))
+    return tuple(paths) or ("",)
+
+
+def list_paths(deployer: RenderedObject) -> list[GitPath]:
+    """Estimate the paths that an Application or ApplicationSet reads, even if it's invalid.
+
+    Every map with a `repoURL` counts as a source, including git generators. The paths may contain
+    templates and wildcards.
+    """
+    sources = [fields for fields in find_maps(deployer.value.get("spec")) if "repoURL" in fields]
+    paths = [path for source in sources for path in _list_source_paths(source)]
+    if any("directories" in source for source in sources):
+        # A path such as `{{path}}` stands for the generator's directories, not for any path.
+        return [location for location in paths if not location.path.startswith("{{")]
+    return paths
+
+
+def _list_source_paths(source: dict[str, Any]) -> Iterator[GitPath]:
+    revision = source.get("targetRevision") or source.get("revision") or ""
+    directory = GitPath(str(source.get("path", "")), str(source["repoURL"]), str(revision))
+    generator_rules = (*get_maps(source, "directories"), *get_maps(source, "files"))
+    for path in find_strings([fields.get("path") for fields in (source, *generator_rules)]):
+        yield replace(directory, path=path)
+
+    option_paths = [
+        get_field(source, "helm", "valueFiles"),
+        [entry.get("path") for entry in get_maps(source, "helm", "fileParameters")],
+        get_field(source, "kustomize", "components"),
+        [f"/{name}" for name in find_strings(get_field(source, "directory", "jsonnet", "libs"))],
+    ]
+    for name in find_strings(option_paths):
+        # Assume that `$values/prod.yaml` and `/prod.yaml` are in the planned repository.
+        if prefix := _REF_OR_ROOT.match(name):
+            yield GitPath(name[prefix.end() :])
+        elif "path" in source:
+            yield replace(directory, path=f"{directory.path}/{name}")
