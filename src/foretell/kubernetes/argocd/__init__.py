@@ -1,7 +1,11 @@
-"""Argo CD: its Applications and ApplicationSets, and the agent that asks its server.
+"""Plan Argo CD's Applications and ApplicationSets, from files or with a real Argo CD server.
 
-Foretell renders most Applications from the repository's files, without Argo CD. Start reading at
-`translate.py`, which turns an Application into sources to render. `source.py` chooses the tool for
-each, and `application_set.py` generates the Applications of an ApplicationSet. `server/` asks a
-real Argo CD instead.
+Most plans render the repository's files the way Argo CD would. Start reading at `translate.py`,
+which lists the sources of an Application. From there, `renderers.py` calls one of two modules:
+
+- `source.py` chooses Helm, Kustomize or plain manifests for a source, and reads their options.
+- `application_set.py` runs the generators of an ApplicationSet, and renders its template.
+
+`server/` lets a real Argo CD render instead. For those plans, `affected.py` selects the
+Applications, and `inventory.py` turns them into targets.
 """

@@ -1,8 +1,19 @@
-"""Generate the Applications of an ApplicationSet (Argo CD's docs, "Templates")."""
+"""Generate the Applications of an ApplicationSet.
+
+Each generator produces sets of parameters, such as `{"env": "prod"}`. Each set is filled into
+`template` and `templatePatch` to make one Application. If a generator needs another system, as
+`pullRequest` does, a `RenderProblem` marks the result as incomplete, and the others still run.
+
+This module runs in the sandbox. `map_together` is a `map` that batches the downloads and helm runs
+of all its items: see `steps.py`.
+
+Mirrors `GenerateApplications` in applicationset/controllers/template/template.go (Argo CD 3.5.13).
+"""
 
 import json
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import NotRenderable
@@ -23,24 +34,24 @@ from foretell.text.yaml import dump
 _HOW_TO_LIST_CLUSTERS = (
     "Commit their cluster Secrets, or list them under `clusters` in the inventory"
 )
-_Generated = list[tuple[Mapping[str, Any], Parameters]]
-"""The template and the parameters of each Application."""
 
 
-def record_generator_inputs(context: StepContext, source: ApplicationSet) -> None:
-    """Read the files that the generators read."""
-    _run_generators(SetTemplates(Fields(source.spec, "spec."), context), source)
+@dataclass(frozen=True, slots=True, repr=False)
+class _ApplicationInput:
+    template: Mapping[str, Any]
+    parameters: Parameters
 
 
 def generate_applications(context: StepContext, source: ApplicationSet) -> RenderResult:
-    """Return the Applications, with a render problem for each generator that needs another system.
+    """Return the manifests of the Applications.
 
     Raises AgentRejected for an error that stops the controller from changing any Application.
     """
     templates = SetTemplates(Fields(source.spec, "spec."), context)
-    generated, problems = _run_generators(templates, source)
-    applications = map_together(lambda item: _make_application(templates, *item), generated)
-    names = [Fields(item).get_map("metadata").get_str("name") for item in applications]
+    inputs, problems = _run_generators(templates, source)
+    applications = map_together(lambda entry: _make_application(templates, entry), inputs)
+
+    names = [Fields(manifest).get_map("metadata").get_str("name") for manifest in applications]
     problems += (
         RenderProblem(
             f"it generates several Applications named {name}. Only the first one is deployed",
@@ -51,34 +62,50 @@ def generate_applications(context: StepContext, source: ApplicationSet) -> Rende
         for name, count in Counter(names).items()
         if count > 1
     )
-    unique = dict(zip(reversed(names), reversed(applications), strict=True))
-    documents = tuple(YamlDocument(dump(item)) for item in reversed(unique.values()))
-    return RenderResult(documents, problems=(*problems, *_list_cluster_problems(source)))
+    problems += _list_cluster_problems(source)
+
+    # Fill the dict backward, so that the first Application with a name overwrites later ones.
+    # Argo CD 3.5.13 is stricter: it skips all Applications that share a name.
+    by_name = dict(zip(reversed(names), reversed(applications), strict=True))
+    documents = tuple(YamlDocument(dump(manifest)) for manifest in reversed(by_name.values()))
+    return RenderResult(documents, problems=tuple(problems))
+
+
+def record_generator_inputs(context: StepContext, source: ApplicationSet) -> None:
+    """Run only the generators, so that `context` records the files that they read."""
+    _run_generators(SetTemplates(Fields(source.spec, "spec."), context), source)
 
 
 def _run_generators(
     templates: SetTemplates, source: ApplicationSet
-) -> tuple[_Generated, list[RenderProblem]]:
-    spec, problems = templates.spec, []
+) -> tuple[list[_ApplicationInput], list[RenderProblem]]:
+    spec = templates.spec
     runner = GeneratorRunner(templates, source.clusters or ())
+    problems = []
 
-    def run(generator: Fields, kind: str) -> _Generated:
-        own_template = generator.get_map(kind).get_map("template").value
-        template = _merge_templates(own_template, spec.get_map("template").value)
+    def run(generator: Fields, kind: str) -> list[_ApplicationInput]:
+        generator_template = generator.get_map(kind).get_map("template").value
+        template = _merge_templates(generator_template, spec.get_map("template").value)
+        # If the clusters are unknown, so are the labels of `in-cluster`, which may have a Secret
+        # too. `_list_cluster_problems` reports that Applications are missing.
         if source.clusters is None and _needs_cluster_metadata(generator, spec):
-            return []  # the local cluster may have a Secret too
+            return []
+
         try:
-            return [(template, parameters) for parameters in runner.generate(generator, kind)]
+            parameter_sets = runner.generate(generator, kind)
         except NotRenderable as error:
             problems.append(RenderProblem.from_error(error))
             return []
+        return [_ApplicationInput(template, parameters) for parameters in parameter_sets]
 
-    entries = [(item, kind) for item in spec.get_maps("generators") for kind in list_kinds(item)]
-    results = map_together(lambda entry: run(*entry), entries)
-    return [item for result in results for item in result], problems
+    generators = spec.get_maps("generators")
+    calls = [(generator, kind) for generator in generators for kind in list_kinds(generator)]
+    results = map_together(lambda call: run(*call), calls)
+    return [entry for result in results for entry in result], problems
 
 
 def _needs_cluster_metadata(generator: Fields, spec: Fields) -> bool:
+    """Guess from the text whether cluster metadata is used, as in `{{metadata.labels.env}}`."""
     text = json.dumps([generator.value, spec.pick("template", "templatePatch")])
     uses_metadata = "metadata.labels" in text or "metadata.annotations" in text
     return uses_metadata and has_cluster_generator(Fields({"generators": [generator.value]}))
@@ -104,42 +131,52 @@ def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
             )
 
 
-def _merge_templates(own: Any, default: Any) -> Any:
-    """Fill the empty fields of a generator's template from the ApplicationSet's."""
-    if not (isinstance(own, Mapping) and isinstance(default, Mapping)):
-        return own or default
-    merged = {key: _merge_templates(own.get(key), item) for key, item in default.items()}
-    return {**own, **merged, **Fields(own).pick("valuesObject")}
+def _merge_templates(override: Any, default: Any) -> Any:
+    """Fill the empty fields of a generator's template from the ApplicationSet's template.
+
+    Mirrors `mergeGeneratorTemplate` in applicationset/generators/generator_spec_processor.go.
+    """
+    if not (isinstance(override, Mapping) and isinstance(default, Mapping)):
+        return override or default
+
+    merged = {key: _merge_templates(override.get(key), value) for key, value in default.items()}
+    # Argo CD stores `valuesObject` as raw JSON, so the generator's replaces the default entirely.
+    return {**override, **merged, **Fields(override).pick("valuesObject")}
 
 
-def _make_application(
-    templates: SetTemplates, template: Mapping[str, Any], parameters: Parameters
-) -> dict[str, Any]:
+def _make_application(templates: SetTemplates, entry: _ApplicationInput) -> dict[str, Any]:
     # The controller drops null values while it renders a template, even in `valuesObject`.
-    unrendered = {"template": merge_config(template), **templates.spec.pick("templatePatch")}
-    rendered = Fields(templates.render(unrendered, parameters), "spec.")
-    fields = rendered.get_map("template")
-    metadata = fields.get_map("metadata").pick("name", "labels", "annotations", "finalizers")
+    without_nulls = merge_config(entry.template)
+    unrendered = {"template": without_nulls, **templates.spec.pick("templatePatch")}
+    rendered = Fields(templates.render(unrendered, entry.parameters), "spec.")
+
+    template = rendered.get_map("template")
+    metadata = template.get_map("metadata").pick("name", "labels", "annotations", "finalizers")
     if not templates.spec.get_map("syncPolicy").get_bool("preserveResourcesOnDeletion"):
         metadata.setdefault("finalizers", [RESOURCES_FINALIZER])
-    application = Fields({"metadata": metadata, "spec": fields.get_map("spec").value})
+    application = Fields({"metadata": metadata, "spec": template.get_map("spec").value})
+
     patch = Fields.parse(rendered.get_str("templatePatch"), "spec.templatePatch")
     return _apply_patch(application, patch)
 
 
 def _apply_patch(application: Fields, patch: Fields) -> dict[str, Any]:
-    """Apply a strategic merge patch, in which only `finalizers` is a list to merge."""
-    finalizers = [
-        name
-        for item in (patch, application)
-        for name in item.get_map("metadata").get_strs("finalizers")
-    ]
-    if patch.get_map("metadata").value.get("finalizers", []) is None:
+    """Apply `templatePatch`, a strategic merge patch that replaces every list but `finalizers`.
+
+    Mirrors `applyTemplatePatch` in applicationset/controllers/template/patch.go.
+    """
+    patch_metadata = patch.get_map("metadata")
+    finalizers = patch_metadata.get_strs("finalizers")
+    finalizers += application.get_map("metadata").get_strs("finalizers")
+    if patch_metadata.value.get("finalizers", []) is None:  # an explicit `finalizers: null`
         finalizers = []
-    fixed = {
+
+    # A patch can't change the project or the namespace, which is always the ApplicationSet's.
+    # In `merge_config`, None removes a field.
+    enforced = {
         "apiVersion": "argoproj.io/v1alpha1",
         "kind": "Application",
         "metadata": {"namespace": None, "finalizers": list(dict.fromkeys(finalizers)) or None},
         "spec": {"project": application.get_map("spec").value.get("project")},
     }
-    return merge_config(application.value, patch.value, fixed)
+    return merge_config(application.value, patch.value, enforced)

@@ -1,8 +1,13 @@
-"""The clusters of an Argo CD (its docs, "Declarative Setup" and "Cluster Generator")."""
+"""Find the clusters that are registered in Argo CD, for an ApplicationSet's `clusters` generator.
+
+Argo CD stores each cluster in a Secret with the label `argocd.argoproj.io/secret-type: cluster`.
+Foretell reads those Secrets from the rendered manifests, and users can list clusters in its config.
+An unreadable Secret, such as a SealedSecret, becomes a cluster without a `server`. It generates no
+Application, and `application_set.py` reports it.
+"""
 
 from base64 import b64decode
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import replace
 
 from foretell.errors import ForetellError
@@ -22,14 +27,14 @@ LOCAL_CLUSTER = ArgoCluster("in-cluster", "https://kubernetes.default.svc")
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
-def may_define_cluster(item: RenderedObject) -> bool:
-    """Return whether the object may be a cluster Secret, or may make a controller create one."""
-    return item.kind.endswith("Secret") and f"{CLUSTER_LABEL}: cluster\n" in item.text
+def may_define_cluster(manifest: RenderedObject) -> bool:
+    """Check cheaply for a cluster Secret, or for an object such as its ExternalSecret."""
+    return manifest.kind.endswith("Secret") and f"{CLUSTER_LABEL}: cluster\n" in manifest.text
 
 
-def may_use_clusters(item: RenderedObject) -> bool:
-    """Return whether the object may be an ApplicationSet with a `clusters` generator."""
-    return item.kind == "ApplicationSet" and " clusters:" in item.text
+def may_use_clusters(manifest: RenderedObject) -> bool:
+    """Check cheaply, without parsing, for an ApplicationSet with a `clusters` generator."""
+    return manifest.kind == "ApplicationSet" and " clusters:" in manifest.text
 
 
 def read_clusters(secrets: Sequence[RenderedObject]) -> list[ArgoCluster]:
@@ -37,18 +42,32 @@ def read_clusters(secrets: Sequence[RenderedObject]) -> list[ArgoCluster]:
     return list(map(_read_cluster, secrets))
 
 
-def _read_cluster(item: RenderedObject) -> ArgoCluster:
-    secret = item.fields
-    with suppress(ForetellError, ValueError):
+def _read_cluster(manifest: RenderedObject) -> ArgoCluster:
+    secret = manifest.fields
+    unreadable = ArgoCluster(
+        manifest.title, server="", namespace=manifest.namespace, host=manifest.cluster
+    )
+    try:
         name, server, project = (_read_data(secret, key) for key in ("name", "server", "project"))
-        labels, annotations = map(secret.get_map("metadata").get_str_map, ("labels", "annotations"))
-        annotations.pop(_LAST_APPLIED, None)  # it has the credentials
-        is_encrypted = any("ENC[" in text for text in (name, server, project, *labels.values()))
-        if item.kind == "Secret" and server and not is_encrypted:
-            return ArgoCluster(
-                name, server, project, labels, annotations, item.namespace, item.cluster
-            )
-    return ArgoCluster(item.title, "", namespace=item.namespace, host=item.cluster)
+        labels = secret.get_map("metadata").get_str_map("labels")
+        annotations = secret.get_map("metadata").get_str_map("annotations")
+    except (ForetellError, ValueError):  # a field has the wrong type, or isn't base64 text
+        return unreadable
+
+    is_sops_encrypted = any("ENC[" in text for text in (name, server, project, *labels.values()))
+    if manifest.kind != "Secret" or not server or is_sops_encrypted:
+        return unreadable
+
+    annotations.pop(_LAST_APPLIED, None)  # a copy of the Secret, including its credentials
+    return ArgoCluster(
+        name,
+        server,
+        project=project,
+        labels=labels,
+        annotations=annotations,
+        namespace=manifest.namespace,
+        host=manifest.cluster,
+    )
 
 
 def _read_data(secret: Fields, key: str) -> str:
@@ -59,7 +78,7 @@ def _read_data(secret: Fields, key: str) -> str:
 def add_clusters(
     spec: DeploySpec, clusters: Sequence[ArgoCluster], deployer: RenderedObject
 ) -> DeploySpec:
-    """Return the spec with its clusters, if it's that of an ApplicationSet that uses them."""
+    """Attach the clusters to `spec`, if `deployer` is an ApplicationSet that uses them."""
     match spec.sources:
         case (ApplicationSet(uses_clusters=True) as source,):
             source = replace(source, clusters=select_clusters(clusters, deployer))
@@ -71,40 +90,53 @@ def add_clusters(
 def select_clusters(
     clusters: Sequence[ArgoCluster], application_set: RenderedObject
 ) -> tuple[ArgoCluster, ...]:
-    """Return the clusters of the Argo CD that has this ApplicationSet."""
+    """Return the clusters of the Argo CD instance that manages this ApplicationSet.
+
+    A repository may have several instances. A cluster's `host` and `namespace` locate its Secret.
+    Clusters from Foretell's config have None and "default" there, and belong to every instance.
+    """
     clusters = [cluster for cluster in clusters if cluster.host in (None, application_set.cluster)]
-    # An ApplicationSet doesn't have to be in Argo CD's namespace. If it is, other ones don't count.
+
+    # If the ApplicationSet's namespace has cluster Secrets, assume that Argo CD runs there, and
+    # that other namespaces belong to other instances. Otherwise, Argo CD may be in any of them.
     if any(cluster.namespace == application_set.namespace for cluster in clusters):
         namespaces = (application_set.namespace, "default")
         clusters = [cluster for cluster in clusters if cluster.namespace in namespaces]
-    return tuple({cluster.name: cluster for cluster in clusters}.values())
+
+    last_by_name = {cluster.name: cluster for cluster in clusters}
+    return tuple(last_by_name.values())
 
 
 def has_cluster_generator(spec: Fields) -> bool:
     """Return whether an ApplicationSet has a `clusters` generator, at any depth."""
-    generators = find_maps(spec.value.get("generators"), ("list", "git", "template"))
+    # The skipped fields contain user data, in which a key `clusters` isn't a generator.
+    generators = find_maps(spec.value.get("generators"), skipped_keys=("list", "git", "template"))
     return any(isinstance(generator.get("clusters"), dict) for generator in generators)
 
 
 def generate_from_clusters(
     generator: Fields, templates: SetTemplates, clusters: Sequence[ArgoCluster]
 ) -> Iterator[Parameters]:
-    """Yield the parameters of each selected cluster, without the generator's `values`."""
+    """Yield the parameters of each selected cluster, without the generator's `values`.
+
+    Mirrors `GenerateParams` in applicationset/generators/cluster.go (Argo CD 3.5.13).
+    """
     selector = generator.get_map("selector")
     # Without a Secret, the cluster that Argo CD runs in has no labels, and matches no selector.
     is_local_listed = any(cluster.server == LOCAL_CLUSTER.server for cluster in clusters)
     if not (is_local_listed or selector.pick("matchLabels", "matchExpressions")):
-        yield _describe(LOCAL_CLUSTER)
+        yield _make_parameters(LOCAL_CLUSTER)
+
     for cluster in sorted(clusters, key=lambda cluster: cluster.name):
         labels = {**cluster.labels, CLUSTER_LABEL: "cluster"}
         if cluster.server and matches_selector(selector, labels):
             metadata = Fields({"labels": labels, "annotations": cluster.annotations})
-            yield templates.arrange(
-                {**_describe(cluster), "metadata": metadata.pick("labels", "annotations")}
+            yield templates.flatten_if_plain(
+                {**_make_parameters(cluster), "metadata": metadata.pick("labels", "annotations")}
             )
 
 
-def _describe(cluster: ArgoCluster) -> Parameters:
+def _make_parameters(cluster: ArgoCluster) -> Parameters:
     return {
         "name": cluster.name,
         "nameNormalized": to_dns_name(cluster.name),

@@ -1,4 +1,14 @@
-"""Run the generators of an ApplicationSet (Argo CD's docs, "Generators")."""
+"""Run the generators of an ApplicationSet, which produce one set of parameters per Application.
+
+`list`, `git` and `clusters` produce parameters, and `matrix` and `merge` combine those of other
+generators. The remaining kinds, such as `pullRequest`, need systems that Foretell can't query.
+
+This module runs in the sandbox. `map_together` is a `map` that batches the downloads and helm runs
+of all its items: see `steps.py`.
+
+Mirrors `Transform` in applicationset/generators/generator_spec_processor.go, and `GenerateParams`
+in list.go, matrix.go and merge.go next to it (Argo CD 3.5.13).
+"""
 
 import json
 from collections.abc import Iterable, Sequence
@@ -24,12 +34,14 @@ from foretell.text.yaml import load_plain_values
 
 _MAX_APPLICATIONS = 1000
 _MAX_DEPTH = 2
-"""The CRD allows a combination in a combination, but no third one."""
+"""The CRD allows a `matrix` or `merge` inside another one, but no third level."""
 
 
 def list_kinds(generator: Fields) -> list[str]:
-    """Return the types of generator in one entry of `generators`. Usually, there is one."""
-    return [key for key in generator.value if key in generator and key != "selector"]
+    """Return the kinds in one entry of `generators`. Usually there is one, such as `["git"]`."""
+    return [
+        key for key, value in generator.value.items() if value is not None and key != "selector"
+    ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,39 +57,47 @@ class GeneratorRunner:
 
         Raises NotRenderable if they depend on another system, and AgentRejected for an error.
         """
-        fields, selector = generator.get_map(kind), generator.get_map("selector")
-        generated = _limit(self._generate(fields, kind))
-        return [item for item in generated if matches_selector(selector, flatten(item))]
+        fields = generator.get_map(kind)
+        selector = generator.get_map("selector")
+        generated = _collect_within_limit(self._run_kind(fields, kind))
+        return [
+            parameters
+            for parameters in generated
+            if matches_selector(selector, flatten(parameters))
+        ]
 
-    def _generate(self, fields: Fields, kind: str) -> Iterable[Parameters]:
+    def _run_kind(self, fields: Fields, kind: str) -> Iterable[Parameters]:
         add_values = partial(self.templates.add_values, fields)
         match kind:
             case "list":
-                return self._read_list(fields)
+                return self._run_list(fields)
             case "git":
-                return map_together(add_values, _limit(generate_from_git(fields, self.templates)))
+                return map_together(
+                    add_values, _collect_within_limit(generate_from_git(fields, self.templates))
+                )
             case "clusters":
                 clusters = generate_from_clusters(fields, self.templates, self.clusters)
                 parameters = map_together(add_values, clusters)
                 return [{"clusters": parameters}] if fields.get_bool("flatList") else parameters
             case "matrix":
-                return self._multiply(fields)
+                return self._run_matrix(fields)
             case "merge":
-                return self._merge(fields)
+                return self._run_merge(fields)
             case _:
                 raise NotRenderable(
                     f"only Argo CD can evaluate {fields.prefix.rstrip('.')}", Reason.CLUSTER_DATA
                 )
 
-    def _read_list(self, fields: Fields) -> list[Parameters]:
+    def _run_list(self, fields: Fields) -> list[Parameters]:
         elements = fields.get_maps("elements")
         if not self.templates.uses_go:
             elements = list(map(_flatten_element, elements))
+
         documents = load_plain_values(fields.get_str("elementsYaml"), source="elementsYaml")
         parsed = Fields({"elementsYaml": documents[0].value if documents else []}, fields.prefix)
         return [element.value for element in (*elements, *parsed.get_maps("elementsYaml"))]
 
-    def _generate_nested(self, generator: Fields) -> list[Parameters]:
+    def _run_child(self, generator: Fields) -> list[Parameters]:
         kinds = list_kinds(generator)
         if len(kinds) != 1 or self.depth == _MAX_DEPTH:
             raise AgentRejected(
@@ -86,37 +106,43 @@ class GeneratorRunner:
             )
         return replace(self, depth=self.depth + 1).generate(generator, kinds[0])
 
-    def _multiply(self, matrix: Fields) -> Iterable[Parameters]:
+    def _run_matrix(self, matrix: Fields) -> Iterable[Parameters]:
+        """Return every combination of two generators. The second can use the first's parameters."""
         generators = matrix.get_maps("generators")
         if len(generators) != 2:
             raise AgentRejected(f"{matrix.prefix}generators: a matrix needs exactly two generators")
         first, second = generators
 
-        def combine(parameters: Parameters) -> Iterable[Parameters]:
-            others = self._generate_nested(self._render_second(second, parameters))
+        def expand(parameters: Parameters) -> Iterable[Parameters]:
+            others = self._run_child(self._interpolate(second, parameters))
+            # Stay lazy, so that the limit stops a huge product before it's built.
             return (self._combine(parameters, other, matrix) for other in others)
 
-        return chain.from_iterable(map_together(combine, self._generate_nested(first)))
+        return chain.from_iterable(map_together(expand, self._run_child(first)))
 
-    def _render_second(self, generator: Fields, parameters: Parameters) -> Fields:
-        """Fill the parameters of a matrix's first generator into its second, but not its selector.
+    def _interpolate(self, generator: Fields, parameters: Parameters) -> Fields:
+        """Render the templates in a matrix's second generator, except in its top-level `selector`.
 
-        An entry of `values` that needs other parameters stays, for the second generator's own.
+        An entry of `values` may use the second generator's own parameters, which don't exist yet.
+        It then stays a template (`RenderGeneratorParams` in applicationset/utils/utils.go).
         """
+        render_value = partial(self.templates.render_if_defined, parameters=parameters)
         rendered = generator.pick("selector")
         for kind in list_kinds(generator):
             fields = generator.get_map(kind)
             values = fields.get_str_map("values")
             rendered[kind] = self.templates.render({**fields.value, "values": None}, parameters)
-            render = partial(self.templates.render_if_defined, parameters=parameters)
-            results = map_together(render, list(values.values()))
-            rendered[kind]["values"] = dict(zip(values, results, strict=True))
+            rendered_values = map_together(render_value, values.values())
+            rendered[kind]["values"] = dict(zip(values, rendered_values, strict=True))
         return replace(generator, value=rendered)
 
     def _combine(self, first: Parameters, second: Parameters, matrix: Fields) -> Parameters:
+        """Join two parameter sets. A conflict is an error, but with Go templates `first` wins."""
         if self.templates.uses_go:
             return merge_values(dict(second), dict(first))
-        first, second = flatten(first), flatten(second)
+
+        first = flatten(first)
+        second = flatten(second)
         for key in sorted(first.keys() & second.keys()):
             if first[key] != second[key]:
                 raise AgentRejected(
@@ -125,40 +151,43 @@ class GeneratorRunner:
                 )
         return first | second
 
-    def _merge(self, merge: Fields) -> Iterable[Parameters]:
-        generators, keys = merge.get_maps("generators"), merge.get_strs("mergeKeys")
-        if len(generators) < 2 or not keys:
+    def _run_merge(self, merge: Fields) -> Iterable[Parameters]:
+        """Return the first generator's sets, overridden by later sets with equal `mergeKeys`."""
+        generators = merge.get_maps("generators")
+        merge_keys = merge.get_strs("mergeKeys")
+        if len(generators) < 2 or not merge_keys:
             raise AgentRejected(
                 f"{merge.prefix}generators: a merge needs two or more generators, and mergeKeys"
             )
 
         def index_by_keys(generator: Fields) -> dict[str, Parameters]:
-            generated = self._generate_nested(generator)
-            indexed = {
-                json.dumps(list(map(item.get, keys)), sort_keys=True): item for item in generated
-            }
-            if len(indexed) < len(generated):
-                raise AgentRejected(
-                    f"the parameters from {generator.prefix.rstrip('.')} were not unique by the "
-                    "given mergeKeys"
-                )
+            indexed = {}
+            for parameters in self._run_child(generator):
+                # As JSON, maps and lists can be part of a dict key.
+                identity = json.dumps([parameters.get(key) for key in merge_keys], sort_keys=True)
+                if identity in indexed:
+                    raise AgentRejected(
+                        f"the parameters from {generator.prefix.rstrip('.')} were not unique by "
+                        "the given mergeKeys"
+                    )
+                indexed[identity] = parameters
             return indexed
 
         merged, *overrides = map_together(index_by_keys, generators)
         for override in overrides:
-            for key in merged.keys() & override.keys():
-                merged[key] = merge_values(dict(merged[key]), dict(override[key]))
+            for identity in merged.keys() & override.keys():
+                merged[identity] = merge_values(dict(merged[identity]), dict(override[identity]))
         return merged.values()
 
 
 def _flatten_element(element: Fields) -> Fields:
-    """Return a list's element for plain templates, which take only strings and a map `values`."""
+    """Flatten a `list` element. Without Go templates, only its `values` may be a map."""
     values = element.get_str_map("values")
     flat = {key: element.get_str(key) for key in element.value if key != "values"}
     return Fields(flat | flatten({"values": values}))
 
 
-def _limit(parameters: Iterable[Parameters]) -> list[Parameters]:
+def _collect_within_limit(parameters: Iterable[Parameters]) -> list[Parameters]:
     limited = list(islice(parameters, _MAX_APPLICATIONS + 1))
     if len(limited) > _MAX_APPLICATIONS:
         raise AgentRejected(f"it generates more than {_MAX_APPLICATIONS:,} Applications: split it")

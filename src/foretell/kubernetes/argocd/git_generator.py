@@ -1,4 +1,10 @@
-"""Generate parameters from directories or files in git (Argo CD's docs, "Git Generator")."""
+"""Run an ApplicationSet's `git` generator, which makes parameters from directories or files.
+
+`directories: [{path: apps/*}]` yields one set of parameters for `apps/web`, with `path.basename`
+set to `web`. With `files`, the content of each YAML or JSON file is added to the parameters.
+
+Mirrors `GenerateParams` in applicationset/generators/git.go (Argo CD 3.5.13).
+"""
 
 import posixpath
 from collections.abc import Callable, Iterator
@@ -21,14 +27,14 @@ def generate_from_git(git: Fields, templates: SetTemplates) -> Iterator[Paramete
     reader = templates.context.open_repository(location)
     if git.get_maps("directories"):
         for directory in _select_paths(reader, git.get_maps("directories"), _find_directories):
-            reader.find(directory)  # its existence is an input
+            reader.find(directory)  # records that the render depends on this directory existing
             yield _make_path_parameters(git, templates, directory)
     elif git.get_maps("files"):
         for file in _select_paths(reader, git.get_maps("files"), _find_files):
             directory, name = posixpath.split(file)
             path_parameters = _make_path_parameters(git, templates, directory or ".", name)
             for content in _read_parameter_file(reader, file):
-                yield {**templates.arrange(content), **path_parameters}
+                yield {**templates.flatten_if_plain(content), **path_parameters}
     else:
         raise AgentRejected(f"{git.prefix}directories: expected directories or files")
 
@@ -39,32 +45,42 @@ def _select_paths(
     find: Callable[[RepositoryReader, str], set[str]],
 ) -> list[str]:
     """Return the paths that some rule includes, and no rule excludes."""
-    included, excluded = set[str](), set[str]()
+    included: set[str] = set()
+    excluded: set[str] = set()
     for rule in rules:
-        paths = excluded if rule.get_bool("exclude") else included
-        paths |= find(reader, rule.get_str("path").replace("[^", "[!"))
+        is_exclusion = rule.get_bool("exclude")
+        pattern = rule.get_str("path").replace("[^", "[!")  # Go's `[^a]` is Python's `[!a]`
+        if is_exclusion:
+            excluded |= find(reader, pattern)
+        else:
+            included |= find(reader, pattern)
     return sorted(included - excluded)
 
 
 def _find_directories(reader: RepositoryReader, pattern: str) -> set[str]:
     """Match as Go's `path.Match` does, where `*` doesn't match a slash. Skip hidden directories."""
-    patterns = pattern.split("/")
-    candidates = {
-        "/".join(path.split("/")[: len(patterns)]) for path in list_candidates(reader, pattern)
-    }
-    return {
-        path
-        for path in candidates
-        if len(names := path.split("/")) == len(patterns)
-        and all(map(fnmatchcase, names, patterns))
-        and "/." not in f"/{path}"
-        and (reader.root / path).is_dir()
-        and not (reader.root / path).is_symlink()
-    }
+    name_patterns = pattern.split("/")
+    depth = len(name_patterns)
+    # For `apps/*`, the file `apps/web/base/service.yaml` gives the candidate ("apps", "web").
+    candidates = {tuple(file.split("/")[:depth]) for file in list_candidates(reader, pattern)}
+
+    directories = set()
+    for names in candidates:
+        matches = len(names) == depth and all(map(fnmatchcase, names, name_patterns))
+        if not matches or any(name.startswith(".") for name in names):
+            continue
+        directory = "/".join(names)
+        path = reader.root / directory
+        if path.is_dir() and not path.is_symlink():
+            directories.add(directory)
+    return directories
 
 
 def _find_files(reader: RepositoryReader, pattern: str) -> set[str]:
-    """Match as `git ls-files` does: `*` matches slashes too, and a directory matches its files."""
+    """Match as `git ls-files` does: `*` matches slashes too, and a directory matches its files.
+
+    Mirrors `LsFiles` in util/git/client.go, without the option `enableNewGitFileGlobbing`.
+    """
     pattern = posixpath.normpath(pattern)
     return {
         path
@@ -75,10 +91,13 @@ def _find_files(reader: RepositoryReader, pattern: str) -> set[str]:
 
 
 def _make_path_parameters(
-    git: Fields, templates: SetTemplates, directory: str, file: str = ""
+    git: Fields, templates: SetTemplates, directory: str, file_name: str | None = None
 ) -> Parameters:
-    names = {"basename": posixpath.basename(directory)} | ({"filename": file} if file else {})
+    names = {"basename": posixpath.basename(directory)}
+    if file_name:
+        names["filename"] = file_name
     names |= {f"{key}Normalized": to_dns_name(name) for key, name in names.items()}
+
     segments = directory.split("/")
     parameters: dict[str, Any]
     if templates.uses_go:
@@ -86,11 +105,13 @@ def _make_path_parameters(
     else:
         parameters = {"path": directory} | {f"path.{key}": name for key, name in names.items()}
         parameters |= {f"path[{index}]": name for index, name in enumerate(segments)}
+
     prefix = git.get_str("pathParamPrefix")
-    return templates.arrange({prefix: parameters} if prefix else parameters)
+    return templates.flatten_if_plain({prefix: parameters} if prefix else parameters)
 
 
 def _read_parameter_file(reader: RepositoryReader, name: str) -> list[Parameters]:
+    """Read a file with one map of parameters, or a list with a map for each Application."""
     documents = load_plain_values(reader.read(reader.root / name), source=name)
     content = documents[0].value if documents else {}
     entries = content if isinstance(content, list) else [content]

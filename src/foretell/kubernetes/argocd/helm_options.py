@@ -1,9 +1,21 @@
-"""Translate the `helm` options of a source (Argo CD's docs, "Helm")."""
+"""Translate the `helm` options of an Application's source into a Helm release.
+
+From lowest to highest precedence, values come from `valueFiles`, `valuesObject` (or else `values`),
+`parameters` and `fileParameters`. A file can be named in these ways:
+
+    prod.yaml                       relative to the chart
+    /envs/prod.yaml                 relative to the root of the chart's repository
+    $values/envs/prod.yaml          in the repository of the source with `ref: values`
+    https://example.com/prod.yaml   on a web server
+    secrets://prod.yaml             encrypted, for the plug-in helm-secrets
+
+Mirrors `helmTemplate` in reposerver/repository/repository.go (Argo CD 3.5.13).
+"""
 
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
@@ -28,50 +40,31 @@ from foretell.text.urls import HTTP_SCHEMES
 _UNESCAPED_COMMA = re.compile(r"(?<!\\),")
 _HELM_SECRETS = re.compile(r"\Asecrets(?:://|\+(?:gpg|age)-import(?:-kubernetes)?://[^?]*+\?)")
 """The schemes of the plug-in helm-secrets. Source: its wiki, "ArgoCD Integration"."""
-HelmFile = GitPath | RemoteFile | str
-"""A file in git, on a web server, or at this path in a packed chart."""
 
 
-def locate_file(source: ArgoSource, name: str, environment: BuildEnvironment) -> HelmFile:
-    """Find an entry of `valueFiles` or `fileParameters`, such as `$values/prod.yaml`."""
-    name = _HELM_SECRETS.sub("", name)
-    ref, _, path = name.partition("/")
-    origin = source.refs.get(ref, source.location)
-    name = environment.substitute(f"/{path}" if ref in source.refs else name)
-    if "://" in name:
-        url = parse_source_url(name)
-        if url is None or url.scheme not in HTTP_SCHEMES:
-            raise NotRenderable(f"{source.prefix}helm has a file whose URL isn't HTTP or HTTPS")
-        return RemoteFile(str(url))
-    if ref in source.refs:
-        _check_ref(ref, origin, source.location)
-    directory = origin.path if isinstance(origin, GitPath) else ""
-    path = posixpath.normpath(posixpath.join(directory, name).lstrip("/"))
-    return replace(origin, path=path) if isinstance(origin, GitPath) else path
+@dataclass(frozen=True, slots=True)
+class _PackedFile:
+    """A file inside the archive of a chart from a chart repository or registry."""
+
+    path: str
 
 
-def _check_ref(ref: str, origin: GitPath | RemoteChart, chart: GitPath | RemoteChart) -> None:
-    if isinstance(origin, RemoteChart):
-        raise AgentRejected(f"{ref} is a chart, and Helm charts aren't supported for `ref` sources")
-    # A branch gets a new commit, so it can't be at a tag afterward.
-    if isinstance(chart, GitPath) and is_pinned(chart.revision) != is_pinned(origin.revision):
-        urls = {item.url.strip().lower().removesuffix(".git") for item in (origin, chart)}
-        if len(urls) == 1:
-            raise AgentRejected(
-                f"{ref} cannot reference a different revision of the same repository: use the "
-                "same targetRevision in both sources"
-            )
+HelmFile = GitPath | RemoteFile | _PackedFile
 
 
 @dataclass(frozen=True, slots=True)
 class HelmOptions:
-    """The options of one source. `packed_files` has the files of a chart that isn't in git."""
+    """The `helm` field of one source.
+
+    Attributes:
+        packed_files: The contents of the chart archive by path. Empty for a chart in git.
+    """
 
     context: StepContext
     source: ArgoSource
     options: Fields
     environment: BuildEnvironment
-    packed_files: Mapping[str, bytes]
+    packed_files: Mapping[str, bytes] = field(default_factory=dict, repr=False)
 
     def read_release(self, chart: GitPath | RemoteChart) -> Release:
         """Return the release that Argo CD renders with `helm template`."""
@@ -79,6 +72,7 @@ class HelmOptions:
         inline = options.get_map("valuesObject")
         if "valuesObject" not in options:
             inline = Fields.parse(options.get_str("values"), f"{options.prefix}values")
+
         # Argo CD never deploys test hooks, so `skipTests` makes no difference.
         return Release(
             chart=chart,
@@ -93,55 +87,105 @@ class HelmOptions:
         )
 
     def _list_values_files(self) -> Iterator[GitPath | EncryptedValues | Mapping[str, Any]]:
-        names = self.options.get_strs("valueFiles")
-        files = [locate_file(self.source, name, self.environment) for name in names]
-        taken = set(files)  # a file that is listed by name keeps its own position
-        for name, file in zip(names, files, strict=True):
-            matches = self._find_matches(file)
-            if matches == [] and not self.options.get_bool("ignoreMissingValueFiles"):
-                raise AgentRejected(f"{self.options.prefix}valueFiles: no file matches {name}")
-            for item in matches if matches is not None else [file]:
-                if item == file or item not in taken:
-                    taken.add(item)
-                    if not isinstance(item, GitPath):
-                        yield self._parse_values(item)
-                    else:
-                        yield EncryptedValues(item) if _HELM_SECRETS.match(name) else item
+        """Yield each values file: by path if it's in git, and otherwise as parsed values.
 
-    def _find_matches(self, file: HelmFile) -> list[HelmFile] | None:
-        """Return the files that match, a directory's own ones first. None if it's no pattern."""
-        if isinstance(file, str):
-            return [*_sort_matches(self.packed_files, file)]
+        A glob skips files that are listed by name or matched earlier (`getResolvedValueFiles`). So
+        `["*.yaml", "a.yaml"]` applies `a.yaml` once, and last. A file that is listed by name twice
+        is applied twice, whereas Argo CD 3.5.13 keeps only the first entry.
+        """
+        names = self.options.get_strs("valueFiles")
+        entries = [locate_file(self.source, name, self.environment) for name in names]
+        seen = set(entries)
+        for name, entry in zip(names, entries, strict=True):
+            files = self._expand_glob(entry)
+            if not files and not self.options.get_bool("ignoreMissingValueFiles"):
+                raise AgentRejected(f"{self.options.prefix}valueFiles: no file matches {name}")
+
+            for file in files:
+                is_from_glob = file != entry
+                if is_from_glob and file in seen:
+                    continue
+                seen.add(file)
+
+                if isinstance(file, GitPath):
+                    yield EncryptedValues(file) if _HELM_SECRETS.match(name) else file
+                else:
+                    description = f"a file of {self.options.prefix}valueFiles"
+                    yield Fields.parse(self._read(file), description).value
+
+    def _expand_glob(self, file: HelmFile) -> list[HelmFile]:
+        """Return the matching files. A URL or a plain git path is returned even if it's missing."""
+        if isinstance(file, _PackedFile):
+            return [_PackedFile(path) for path in _sort_matches(self.packed_files, file.path)]
         if isinstance(file, RemoteFile) or not WILDCARD.search(file.path):
-            return None
+            return [file]
+
         candidates = list_candidates(self.context.open_repository(file), file.path)
         return [replace(file, path=path) for path in _sort_matches(candidates, file.path)]
-
-    def _parse_values(self, file: HelmFile) -> Mapping[str, Any]:
-        return Fields.parse(self._read(file), f"a file of {self.options.prefix}valueFiles").value
 
     def _read(self, file: HelmFile) -> bytes:
         if isinstance(file, GitPath):
             reader = self.context.open_repository(file)
             return reader.read(reader.resolve(reader.root, file.path))
         if isinstance(file, RemoteFile):
-            return bytes(self.context.ask(file))
-        if file not in self.packed_files:
-            raise AgentRejected(f"the chart has no file {file}: check the path")
-        return self.packed_files[file]
+            return self.context.require(file)
+        if file.path not in self.packed_files:
+            raise AgentRejected(f"the chart has no file {file.path}: check the path")
+        return self.packed_files[file.path]
 
     def _list_assignments(self) -> Iterator[Assignment]:
         """Yield `--set`, `--set-string` and `--set-file`, in the order that helm applies them."""
         parameters = self.options.get_maps("parameters")
         for entry in sorted(parameters, key=lambda entry: entry.get_bool("forceString")):
             value = self.environment.substitute(entry.get_str("value"))
+            # Helm splits `--set` at commas. Argo CD escapes them, except in a list such as `{a,b}`
+            # (`cleanSetParameters` in util/helm/cmd.go).
             if not (value.startswith("{") and value.endswith("}")):
                 value = _UNESCAPED_COMMA.sub(r"\\,", value)
             yield _make_assignment(entry, value, force_string=entry.get_bool("forceString"))
+
         for entry in self.options.get_maps("fileParameters"):
             content = self._read(locate_file(self.source, entry.get_str("path"), self.environment))
             value = escape_value(content.decode(errors="replace"))
             yield _make_assignment(entry, value, force_string=True)
+
+
+def locate_file(source: ArgoSource, name: str, environment: BuildEnvironment) -> HelmFile:
+    """Resolve an entry of `valueFiles` or `fileParameters`, without reading it."""
+    name = _HELM_SECRETS.sub("", name)
+    # Split off `$values` before substituting, or it would be treated as an unset variable.
+    ref, _, path_in_ref = name.partition("/")
+    ref_location = source.refs.get(ref)
+    name = environment.substitute(f"/{path_in_ref}" if ref_location else name)
+
+    if "://" in name:
+        url = parse_source_url(name)
+        if url is None or url.scheme not in HTTP_SCHEMES:
+            raise NotRenderable(f"{source.prefix}helm has a file whose URL isn't HTTP or HTTPS")
+        return RemoteFile(str(url))
+
+    if ref_location:
+        _check_ref(ref, ref_location, chart=source.location)
+    origin = ref_location or source.location
+    directory = origin.path if isinstance(origin, GitPath) else ""
+    # `join` discards the directory if the name starts with a slash.
+    path = posixpath.normpath(posixpath.join(directory, name).lstrip("/"))
+    return replace(origin, path=path) if isinstance(origin, GitPath) else _PackedFile(path)
+
+
+def _check_ref(ref: str, origin: GitPath | RemoteChart, chart: GitPath | RemoteChart) -> None:
+    if isinstance(origin, RemoteChart):
+        raise AgentRejected(f"{ref} is a chart, and Helm charts aren't supported for `ref` sources")
+
+    # If the chart and the ref share a repository, Argo CD requires the same commit for both. A
+    # branch such as `main` and a tag such as `v1.2.3` differ once a merge moves the branch.
+    if isinstance(chart, GitPath) and is_pinned(chart.revision) != is_pinned(origin.revision):
+        urls = {url.strip().lower().removesuffix(".git") for url in (origin.url, chart.url)}
+        if len(urls) == 1:
+            raise AgentRejected(
+                f"{ref} cannot reference a different revision of the same repository: use the "
+                "same targetRevision in both sources"
+            )
 
 
 def _make_assignment(entry: Fields, value: str, *, force_string: bool) -> Assignment:
@@ -149,5 +193,6 @@ def _make_assignment(entry: Fields, value: str, *, force_string: bool) -> Assign
 
 
 def _sort_matches(paths: Iterable[str], pattern: str) -> list[str]:
+    """Return the matching paths, with a directory's files before those of its subdirectories."""
     matches = (path for path in paths if matches_path(path, pattern))
     return sorted(matches, key=lambda path: (path.split("/")[:-1], path))

@@ -1,4 +1,13 @@
-"""The parameters that an ApplicationSet's generators produce, and the templates that use them."""
+"""Fill the parameters from an ApplicationSet's generators into its templates.
+
+The shape of the parameters depends on the template syntax:
+
+                        Template               Parameters
+    plain (default)     {{path.basename}}      {"path.basename": "web"}
+    goTemplate: true    {{.path.basename}}     {"path": {"basename": "web"}}
+
+Mirrors `RenderTemplateParams` and `Replace` in applicationset/utils/utils.go (Argo CD 3.5.13).
+"""
 
 import json
 import re
@@ -8,10 +17,10 @@ from decimal import Decimal
 from typing import Any
 
 from foretell.errors import AgentRejected
+from foretell.kubernetes.argocd.go_template_rewriter import uses_missing_key
 from foretell.kubernetes.argocd.go_templates import (
     GoTemplateJob,
     read_missing_key_option,
-    uses_missing_key,
 )
 from foretell.kubernetes.argocd.steps import StepContext
 from foretell.kubernetes.sources.fields import Fields
@@ -19,6 +28,9 @@ from foretell.text.nested import map_strings
 
 Parameters = Mapping[str, Any]
 _PLAIN_PARAMETER = re.compile(r"\{\{(.{0,500}?)\}\}", re.DOTALL)
+_MAX_DNS_NAME_LENGTH = 253
+_POSITIONAL_EXPONENTS = range(-4, 6)
+"""Go's `%v` uses scientific notation for a float with any other decimal exponent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,26 +42,30 @@ class SetTemplates:
 
     @property
     def uses_go(self) -> bool:
-        """Whether templates are Go templates. If not, parameters are flat: `{"a.b": "text"}`."""
+        """Whether the templates are Go templates, and not plain ones."""
         return self.spec.get_bool("goTemplate")
 
     def render(self, value: Any, parameters: Parameters) -> Any:
         """Return a copy with the templates in all keys and strings rendered."""
+        # Collect all templates first, so that one helm run can evaluate them.
         texts: list[str] = []
         map_strings(value, texts.append, keys=True)
         templates = tuple(text for text in dict.fromkeys(texts) if "{{" in text)
-        if not (templates and parameters):
+        # Without any parameters, Argo CD leaves the templates unrendered.
+        if not templates or not parameters:
             return value
+
         if self.uses_go:
             option = read_missing_key_option(self.spec.get_strs("goTemplateOptions"))
-            results = self.context.ask(GoTemplateJob(templates, json.dumps(parameters), option))
+            results = self.context.require(GoTemplateJob(templates, json.dumps(parameters), option))
         else:
             results = [_render_plain(template, parameters) for template in templates]
+
         rendered = dict(zip(templates, results, strict=True))
         return map_strings(value, lambda text: rendered.get(text, text), keys=True)
 
     def render_if_defined(self, template: str, parameters: Parameters) -> Any:
-        """Like `render`, but return the template itself if it uses a missing parameter."""
+        """Like `render`, but leave a Go template unrendered if it uses a missing parameter."""
         if self.uses_go and uses_missing_key(template, parameters):
             return template
         return self.render(template, parameters)
@@ -57,15 +73,18 @@ class SetTemplates:
     def add_values(self, generator: Fields, parameters: Parameters) -> Parameters:
         """Return the parameters with the `values` of a generator, which can refer to them."""
         values = generator.get_str_map("values")
-        values = dict(zip(values, self.render(list(values.values()), parameters), strict=True))
-        return {**parameters, **self.arrange({"values": values} if values else {})}
+        texts = self.render(list(values.values()), parameters)  # the keys aren't templates
+        added = {"values": dict(zip(values, texts, strict=True))} if values else {}
+        return {**parameters, **self.flatten_if_plain(added)}
 
-    def arrange(self, parameters: Parameters) -> Parameters:
-        """Return nested parameters in the form that the templates use."""
+    def flatten_if_plain(self, parameters: Parameters) -> Parameters:
+        """Convert nested parameters to the shape for this ApplicationSet's template syntax."""
         return parameters if self.uses_go else flatten(parameters)
 
 
 def _render_plain(template: str, parameters: Parameters) -> str:
+    """Replace each `{{name}}`, unless that parameter is missing or isn't a string."""
+
     def look_up(match: re.Match[str]) -> str:
         value = parameters.get(match[1].strip())
         return value if isinstance(value, str) else match[0]
@@ -74,14 +93,19 @@ def _render_plain(template: str, parameters: Parameters) -> str:
 
 
 def flatten(parameters: Parameters) -> dict[str, str]:
-    """Return each scalar as text, by its dotted path, such as `{"a.b.0": "x"}`."""
+    """Return each scalar as text, by its dotted path.
+
+    >>> flatten({"db": {"ports": [5432], "rows": 2500000, "user": None}})
+    {'db.ports.0': '5432', 'db.rows': '2.5e+06', 'db.user': '<nil>'}
+    """
     return dict(_list_scalars(parameters, ""))
 
 
 def _list_scalars(value: Any, prefix: str) -> Iterator[tuple[str, str]]:
     if isinstance(value, Mapping | list):
-        for key, item in value.items() if isinstance(value, Mapping) else enumerate(value):
-            yield from _list_scalars(item, f"{prefix}{key}.")
+        children = value.items() if isinstance(value, Mapping) else enumerate(value)
+        for key, child in children:
+            yield from _list_scalars(child, f"{prefix}{key}.")
     else:
         yield prefix.removesuffix("."), _format_scalar(value)
 
@@ -92,28 +116,39 @@ def _format_scalar(value: Any) -> str:
         return value
     if isinstance(value, bool | None):
         return {None: "<nil>", True: "true", False: "false"}[value]
+
     number = Decimal(repr(float(value))).normalize()
-    if -4 <= number.adjusted() < 6:
+    exponent = number.adjusted()
+    if exponent in _POSITIONAL_EXPONENTS:
         return f"{number:f}"
-    return f"{number.scaleb(-number.adjusted()):f}e{number.adjusted():+03}"
+    return f"{number.scaleb(-exponent):f}e{exponent:+03}"
 
 
 def to_dns_name(name: str) -> str:
-    """Return the name as the template function `normalize` does."""
-    return re.sub(r"[^-a-z0-9.]", "-", name.lower())[:253].strip("-.")
+    """Normalize a name like `SanitizeName` in applicationset/utils/template_functions.go."""
+    return re.sub(r"[^-a-z0-9.]", "-", name.lower())[:_MAX_DNS_NAME_LENGTH].strip("-.")
 
 
 def matches_selector(selector: Fields, labels: Mapping[str, str]) -> bool:
-    """Evaluate a label selector (Kubernetes's docs, "Labels and Selectors")."""
+    """Evaluate a Kubernetes label selector. Reject an invalid expression even after a mismatch."""
     results = [selector.get_str_map("matchLabels").items() <= labels.items()]
     for expression in selector.get_maps("matchExpressions"):
-        key, operator = expression.get_str("key"), expression.get_str("operator")
+        key = expression.get_str("key")
+        operator = expression.get_str("operator")
         values = expression.get_strs("values")
-        if operator not in (("In", "NotIn") if values else ("Exists", "DoesNotExist")):
-            raise AgentRejected(
-                f"{expression.prefix}operator: expected In or NotIn with values, or Exists or "
-                "DoesNotExist without"
-            )
-        is_found = labels.get(key) in values if values else key in labels
-        results.append(is_found == (operator in ("In", "Exists")))
+
+        match operator:
+            case "In" if values:
+                results.append(labels.get(key) in values)
+            case "NotIn" if values:
+                results.append(labels.get(key) not in values)
+            case "Exists" if not values:
+                results.append(key in labels)
+            case "DoesNotExist" if not values:
+                results.append(key not in labels)
+            case _:
+                raise AgentRejected(
+                    f"{expression.prefix}operator: expected In or NotIn with values, or Exists or "
+                    "DoesNotExist without"
+                )
     return all(results)

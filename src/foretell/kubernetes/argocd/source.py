@@ -1,14 +1,19 @@
 """Decide which tool renders a source of an Application, and with which options.
 
-That depends on the files of the source: see "Tool Detection" and "Parameter Overrides" in Argo CD's
-docs.
+The Application alone doesn't determine that. For `path: apps/web`:
+
+1. The files `apps/web/.argocd-source*.yaml` override the Application's options.
+2. If the options have `helm`, `kustomize`, `directory` or `plugin`, that is the tool.
+3. Otherwise, it's Kustomize for a kustomization, Helm for a chart, or else plain manifests.
+
+Mirrors `GetAppSourceType` in reposerver/repository/repository.go (Argo CD 3.5.13), without its
+automatic discovery of plug-ins. This module runs in the sandbox: see `steps.py`.
 """
 
 import posixpath
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
-from fnmatch import fnmatchcase
+from dataclasses import dataclass, field, replace
 
 from foretell.errors import AgentRejected, ForetellError, NotRenderable
 from foretell.kubernetes.argocd.allow_lists import SOURCE, describe_undeclared
@@ -17,8 +22,12 @@ from foretell.kubernetes.argocd.environment import UNKNOWN_REVISION, BuildEnviro
 from foretell.kubernetes.argocd.helm_options import HelmOptions, locate_file
 from foretell.kubernetes.argocd.kustomize_options import read_kustomize_source
 from foretell.kubernetes.argocd.overrides import apply_overrides
+from foretell.kubernetes.argocd.plugins import (
+    add_plugin_variables,
+    check_plugin_inputs,
+    find_equivalent,
+)
 from foretell.kubernetes.argocd.steps import StepContext
-from foretell.kubernetes.diff.chart_updates import KUBE_VERSION_SUGGESTION
 from foretell.kubernetes.helm.archives import read_chart_files
 from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
@@ -26,7 +35,6 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource, GitPath, RemoteChart, SourceSpec
-from foretell.model.diagnostic import make_suggestion
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field, get_maps
 
@@ -41,181 +49,203 @@ _UNKNOWN_REVISION_PROBLEM = RenderProblem(
 
 @dataclass(frozen=True, slots=True)
 class ResolvedSource:
-    """What a source consists of: `parts` to render, and plain `documents`.
+    """A source of an Application, translated for the renderers of the individual tools.
 
-    `uses_planned_commit` means that its options have the id of the commit being planned.
+    Attributes:
+        tool_sources: One Helm release, one kustomization, or any number of Jsonnet files.
+        documents: Plain manifests, which need no rendering.
+        problems: Reasons why the render will be incomplete.
+        uses_planned_commit: An option uses `$ARGOCD_APP_REVISION`, unknown until the merge.
     """
 
-    parts: tuple[SourceSpec, ...]
+    tool_sources: tuple[SourceSpec, ...]
     documents: tuple[YamlDocument, ...] = ()
     problems: tuple[RenderProblem, ...] = ()
     uses_planned_commit: bool = False
 
 
 def resolve_source(context: StepContext, source: ArgoSource) -> ResolvedSource:
-    """Return what to render. Raises NotRenderable for a plug-in, and AgentRejected for an error."""
-    resolver = _SourceResolver(context, source)
-    resolved = resolver.resolve()
-    uses_planned_commit = resolver.environment.uses_unknown_revision
-    problems = (*resolver.problems, *([_UNKNOWN_REVISION_PROBLEM] if uses_planned_commit else ()))
-    return replace(resolved, problems=problems, uses_planned_commit=uses_planned_commit)
+    """Choose the source's tool, and translate its options.
+
+    Raises:
+        AgentRejected: Argo CD would reject the source too.
+        NotRenderable: Only Argo CD can render it, for example with a plug-in.
+    """
+    files = _open_files(context, source.location)
+    options, problems = _apply_override_files(source, files)
+    environment = BuildEnvironment.for_source(source, files.revision)
+    resolver = _ToolResolver(context, source, files, environment)
+
+    tool = _choose_tool(options, files)
+    if tool == "plugin":
+        resolved = resolver.resolve_plugin(options.get_map(tool))
+    else:
+        resolved = resolver.resolve_tool(tool, options.get_map(tool))
+
+    if isinstance(files, _GitDirectory):
+        problems += files.reader.problems
+    problems += resolved.problems
+    uses_planned_commit = environment.uses_unknown_revision
+    if uses_planned_commit:
+        problems.append(_UNKNOWN_REVISION_PROBLEM)
+    return replace(resolved, problems=tuple(problems), uses_planned_commit=uses_planned_commit)
 
 
-def find_parts(context: StepContext, source: ArgoSource) -> ResolvedSource:
-    """Like `resolve_source`, but without the documents."""
+def resolve_without_documents(context: StepContext, source: ArgoSource) -> ResolvedSource:
+    """Like `resolve_source`, but don't send the plain manifests back from the sandbox."""
     return replace(resolve_source(context, source), documents=())
 
 
+@dataclass(frozen=True, slots=True)
+class _GitDirectory:
+    location: GitPath
+    reader: RepositoryReader
+
+    @property
+    def revision(self) -> str:
+        # Only the planned checkout records reads. Any other checkout is named after its commit.
+        return UNKNOWN_REVISION if self.reader.reads else self.reader.root.name
+
+    def read_optional(self, name: str) -> bytes | None:
+        path = self.reader.find(posixpath.join(self.location.path, name))
+        return self.reader.read(path) if path.is_file() else None
+
+
+@dataclass(frozen=True, slots=True)
+class _PackedChart:
+    location: RemoteChart
+    contents: Mapping[str, bytes] = field(repr=False)
+
+    @property
+    def revision(self) -> str:
+        return self.location.version
+
+    def read_optional(self, name: str) -> bytes | None:
+        return self.contents.get(name)
+
+
+_SourceFiles = _GitDirectory | _PackedChart
+
+
+def _open_files(context: StepContext, location: GitPath | RemoteChart) -> _SourceFiles:
+    if isinstance(location, RemoteChart):
+        return _PackedChart(location, read_chart_files(context.require(location)))
+
+    reader = context.open_repository(location)
+    if not reader.resolve(reader.root, location.path).is_dir():
+        raise AgentRejected(f"{location.path}: app path is not a directory")
+    return _GitDirectory(location, reader)
+
+
+def _apply_override_files(
+    source: ArgoSource, files: _SourceFiles
+) -> tuple[Fields, list[RenderProblem]]:
+    """Return the overridden options, and a problem for each unknown field in an override file."""
+    names = (
+        ".argocd-source.yaml",
+        f".argocd-source-{source.application}.yaml",
+        # Outside of Argo CD's own namespace, an Application is called NAMESPACE_NAME.
+        f".argocd-source-{source.application_namespace}_{source.application}.yaml",
+    )
+
+    options = source.options
+    problems = []
+    for name in names:
+        if content := files.read_optional(name):
+            patch = Fields.parse(content, name)
+            # Argo CD accepts `Helm` for `helm`. Patching an empty map corrects the case.
+            canonical_patch = replace(patch, value=apply_overrides({}, patch.value))
+            problems += describe_undeclared(SOURCE.check(canonical_patch))
+            options = apply_overrides(options, patch.value)
+    return Fields(options, source.prefix), problems
+
+
+def _choose_tool(options: Fields, files: _SourceFiles) -> str:
+    declared = [tool for tool in TOOLS if tool in options]
+    if len(declared) > 1:
+        raise AgentRejected(
+            f"multiple application sources defined: {', '.join(declared)}. Keep one of them in "
+            f"{options.prefix.rstrip('.')} and .argocd-source*.yaml"
+        )
+    if declared:
+        return declared[0]
+
+    if isinstance(files, _PackedChart):
+        return "helm"
+    directory = files.reader.find(files.location.path)
+    if files.reader.find_kustomization(directory):
+        return "kustomize"
+    return "helm" if is_chart(directory) else "directory"
+
+
+@dataclass(frozen=True, slots=True)
+class _ToolResolver:
+    context: StepContext
+    source: ArgoSource
+    files: _SourceFiles
+    environment: BuildEnvironment
+
+    def resolve_plugin(self, plugin: Fields) -> ResolvedSource:
+        """Use the built-in tool that the user has configured as the plug-in's equivalent."""
+        equivalent = find_equivalent(self.source, plugin)
+        add_plugin_variables(self.environment, self.source, plugin)
+
+        tool = "jsonnet" if "jsonnet" in equivalent else _choose_tool(equivalent, self.files)
+        resolved = self.resolve_tool(tool, equivalent.get_map(tool))
+        # The environment has now recorded which variables the tool's options use.
+        return replace(resolved, problems=tuple(check_plugin_inputs(plugin, self.environment)))
+
+    def resolve_tool(self, tool: str, options: Fields) -> ResolvedSource:
+        if isinstance(self.files, _PackedChart):
+            if tool != "helm":
+                raise NotRenderable(
+                    f"{options.prefix.rstrip('.')} isn't supported for a packed chart"
+                )
+            helm = HelmOptions(
+                self.context,
+                self.source,
+                options,
+                self.environment,
+                packed_files=self.files.contents,
+            )
+            return ResolvedSource((helm.read_release(self.files.location),))
+
+        reader = self.files.reader
+        location = replace(self.files.location, path=posixpath.normpath(self.files.location.path))
+        match tool:
+            case "helm":
+                helm = HelmOptions(self.context, self.source, options, self.environment)
+                return ResolvedSource((helm.read_release(location),))
+            case "kustomize":
+                kustomization = read_kustomize_source(reader, location, options, self.environment)
+                return ResolvedSource((kustomization,))
+            case "jsonnet":  # only as the equivalent of a plug-in
+                name = self.environment.substitute(options.get_str("path"))
+                file = replace(location, path=posixpath.join(location.path, name))
+                return ResolvedSource((JsonnetSource(file, is_standalone=True),))
+            case _:
+                documents, jsonnet = read_directory(reader, location, options, self.environment)
+                return ResolvedSource(tuple(jsonnet), tuple(documents))
+
+
 def list_named_paths(source: ArgoSource) -> list[GitPath]:
-    """Return the paths in git that a source names, without reading it. Accepts any options."""
-    return [*_list_directories(source), *_list_helm_files(source)]
-
-
-def _list_directories(source: ArgoSource) -> Iterator[GitPath]:
-    options, location = source.options, source.location
+    """Return the git paths in a source's fields, without reading files. Skips invalid options."""
+    options = source.options
+    location = source.location
+    paths = []
     if isinstance(location, GitPath):
-        yield location
+        paths.append(location)
         for name in find_strings(get_field(options, "kustomize", "components")):
-            yield replace(location, path=f"{location.path}/{name}")
+            paths.append(replace(location, path=f"{location.path}/{name}"))
         for name in find_strings(get_field(options, "directory", "jsonnet", "libs")):
-            yield replace(location, path=name.lstrip("/"))
+            paths.append(replace(location, path=name.lstrip("/")))
 
-
-def _list_helm_files(source: ArgoSource) -> Iterator[GitPath]:
-    options, environment = source.options, BuildEnvironment.for_source(source, "*")
+    # The commit is unknown, so `$ARGOCD_APP_REVISION.yaml` becomes the glob `*.yaml`.
+    environment = BuildEnvironment.for_source(source, revision="*")
     parameters = [entry.get("path") for entry in get_maps(options, "helm", "fileParameters")]
     for name in find_strings([get_field(options, "helm", "valueFiles"), parameters]):
         with suppress(ForetellError):
-            if isinstance(file := locate_file(source, name, environment), GitPath):
-                yield file
-
-
-class _SourceResolver:
-    def __init__(self, context: StepContext, source: ArgoSource) -> None:
-        self._context, self._source = context, source
-        self._packed_files: Mapping[str, bytes] = {}
-        self._reader: RepositoryReader | None = None
-        self.problems: list[RenderProblem] = []
-        location = source.location
-        if isinstance(location, RemoteChart):
-            self._packed_files = read_chart_files(context.ask(location))
-            revision = location.version
-        else:
-            self._reader = context.open_repository(location)
-            self._reader.problems = self.problems
-            # Another checkout is named after its commit.
-            revision = UNKNOWN_REVISION if self._reader.reads else self._reader.root.name
-        self.environment = BuildEnvironment.for_source(source, revision)
-
-    def resolve(self) -> ResolvedSource:
-        location, reader = self._source.location, self._reader
-        if isinstance(location, GitPath) and reader:
-            if not reader.resolve(reader.root, location.path).is_dir():
-                raise AgentRejected(f"{location.path}: app path is not a directory")
-            location = replace(location, path=posixpath.normpath(location.path))
-        tool, options = self._choose_tool(self._apply_overrides())
-        if tool != "plugin":
-            return self._resolve_tool(location, tool, options)
-        resolved = self._resolve_tool(location, *self._find_equivalent(options))
-        self._check_plugin_inputs(options)
-        return resolved
-
-    def _resolve_tool(
-        self, location: GitPath | RemoteChart, tool: str, options: Fields
-    ) -> ResolvedSource:
-        reader, environment = self._reader, self.environment
-        if tool == "helm":
-            helm = HelmOptions(
-                self._context, self._source, options, environment, self._packed_files
-            )
-            return ResolvedSource((helm.read_release(location),))
-        if isinstance(location, RemoteChart) or reader is None:
-            raise NotRenderable(f"{options.prefix.rstrip('.')} isn't supported for a packed chart")
-        if tool == "jsonnet":  # only as the equivalent of a plug-in
-            path = posixpath.join(location.path, environment.substitute(options.get_str("path")))
-            return ResolvedSource(
-                (JsonnetSource(replace(location, path=path), is_standalone=True),)
-            )
-        if tool == "kustomize":
-            return ResolvedSource((read_kustomize_source(reader, location, options, environment),))
-        documents, programs = read_directory(reader, location, options, environment)
-        return ResolvedSource(tuple(programs), tuple(documents))
-
-    def _apply_overrides(self) -> Fields:
-        """Return the options after the overrides in `.argocd-source*.yaml`."""
-        source = self._source
-        # Outside of Argo CD's own namespace, an Application is called NAMESPACE_NAME.
-        suffixes = (
-            "",
-            f"-{source.application}",
-            f"-{source.application_namespace}_{source.application}",
-        )
-        options = source.options
-        for name in (f".argocd-source{suffix}.yaml" for suffix in suffixes):
-            if content := self._read_optional(name):
-                patch = Fields.parse(content, name)
-                named_fields = replace(patch, value=apply_overrides({}, patch.value))
-                self.problems += describe_undeclared(SOURCE.check(named_fields))
-                options = apply_overrides(options, patch.value)
-        return Fields(options, source.prefix)
-
-    def _read_optional(self, name: str) -> bytes | None:
-        location, reader = self._source.location, self._reader
-        if isinstance(location, GitPath) and reader:
-            path = reader.find(posixpath.join(location.path, name))
-            return reader.read(path) if path.is_file() else None
-        return self._packed_files.get(name)
-
-    def _choose_tool(self, options: Fields) -> tuple[str, Fields]:
-        tools = [tool for tool in TOOLS if tool in options] or [self._detect_tool()]
-        if len(tools) > 1:
-            raise AgentRejected(
-                f"multiple application sources defined: {', '.join(tools)}. Keep one of them in "
-                f"{options.prefix.rstrip('.')} and .argocd-source*.yaml"
-            )
-        return tools[0], options.get_map(tools[0])
-
-    def _detect_tool(self) -> str:
-        location, reader = self._source.location, self._reader
-        if isinstance(location, RemoteChart) or reader is None:
-            return "helm"
-        directory = reader.find(location.path)
-        if reader.find_kustomization(directory):
-            return "kustomize"
-        return "helm" if is_chart(directory) else "directory"
-
-    def _find_equivalent(self, plugin: Fields) -> tuple[str, Fields]:
-        """Return the tool that the config names for a plug-in, and add the plug-in's variables."""
-        name, plugins = plugin.get_str("name"), self._source.plugins
-        patterns = [name] if name in plugins else [key for key in plugins if fnmatchcase(name, key)]
-        if not patterns:
-            raise NotRenderable(
-                f"only Argo CD can run its plug-in {name}".rstrip()
-                + ". If that works like kustomize or helm, say so under `plugins` in the inventory",
-                Reason.PLUGIN,
-                suggestion=make_suggestion(plugins={name or "*": {}}),
-            )
-        values = self.environment.values
-        values |= self._source.plugin_variables
-        for entry in plugin.get_maps("env"):
-            value = self.environment.substitute(entry.get_str("value"))
-            values[f"ARGOCD_ENV_{entry.get_str('name')}"] = value
-        equivalent = Fields(plugins[patterns[0]], f"plugins.{patterns[0]}.")
-        if "jsonnet" in equivalent:
-            return "jsonnet", equivalent.get_map("jsonnet")
-        return self._choose_tool(equivalent)
-
-    def _check_plugin_inputs(self, plugin: Fields) -> None:
-        """Add a render problem for each input of the plug-in that its equivalent doesn't get."""
-        used = self.environment.used
-        names = (entry.get_str("name") for entry in plugin.get_maps("env"))
-        ignored = [f"env {name}" for name in names if f"ARGOCD_ENV_{name}" not in used]
-        for name in (*ignored, *plugin.pick("parameters")):
-            reason = f"its plug-in gets {plugin.prefix}{name}, which the entry in `plugins` ignores"
-            self.problems.append(RenderProblem(reason, Reason.PLUGIN, lacks_objects=False))
-        if "KUBE_VERSION" in used and not self.environment.values.get("KUBE_VERSION"):
-            raise NotRenderable(
-                "it uses $KUBE_VERSION. Set `kubeVersion` in the agent's config",
-                Reason.MISSING_SETTING,
-                suggestion=KUBE_VERSION_SUGGESTION,
-            )
+            file = locate_file(source, name, environment)
+            if isinstance(file, GitPath):
+                paths.append(file)
+    return paths

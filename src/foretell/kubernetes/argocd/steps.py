@@ -1,12 +1,19 @@
-"""Let a step in the sandbox ask for what only the worker can get, such as another repository.
+"""Let sandboxed code use repositories, charts and helm, which only the worker process can access.
 
-The step ends with its requests. The worker answers them, and runs the step again.
+A *step* is a function `step(context, source)` that parses untrusted files in the sandbox. It may
+discover halfway that it needs something from outside:
+
+1. The step calls `context.require(RemoteFile("https://example.com/values.yaml"))`.
+2. That request has no answer yet, so the step is aborted, and `try_step` returns `OpenRequests`.
+3. `step_runner.py` downloads the file, and runs the step again from the start with that answer.
+
+So a step must be safe to repeat, and must not catch `Exception`, which would swallow the abort.
 """
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar, overload
 
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.go_templates import GoTemplateJob
@@ -18,16 +25,14 @@ from foretell.system.reads import Reads
 T = TypeVar("T")
 U = TypeVar("U")
 StepRequest = GitPath | RemoteChart | RemoteFile | GoTemplateJob
-StepAnswers = Sequence[tuple[StepRequest, Any]]
-"""A checkout or None for the planned one, a packed chart, a file's content, or rendered templates.
-
-Each can also be a RenderProblem.
-"""
+StepAnswer = Path | bytes | Sequence[str] | RenderProblem | None
+"""The result of `StepContext.require`, or a RenderProblem if the request failed."""
+StepAnswers = Sequence[tuple[StepRequest, StepAnswer]]
 
 
 @dataclass(frozen=True, slots=True)
 class OpenRequests:
-    """What a step needs before it can finish."""
+    """The requests that must be answered before a step can continue."""
 
     requests: tuple[StepRequest, ...]
 
@@ -38,31 +43,46 @@ class _Unanswered(Exception):
 
 
 class StepContext:
-    """What a step can read. `reads` is for the planned checkout."""
+    """A step's access to its inputs. `reads` records the paths it uses in the planned checkout."""
 
     def __init__(self, reads: Reads, answers: StepAnswers) -> None:
         self._answers = dict(answers)
         self._planned = RepositoryReader(reads.root, reads=reads)
 
-    def ask(self, request: StepRequest) -> Any:
-        """Return the answer, or end the step. Raises NotRenderable if the request failed."""
+    @overload
+    def require(self, request: GitPath) -> Path | None: ...  # None is the planned checkout
+    @overload
+    def require(self, request: RemoteChart) -> Path: ...  # the chart archive
+    @overload
+    def require(self, request: RemoteFile) -> bytes: ...
+    @overload
+    def require(self, request: GoTemplateJob) -> Sequence[str]: ...
+    def require(self, request: StepRequest) -> StepAnswer:
+        """Return the answer, or abort the step. Raises NotRenderable if the request failed."""
         if request not in self._answers:
             raise _Unanswered([request])
-        if isinstance(answer := self._answers[request], RenderProblem):
+
+        answer = self._answers[request]
+        if isinstance(answer, RenderProblem):
             raise NotRenderable(answer.message, answer.reason)
         return answer
 
     def open_repository(self, location: GitPath) -> RepositoryReader:
         """Return a reader for the whole repository of `location`."""
-        root: Path | None = self.ask(GitPath("", location.url, location.revision))
+        root = self.require(GitPath("", location.url, location.revision))
         if root is None:
             return self._planned
         return RepositoryReader(root.resolve(), usage=self._planned.usage)
 
 
 def map_together(function: Callable[[T], U], items: Iterable[T]) -> list[U]:
-    """Like `map`, but collect the requests for all items, so that they're answered at once."""
-    results, requests = [], list[StepRequest]()
+    """Like `map`, but collect the requests of all items before aborting the step.
+
+    For 100 Applications with Go templates, a plain loop would restart the step and run helm 100
+    times. This does both once.
+    """
+    results = []
+    requests: list[StepRequest] = []
     for item in items:
         try:
             results.append(function(item))
@@ -76,7 +96,7 @@ def map_together(function: Callable[[T], U], items: Iterable[T]) -> list[U]:
 def try_step(
     reads: Reads, step: Callable[[StepContext, T], U], argument: T, answers: StepAnswers
 ) -> U | OpenRequests:
-    """Return the result of a step, or what it still needs."""
+    """Run a step once, and return its result or its unanswered requests."""
     try:
         return step(StepContext(reads, answers), argument)
     except _Unanswered as error:

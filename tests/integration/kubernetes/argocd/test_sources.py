@@ -62,7 +62,7 @@ def resolve(root: Path, files: Files, source: ArgoSource, remotes: Any = None) -
 
 
 def resolve_release(root: Path, files: Files, source: ArgoSource, remotes: Any = None) -> Release:
-    (release,) = resolve(root, {**CHART, **files}, source, remotes).parts
+    (release,) = resolve(root, {**CHART, **files}, source, remotes).tool_sources
     assert isinstance(release, Release)
     return release
 
@@ -84,7 +84,7 @@ def set_parameter(value: str, **fields: Any) -> dict[str, Any]:
     ],
 )
 def test_the_tool_is_detected(tmp_path: Path, files: Files, source: Any, tools: Any) -> None:
-    assert list(map(type, resolve(tmp_path, files, source).parts)) == tools
+    assert list(map(type, resolve(tmp_path, files, source).tool_sources)) == tools
 
 
 def test_override_files_are_applied_in_order(tmp_path: Path) -> None:
@@ -125,7 +125,7 @@ def test_only_the_planned_commit_is_unknown(tmp_path: Path) -> None:
     checkout = tmp_path / "0123456789abcdef"
     pinned = resolve(checkout, CHART, source, {GitPath("", URL): checkout})
     assert (pinned.uses_planned_commit, pinned.problems) == (False, ())
-    assert "0123456" in repr(pinned.parts[0].assignments[0].text)  # type: ignore[attr-defined]
+    assert "0123456" in repr(pinned.tool_sources[0].assignments[0].text)  # type: ignore[attr-defined]
 
 
 def test_values_files_come_from_patterns_refs_and_urls(tmp_path: Path) -> None:
@@ -175,7 +175,7 @@ def test_kustomize_options_become_overrides(tmp_path: Path) -> None:
         "replicas": [{"name": "web", "count": 0}],
     }
     expected = Directory(GitPath("app", URL), overrides, True, capabilities={"kubeVersion": "1.30"})
-    assert resolve(tmp_path, OVERLAY, read_source(kustomize=options)).parts == (expected,)
+    assert resolve(tmp_path, OVERLAY, read_source(kustomize=options)).tool_sources == (expected,)
 
 
 def test_a_directory_has_the_files_that_argo_cd_reads(tmp_path: Path) -> None:

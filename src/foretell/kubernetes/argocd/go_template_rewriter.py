@@ -1,0 +1,240 @@
+"""Rewrite an ApplicationSet's Go template, so that Helm evaluates it as Argo CD would.
+
+Both use Go's text/template with the Sprig functions. The rewrite covers three differences:
+
+- Functions that only Helm has, such as `lookup`, are rejected.
+- Functions that Helm lacks or implements differently become templates of the chart `go_template/`.
+- An ApplicationSet can choose Go's `missingkey` option, and a chart can't. So each field access
+  becomes an expression that emulates the option.
+
+As in Go's docs, an *action* is one `{{ ... }}`. It holds a *pipeline* of *commands* that are
+separated by `|`, and each command is a list of *operands*.
+
+Mirrors `init` and `Replace` in applicationset/utils/utils.go (Argo CD 3.5.13).
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from foretell.errors import AgentRejected, NotRenderable
+from foretell.text.nested import get_map
+
+_COMMENT = re.compile(r"(?s)\{\{(?:-\s)?/\*.*?\*/(?:\s-)?\}\}")
+_ACTION_START = re.compile(r"\{\{(?:-\s)?")
+_TOKEN = re.compile(
+    r"""\s*+(
+        (?<=\s)-\}\} | \}\}         # the end of the action
+        | := | [(|,=]               # punctuation
+        | \)[\w.]*+                 # a closing parenthesis with its fields, as in `(...).name`
+        | "(?>[^"\\\n]|\\.)*+"      # a string
+        | '(?>[^'\\\n]|\\.)*+'      # a character
+        | `[^`]*+`                  # a raw string
+        | [^\s"'`()|,=:}]++         # a name, number, variable or field access
+    )""",
+    re.VERBOSE,
+)
+_FIELD_ACCESS = re.compile(r"(?P<base>\$\w*+|[^\W\d]\w*+)?(?P<fields>(?>\.[^\W\d]\w*+)++)")
+"""Matches `.path.basename`, `$cluster.name` and `now.Year`."""
+_KEYWORDS = frozenset({"if", "else", "range", "with", "template"})
+_MAX_DECLARATION_TOKENS = len(("$key", ",", "$value", ":="))
+_HELM_ONLY_FUNCTION = re.compile(
+    r"include|tpl|required|lookup|getHostByName|(?:to|from|mustTo)Toml|fromJsonArray|toYamlPretty"
+    r"|mustTo(?:Yaml|Duration)|duration(?!Round$)[A-Z]\w*+"
+)
+_REPLACED_FUNCTIONS = {
+    "normalize": 'include "argo.normalize"',
+    "slugify": 'include "argo.slugify"',
+    "fromYaml": 'include "argo.fromYaml" | fromYaml',
+    "fromYamlArray": 'include "argo.fromYamlArray" | fromYamlArray',
+    "fromJson": 'include "argo.fromJson" | mustFromJson',
+}
+"""Each replacement takes a list of the arguments. `include` returns text, so some parse that."""
+_STRING_MAPS = (".metadata.labels", ".metadata.annotations", ".values")
+"""Argo CD types these as `map[string]string`, so the zero value for a missing key is "".
+
+In Helm it would be nil. Sprig's `get` returns "" too, so it replaces the lookup.
+"""
+
+
+def rewrite_template(text: str, missing_key: str) -> str:
+    """Return the equivalent template for Helm. Raises AgentRejected if it's invalid.
+
+    >>> rewrite_template("web-{{normalize .values.env}}", missing_key="zero")
+    'web-{{ list (get .values "env") | include "argo.normalize" }}'
+    """
+    pieces = []
+    position = 0
+    for action in _find_actions(text):
+        body = _ActionRewriter(action.tokens, missing_key).rewrite()
+        pieces.append(f"{text[position : action.body_start]} {body} {action.closing_delimiter}")
+        position = action.end
+    return "".join(pieces) + text[position:]
+
+
+def uses_missing_key(text: str, parameters: Mapping[str, Any]) -> bool:
+    """Return whether any branch of a template names a parameter that doesn't exist."""
+    open_blocks: list[str] = []
+    for action in _find_actions(text):
+        # `$` always means the parameters. `.` does too, except inside `range` and `with`.
+        is_dot_rebound = "range" in open_blocks or "with" in open_blocks
+        for operand in map(_parse_operand, action.tokens):
+            reads_parameters = operand.base == "$" or (not operand.base and not is_dot_rebound)
+            if operand.fields and reads_parameters:
+                *parents, key = operand.fields
+                if key not in get_map(parameters, *parents):
+                    return True
+
+        match action.tokens:
+            case ["if" | "range" | "with" as keyword, *_]:
+                open_blocks.append(keyword)
+            case ["end", *_] if open_blocks:
+                open_blocks.pop()
+    return False
+
+
+@dataclass(frozen=True, slots=True)
+class _Action:
+    """One `{{ ... }}`. `body_start` and `end` are the offsets just after its two delimiters."""
+
+    tokens: list[str]
+    closing_delimiter: str
+    body_start: int
+    end: int
+
+
+def _find_actions(text: str) -> Iterator[_Action]:
+    position = 0
+    while opening := _ACTION_START.search(text, position):
+        if comment := _COMMENT.match(text, opening.start()):
+            position = comment.end()
+        else:
+            action = _tokenize_action(text, opening.end())
+            yield action
+            position = action.end
+
+
+def _tokenize_action(text: str, body_start: int) -> _Action:
+    tokens: list[str] = []
+    position = body_start
+    while match := _TOKEN.match(text, position):
+        token = match[1]
+        position = match.end()
+        if token.endswith("}}"):
+            return _Action(tokens, closing_delimiter=token, body_start=body_start, end=position)
+        tokens.append(token)
+    raise AgentRejected("failed to parse template: unclosed action")
+
+
+@dataclass(frozen=True, slots=True)
+class _Operand:
+    """A word or a pipeline in parentheses, and the fields to look up in it.
+
+    `$cluster.name` has the base `$cluster`, and `.name` has an empty base.
+    """
+
+    base: str
+    fields: Sequence[str] = ()
+
+    def __str__(self) -> str:
+        return ".".join((self.base, *self.fields))
+
+
+def _parse_operand(token: str) -> _Operand:
+    if access := _FIELD_ACCESS.fullmatch(token):
+        return _Operand(access["base"] or "", access["fields"].removeprefix(".").split("."))
+    return _Operand(token)
+
+
+class _ActionRewriter:
+    """A recursive descent parser for one action. Each `_read_*` method consumes tokens."""
+
+    def __init__(self, tokens: Sequence[str], missing_key: str) -> None:
+        self._pending = list(reversed(tokens))  # a stack, with the next token on top
+        self._missing_key = missing_key
+
+    def rewrite(self) -> str:
+        # The whole template is wrapped in a `define`, and definitions can't be nested.
+        if self._peek() in ("define", "block"):
+            raise NotRenderable(f"the action {self._peek()} in a template isn't supported")
+
+        words = []
+        while self._peek() in _KEYWORDS:
+            words.append(self._pending.pop())
+        words.append(self._read_pipeline())
+        if self._pending:
+            raise AgentRejected("failed to parse template: unexpected right paren")
+        return " ".join(words)
+
+    def _peek(self) -> str:
+        return self._pending[-1] if self._pending else ""
+
+    def _is_in_declaration(self) -> bool:
+        """Return whether the next token belongs to a prefix like `$name =` or `$key, $value :=`."""
+        upcoming = self._pending[-_MAX_DECLARATION_TOKENS:]
+        has_assignment = ":=" in upcoming or "=" in upcoming
+        return has_assignment and self._peek().startswith(("$", ",", ":=", "="))
+
+    def _read_pipeline(self) -> str:
+        declaration = []
+        while self._is_in_declaration():
+            declaration.append(self._pending.pop())
+
+        commands = [self._read_command(is_piped=False)]
+        while self._peek() == "|":
+            self._pending.pop()
+            commands.append(self._read_command(is_piped=True))
+        return " ".join((*declaration, " | ".join(commands)))
+
+    def _read_command(self, *, is_piped: bool) -> str:
+        operands = []
+        while self._pending and not self._peek().startswith(("|", ")")):
+            operands.append(self._read_operand())
+        if not operands:
+            return ""
+
+        # A lone `.name` or `"text"` is a value. A lone word, such as `now`, calls a function.
+        first, *arguments = operands
+        is_call = bool(arguments) or is_piped or first.base.isalpha()
+        if not is_call:
+            return self._rewrite_access(first)
+
+        function = str(first)
+        argument_text = " ".join(map(self._rewrite_access, arguments))
+        if function in _REPLACED_FUNCTIONS:
+            return f"list {argument_text} | {_REPLACED_FUNCTIONS[function]}"
+        if function == "index" and len(arguments) == 2 and str(arguments[0]).endswith(_STRING_MAPS):
+            return f"get {argument_text}"  # for `index .metadata.labels "env"`
+        return f"{function} {argument_text}"
+
+    def _read_operand(self) -> _Operand:
+        token = self._pending.pop()
+        if _HELM_ONLY_FUNCTION.fullmatch(token):
+            raise AgentRejected(f'failed to parse template: function "{token}" not defined')
+        if token != "(":
+            return _parse_operand(token)
+
+        pipeline = self._read_pipeline()
+        if not self._pending:
+            raise AgentRejected("failed to parse template: unclosed left paren")
+        _parenthesis, *fields = self._pending.pop().split(".")
+        return _Operand(f"({pipeline})", fields)
+
+    def _rewrite_access(self, operand: _Operand) -> str:
+        """Return an expression for the operand that treats a missing key as Argo CD does."""
+        if not operand.fields:
+            return operand.base
+
+        if self._missing_key == "error":
+            # `argo.require` fails for a missing key. Otherwise, `and` returns its last argument.
+            keys = " ".join(f'"{name}"' for name in operand.fields)
+            return f'(and (include "argo.require" (list {operand.base or "."} {keys})) {operand})'
+
+        if self._missing_key == "zero":
+            parent, _, key = str(operand).rpartition(".")
+            return f'(get {parent} "{key}")' if parent.endswith(_STRING_MAPS) else str(operand)
+
+        # If `a` is missing, Helm fails on `.a.b`, but `((.a).b)` gives Go's default, "no value".
+        expression = "(" * len(operand.fields) + operand.base
+        return expression + "".join(f".{name})" for name in operand.fields)
