@@ -112,11 +112,14 @@ def _find_source_paths(
 
 
 def _read_manifest_generate_paths(application: ApplicationSummary) -> set[str]:
-    """Resolve an annotation such as `.;/shared` against each source in this repository."""
+    """Resolve an annotation such as `.; /shared` against each source in this repository.
+
+    Mirrors `GetSourceRefreshPaths` in util/app/path/path.go (Argo CD 3.5.13).
+    """
     annotation = str(application.annotations.get(GENERATE_PATHS) or "")
     return {
         _join(source.directory, path)
-        for path in filter(None, annotation.split(";"))
+        for path in filter(None, map(str.strip, annotation.split(";")))
         for source in application.local_sources
     }
 

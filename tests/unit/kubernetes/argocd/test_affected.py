@@ -194,6 +194,8 @@ def test_no_application_is_affected_without_a_change() -> None:
         ("/joint/*.yaml", "joint/x.yaml", True),
         ("/joint/*.yaml", "joint/deep/x.yaml", False),
         ("/a;/b;", "b/x", True),
+        (".; /joint", "joint/x", True),
+        (".; ../joint", "joint/x", True),
         ("/joint", "plain/config.yaml", False),
     ],
 )
