@@ -12,6 +12,7 @@ that can't be listed, the result is `UnknownPaths`.
 """
 
 import posixpath
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -26,6 +27,7 @@ from foretell.text.yaml import load_documents
 CHART_FILES = ("Chart.yaml", "requirements.yaml")
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _MAX_PATHS = 10_000
+_APP_NAME_VARIABLE = re.compile(r"\$ARGOCD_APP_NAME\b")  # but not $ARGOCD_APP_NAMESPACE
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +73,7 @@ def _find_paths_in_options(
     helm = source.get_options(SourceType.HELM)
     file_parameters = (str(entry.get("path") or "") for entry in get_maps(helm, "fileParameters"))
     for name in filter(None, (*source.values_files, *file_parameters)):
-        expanded = name.replace("$ARGOCD_APP_NAME", application.name)
+        expanded = _APP_NAME_VARIABLE.sub(lambda _: application.name, name)
         if file := application.spec.resolve_file(source, expanded):
             if file.path and application.is_local(file.source):
                 paths.add(file.path)

@@ -161,6 +161,7 @@ def test_values_files_in_another_repository_do_not_count() -> None:
         git_source("charts/web", helm={"valueFiles": ["$nobody/envs/a.yaml"]}),
         git_source("charts/web", helm={"valueFiles": ["${ARGOCD_ENV_STAGE}.yaml"]}),
         git_source("charts/web", helm={"valueFiles": ["envs/$ARGOCD_APP_REVISION.yaml"]}),
+        git_source("charts/web", helm={"valueFiles": ["/envs/$ARGOCD_APP_NAMESPACE.yaml"]}),
     ],
 )
 def test_an_application_counts_as_affected_if_its_files_are_unknown(source: dict[str, Any]) -> None:
