@@ -137,12 +137,17 @@ def _affects_path(file: str, path: str) -> bool:
 
 
 def _matches_pattern(file: str, pattern: str) -> bool:
-    """Return whether `file` matches a pattern with wildcards.
-
-    As in Go's `filepath.Match`, a wildcard never matches a slash.
-    """
+    """Return whether `file` may match a glob in `valueFiles` or `manifest-generate-paths`."""
     if not any(character in pattern for character in "*?["):
         return False
+
+    # `valueFiles` also supports `**` and `{a,b}`. An extra match is harmless, so let
+    # `envs/**/*.yaml` match everything in `envs/`.
+    if "**" in pattern or "{" in pattern:
+        literal_prefix = re.split(r"[*?\[{]", pattern, maxsplit=1)[0]
+        return file.startswith(literal_prefix)
+
+    # As in Go's `filepath.Match`, a wildcard never matches a slash.
     names = file.split("/")
     patterns = pattern.replace("[^", "[!").split("/")
     return len(names) == len(patterns) and all(map(fnmatchcase, names, patterns))

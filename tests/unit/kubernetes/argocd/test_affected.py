@@ -135,6 +135,20 @@ def test_other_files_do_not_affect_the_application(source: dict[str, Any], file:
     assert not is_affected(app(source), file)
 
 
+@pytest.mark.parametrize(
+    ("glob", "file"),
+    [
+        ("/envs/**/*.yaml", "envs/a.yaml"),
+        ("/envs/**/*.yaml", "envs/eu/prod/a.yaml"),
+        ("/envs/*.{yaml,yml}", "envs/a.yml"),
+    ],
+)
+def test_values_files_can_have_recursive_globs_and_alternatives(glob: str, file: str) -> None:
+    application = app(git_source("charts/deep", helm={"valueFiles": [glob]}))
+    assert is_affected(application, file)
+    assert not is_affected(application, "other/a.yaml")
+
+
 def test_values_files_in_another_source_affect_the_chart() -> None:
     chart = {
         "repoURL": "https://charts.example.com",
