@@ -19,7 +19,7 @@ from foretell.engine.outcomes.baseline import add_baseline
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
-from foretell.kubernetes.gitops.walk import MAX_REMOTE_RELATED_SOURCES
+from foretell.kubernetes.gitops.walk.related import MAX_REMOTE_RELATED_SOURCES
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import DispatchContext, Revisions, TargetBranch
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown

@@ -9,9 +9,9 @@ import pytest
 
 from foretell.errors import AgentRejected, MachineFailure
 from foretell.kubernetes.agent.compare import TARGET_ADDED_NOTE
-from foretell.kubernetes.gitops import walk
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
+from foretell.kubernetes.gitops.walk import single_pass
 from foretell.model.context import Revisions
 from foretell.model.finding import Check
 from foretell.model.result import Done
@@ -480,7 +480,7 @@ async def test_a_release_that_lacks_values_reads_the_files_of_its_helm_chart(
 async def test_the_inputs_of_all_sources_have_a_limit(
     planner: Planner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(walk, "MAX_INPUT_BYTES", 100_000)
+    monkeypatch.setattr(single_pass, "MAX_INPUT_BYTES", 100_000)
     root = "".join(application(f"app{number}", path="plugin", plugin={}) for number in range(50))
     files = {ROOT: root, **{f"plugin/{number}.cue": "" for number in range(50)}}
     with pytest.raises(AgentRejected, match="read too many files"):

@@ -13,7 +13,7 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Transition
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
-from foretell.kubernetes.gitops.skipped import has_any_lookup_key
+from foretell.kubernetes.gitops.walk.word_search import has_any_lookup_key
 from foretell.kubernetes.inputs import Inputs, TokenIndex, _Checkout
 
 _NO_FILES = _Checkout(Path("/nonexistent"))

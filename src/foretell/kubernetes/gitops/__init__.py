@@ -1,17 +1,17 @@
-"""The road from a target's config to its result, for all agents that render from files.
+"""The agents that plan Kubernetes changes by rendering files, and the pipeline that they share.
 
     config → sources → walk → pairs → diagnostics → compare → findings
 
-An agent only turns its config into sources (`agent.py`). `walk.py` follows them through Flux and
-Argo CD objects to further sources, and returns a pair of renders for each (`pairs.py`).
-`diagnostics.py` says what a pair leaves open. `compare.py` compares the objects, and `findings.py`
-checks them. Start reading at `SourceAgent.diff_sides`.
+An agent (`*_agent.py`) only turns its config into *sources*: directories, charts or files that
+render to objects. `walk/` follows the Flux and Argo CD objects in them (`readers.py`) to further
+sources, renders those that matter (`render.py`), and pairs the base with the head (`pairs.py`).
+`diagnostics.py` reports anything that the renders couldn't determine. `compare.py` compares the
+objects, and `findings.py` checks them. Start reading at `SourceAgent.diff_sides` in `agent.py`.
 
 An *application* is one Argo CD Application or Flux Kustomization with its objects. The agent
 returns its outcome in `Done.applications`, and the engine makes it a target of the plan.
 
-The walk finds the files of a source before it renders anything (`inputs.py`), so that it can skip
-most sources. Those that have changed take this way to the report:
+The changed files that each source reads are passed on, so that the plan can report unread ones:
 
     Inputs.paths → SourcePair.changed_files → Evidence.changed_files → engine/coverage/
 """

@@ -24,7 +24,7 @@ from foretell.kubernetes.gitops.incomparable import (
 from foretell.kubernetes.gitops.origins import add_origins
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.render import render_source, run_batches
-from foretell.kubernetes.gitops.walk import Start, walk_sources
+from foretell.kubernetes.gitops.walk.repeat import Start, walk_sources
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.sources.config import DirectoryConfig
@@ -116,9 +116,9 @@ class SourceAgent(KubernetesAgent[C]):
             # Follow their Flux and Argo CD objects, and render each source that the change affects.
             current = Start(opened[0].context, sources[0]) if sides.current else None
             proposed = Start(opened[-1].context, sources[-1]) if sides.proposed else None
-            pairs, contexts = await walk_sources(current, proposed, finder, context)
+            pairs, last_context = await walk_sources(current, proposed, finder, context)
             # This is the proposed side, unless the target is removed.
-            last_side, last_context = opened[-1], contexts[-1]
+            last_side = opened[-1]
             if context.mode is ComparisonMode.VERSIONS:
                 _raise_error_of_root(pairs)
             if sides.current is None:

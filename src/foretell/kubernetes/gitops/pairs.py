@@ -1,14 +1,17 @@
-"""What the walk passes on: sources, their renders, and the pair of renders of each source.
+"""The result of the walk: each source of a target, with its render in the base and the head.
 
-An object's *title* is `KIND/NAMESPACE/NAME`. Its *deployer* is the Flux or Argo CD object, or the
-release of a helmfile, that deploys it. What the target's config names itself has no deployer, and
-goes by the title "".
+A *source* is a directory, chart or file that renders to objects. Its *deployer* is the Flux
+Kustomization, HelmRelease, Argo CD Application or helmfile release that deploys it, identified by a
+*title* such as `HelmRelease/shop/web`. The *root* is the source that the target's config names. It
+has no deployer, and its title is "".
+
+`before` and `current` belong to the base revision, `after` and `proposed` to the head.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any
+from typing import Any, Self
 
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
 from foretell.kubernetes.flux.references import FluxReference
@@ -21,17 +24,22 @@ from foretell.model.evidence import RemoteVersion
 
 DeployerKey = tuple[str, str]
 """The cluster of a deployer's objects, and the deployer's title."""
+ROOT_DEPLOYERS = ("",)
+"""The `deployers` of the objects that the root itself renders."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ObjectSource:
-    """What one deployer or the config deploys. `spec` is a render problem if that's unreadable.
+    """The description of a source in one revision.
 
-    `rules` say how the objects are deployed. They're None for a step of a deployment that has no
-    objects, such as a helmfile's hook. `references` are as in `DeployerReading`.
-
-    The last three fields are for a source that an agent has computed. `inputs` are what it has read
-    for that, `notes` what it has to add, and `settings` are shown if the source can't be rendered.
+    Attributes:
+        spec: The directories or charts to render, or the reason why they can't be determined.
+        rules: How the objects are applied and pruned. None for a deployment step that has no
+            objects, such as a helmfile hook.
+        references: The objects that a Flux deployer refers to. Empty if its spec is complete.
+        inputs: The files that an agent read to compute this source, such as a helmfile.
+        notes: The agent's notes about this source, for the report.
+        settings: The config values whose diff is shown if the source can't be rendered.
     """
 
     deployer: RenderedObject | None
@@ -48,12 +56,12 @@ class ObjectSource:
 
     @property
     def deployers(self) -> tuple[str, ...]:
-        """The chain of deployers of its objects."""
-        return (*self.deployer.deployers, self.title) if self.deployer else ("",)
+        """The titles from the root down to this source: `("", "HelmRelease/shop/web")`."""
+        return (*self.deployer.deployers, self.title) if self.deployer else ROOT_DEPLOYERS
 
     @property
     def cluster(self) -> str:
-        """The cluster of its objects."""
+        """The cluster that it deploys to, or "" for the target's own cluster."""
         destination = self.spec.cluster if isinstance(self.spec, DeploySpec) else ""
         return destination or (self.deployer.cluster if self.deployer else "")
 
@@ -62,30 +70,42 @@ class ObjectSource:
         return self.cluster, self.title
 
     @property
+    def sort_key(self) -> tuple[int, tuple[str, ...]]:
+        """Sorts the outermost sources first, and then by title."""
+        return len(self.deployers), self.deployers
+
+    @property
     def has_manifest(self) -> bool:
-        """Whether its deployer is an object. A release of a helmfile is none."""
+        """Whether its deployer is a Kubernetes object, which a helmfile release isn't."""
         return bool(self.deployer and self.deployer.text)
 
     @property
     def helm_release(self) -> Release | None:
         """Its release, if Helm itself installs it."""
         if isinstance(self.spec, DeploySpec):
-            for part in self.spec.sources:
-                if isinstance(part, Release) and part.deployer_rules.runs_helm:
-                    return part
+            for source_spec in self.spec.sources:
+                if isinstance(source_spec, Release) and source_spec.deployer_rules.runs_helm:
+                    return source_spec
         return None
 
 
 @dataclass(frozen=True, slots=True)
 class Render:
-    """One source on one side. It has no objects if the plan could skip it.
+    """The output of one source in one revision. A skipped source has no objects.
 
-    `second_render` has the objects of another render of the same input, to find random values.
-    `variants` are other objects that the source can deploy, which only rules get. `values` are its
-    Helm values and Flux variables. `generators` has the names of Kustomize's generators.
-    `variable_sources` maps a variable to the objects that hide its value. `replaced_by` is the
-    Flux Kustomization that deploys this very source, and so has its objects. Unless it
-    `has_origins`, its objects may lack their `file`.
+    Attributes:
+        second_render: The objects from rendering the same input again. Fields that differ from
+            `objects` are random, such as a generated password.
+        variants: Other objects that the source can deploy, such as those of a new release's first
+            upgrade. Only policy rules see them.
+        problems: The reasons why the render is incomplete.
+        values: Its Helm values and Flux variables, which are searched for secrets to mask.
+        generators: The names of Kustomize's ConfigMap and Secret generators.
+        variable_sources: For each Flux variable in use, the unreadable objects that may set it, or
+            "" if its value is known.
+        replaced_by: The title of a Flux Kustomization that deploys this same directory, as
+            `flux-system` does, or "". The objects are then in that Kustomization's render.
+        has_origins: The file of each object was tracked. Otherwise, objects may lack their `file`.
     """
 
     source: ObjectSource
@@ -110,19 +130,28 @@ class Render:
             return True
         return any(problem.lacks_objects for problem in self.problems)
 
+    def extend(
+        self, *, values: Iterable[Mapping[str, Any]], problems: Iterable[RenderProblem]
+    ) -> Self:
+        """Return a copy with additional values and problems."""
+        return replace(self, values=(*self.values, *values), problems=(*self.problems, *problems))
+
     def measure_bytes(self) -> int:
-        """Return the size of the larger render."""
+        """Return the size of `objects` or of `second_render`, whichever is larger."""
         renders = self.objects, self.second_render
-        return max(sum(len(item.text) for item in objects) for objects in renders)
+        return max(sum(len(manifest.text) for manifest in objects) for objects in renders)
 
 
 @dataclass(frozen=True, slots=True)
 class SourcePair:
-    """One source before and after the change. A side that doesn't have it is None.
+    """The renders of one source. A revision that lacks the source has None.
 
-    Unless it `is_affected`, it's proven that both sides render the same. `changed_files` are those
-    that it reads on either side, and `excluded_files` those that it leaves out on purpose.
-    `generates_secrets` means that a changed source may have a `secretGenerator` of Kustomize.
+    Attributes:
+        is_affected: False only if both revisions are proven to render the same.
+        changed_files: The changed files that it reads in either revision.
+        excluded_files: The changed files that it ignores on purpose.
+        generates_secrets: It has a render problem and may have a Kustomize `secretGenerator`, so
+            its raw files must be masked.
     """
 
     before: Render | None
@@ -134,39 +163,45 @@ class SourcePair:
 
     @property
     def is_unrendered(self) -> bool:
-        """Whether neither side has a complete render, because it was skipped or has failed."""
+        """Whether each revision's render is incomplete, empty or skipped."""
         return all(render.lacks_objects or not render.objects for render in self.renders)
 
     @property
     def has_same_spec(self) -> bool:
         """Whether both revisions have the source, and deploy it with the same settings."""
-        before, after = self.before, self.after
-        return bool(before and after and before.source.spec == after.source.spec)
+        old, new = self.before, self.after
+        return bool(old and new and old.source.spec == new.source.spec)
 
     @property
     def renders(self) -> list[Render]:
-        """The sides that exist."""
+        """The one or two renders that exist, the base first."""
         return [render for render in (self.before, self.after) if render]
 
     @property
     def problems(self) -> list[RenderProblem]:
-        """The render problems of both sides."""
+        """The render problems of both revisions."""
         return [problem for render in self.renders for problem in render.problems]
 
     @property
     def source(self) -> ObjectSource:
-        """The proposed source, or else the current one."""
+        """The source in the head, or in the base if the change removes it."""
         return self.renders[-1].source
 
 
 @dataclass(frozen=True)
 class SourcePairs:
-    """All sources of a target, the outermost first.
+    """All sources of a target.
 
-    A new target has no current side, and a removed one no proposed side. `tracks_files` says
-    whether the pairs know their changed files. `has_admission_policies` means that a source seems
-    to have policies of Kyverno or Gatekeeper. `skipped_related_sources` is the number of sources in
-    each cluster that the checks could have used, but that were too many to render.
+    Attributes:
+        pairs: The outermost sources come first, starting with the root.
+        has_current: False if the target is new, or its deployed version is unknown.
+        has_proposed: False if the target is removed.
+        tracks_files: The changed files are known, so `SourcePair.changed_files` is meaningful.
+        has_admission_policies: A source seems to have Kyverno or Gatekeeper policies.
+        skipped_related_sources: By cluster, the number of remote charts that the checks could have
+            used, but that exceeded the limit.
+        assumed_repositories: The GitRepositories that no file defines, and that the walk has
+            guessed to be this repository.
     """
 
     pairs: Sequence[SourcePair]
@@ -176,19 +211,18 @@ class SourcePairs:
     has_admission_policies: bool = False
     skipped_related_sources: Mapping[str, int] = field(default_factory=dict)
     assumed_repositories: frozenset[str] = frozenset()
-    """The GitRepositories that no file defines, and that only seem to be this repository."""
 
     @cached_property
     def current(self) -> list[Render]:
-        return sort_renders(pair.before for pair in self.pairs if pair.before)
+        return _sort_renders(pair.before for pair in self.pairs if pair.before)
 
     @cached_property
     def proposed(self) -> list[Render]:
-        return sort_renders(pair.after for pair in self.pairs if pair.after)
+        return _sort_renders(pair.after for pair in self.pairs if pair.after)
 
     @property
     def renders(self) -> list[Render]:
-        """The renders of the current side, and then those of the proposed side."""
+        """The renders of the base, followed by those of the head."""
         return [*self.current, *self.proposed]
 
     @property
@@ -198,7 +232,7 @@ class SourcePairs:
 
     @property
     def sides(self) -> list[list[Render]]:
-        """The renders of each side that exists."""
+        """The renders of each revision that has the target, the base first."""
         sides = []
         if self.has_current:
             sides.append(self.current)
@@ -207,12 +241,9 @@ class SourcePairs:
         return sides
 
 
-def sort_renders(renders: Iterable[Render]) -> list[Render]:
-    """Sort by deployer.
-
-    The last definition of an object wins, so the walk's order must not count.
-    """
-    return sorted(renders, key=lambda item: (len(item.source.deployers), item.source.deployers))
+def _sort_renders(renders: Iterable[Render]) -> list[Render]:
+    # The last definition of a duplicate object wins, which must not depend on the walk's order.
+    return sorted(renders, key=lambda render: render.source.sort_key)
 
 
 def list_objects(

@@ -1,4 +1,11 @@
-"""Read what each Flux or Argo CD object deploys, and by which rules."""
+"""Dispatch each deployer to the Flux or Argo CD code that reads its manifest.
+
+A *deployer* is an object that deploys others, such as a HelmRelease or an Application. Its *spec*
+lists the directories or charts to render, and its *rules* describe how their objects are applied
+and pruned. To support another kind, add it to `SPEC_READERS` and `_RULE_READERS`.
+
+A deployer that can't be read gets a `RenderProblem` as its spec, so the others are still planned.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -21,6 +28,7 @@ from foretell.kubernetes.flux.references import FluxReference, list_references
 from foretell.kubernetes.flux.releases import read_helm_release
 from foretell.kubernetes.flux.resource_sets import read_resource_set
 from foretell.kubernetes.flux.translate import read_kustomization
+from foretell.kubernetes.gitops.pairs import ROOT_DEPLOYERS
 from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
@@ -29,42 +37,39 @@ from foretell.kubernetes.sources.specs import DeploySpec, UndeclaredField, find_
 from foretell.reasons import Reason
 
 _MAX_REFERENCED_BYTES = 100 * 1024**2
-"""Each deployer gets its own copy of the variables and values that it refers to."""
-_OTHER_DEPLOYERS = {
-    "addons.cluster.x-k8s.io": "ClusterResourceSet HelmChartProxy",
-    "config.projectsveltos.io": "ClusterProfile Profile",
-    "fleet.cattle.io": "Bundle GitRepo HelmOp",
-    "fluxcd.controlplane.io": "FluxInstance",
-    "gitops.kluctl.io": "KluctlDeployment",
-    "helm.cattle.io": "HelmChart HelmChartConfig",
-    "helm.crossplane.io": "Release",
-    "helm.fluxcd.io": "HelmRelease",
-    "infra.contrib.fluxcd.io": "Terraform",
-    "kappctrl.k14s.io": "App",
-    "packaging.carvel.dev": "PackageInstall",
-    "templates.weave.works": "GitOpsSet",
+"""Limits all specs together, because each has its own copy of the values that it refers to."""
+_UNSUPPORTED_DEPLOYERS = {
+    "addons.cluster.x-k8s.io": ["ClusterResourceSet", "HelmChartProxy"],
+    "config.projectsveltos.io": ["ClusterProfile", "Profile"],
+    "fleet.cattle.io": ["Bundle", "GitRepo", "HelmOp"],
+    "fluxcd.controlplane.io": ["FluxInstance"],
+    "gitops.kluctl.io": ["KluctlDeployment"],
+    "helm.cattle.io": ["HelmChart", "HelmChartConfig"],
+    "helm.crossplane.io": ["Release"],
+    "helm.fluxcd.io": ["HelmRelease"],
+    "infra.contrib.fluxcd.io": ["Terraform"],
+    "kappctrl.k14s.io": ["App"],
+    "packaging.carvel.dev": ["PackageInstall"],
+    "templates.weave.works": ["GitOpsSet"],
 }
 """The kinds whose controllers deploy charts or files in ways that Foretell doesn't follow."""
 
 
-def _reject_other_deployer(
-    deployer: RenderedObject, objects: Sequence[RenderedObject]
-) -> DeploySpec:
+def _reject_unsupported(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     raise NotRenderable("Foretell can't see what it deploys")
 
 
-SPEC_READERS: Mapping[
-    GroupKind, Callable[[RenderedObject, Sequence[RenderedObject]], DeploySpec]
-] = {
+_SpecReader = Callable[[RenderedObject, Sequence[RenderedObject]], DeploySpec]
+SPEC_READERS: Mapping[GroupKind, _SpecReader] = {
     ("kustomize.toolkit.fluxcd.io", "Kustomization"): read_kustomization,
     ("helm.toolkit.fluxcd.io", "HelmRelease"): read_helm_release,
     ("fluxcd.controlplane.io", "ResourceSet"): read_resource_set,
     ("argoproj.io", "Application"): argo.read_application,
     ("argoproj.io", "ApplicationSet"): argo.read_application_set,
     **{
-        (group, kind): _reject_other_deployer
-        for group, kinds in _OTHER_DEPLOYERS.items()
-        for kind in kinds.split()
+        (group, kind): _reject_unsupported
+        for group, kinds in _UNSUPPORTED_DEPLOYERS.items()
+        for kind in kinds
     },
 }
 _RULE_READERS = {
@@ -78,22 +83,31 @@ _RULE_READERS = {
 
 @dataclass(frozen=True, slots=True)
 class DeployerReading:
-    """`references` are the objects that the deployer names, if some of them couldn't be read."""
+    """The result of reading one deployer.
+
+    Attributes:
+        references: The objects that it refers to, for the walk to search for. Empty if the spec is
+            complete.
+    """
 
     spec: DeploySpec | RenderProblem
-    release: ReleaseObjects
+    rules: ReleaseObjects
     references: Sequence[FluxReference] = ()
 
 
 def read_deployers(
     deployers: Sequence[RenderedObject], objects: Sequence[RenderedObject]
 ) -> list[DeployerReading]:
-    """Read each deployer. Raises AgentRejected if their specs are too large together."""
-    readings, size_bytes = [], 0
+    """Read each deployer, and resolve references such as `valuesFrom` among `objects`.
+
+    Raises:
+        AgentRejected: The specs are too large together.
+    """
+    readings = []
+    size_bytes = 0
     for deployer in deployers:
-        reading = _read_deployer(
-            deployer, [item for item in objects if item.cluster == deployer.cluster]
-        )
+        in_cluster = [manifest for manifest in objects if manifest.cluster == deployer.cluster]
+        reading = _read_deployer(deployer, in_cluster)
         readings.append(reading)
         size_bytes += len(encode(reading.spec))
         if size_bytes > _MAX_REFERENCED_BYTES:
@@ -105,39 +119,54 @@ def read_deployers(
 
 
 def _read_deployer(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeployerReading:
-    release = ReleaseObjects(APPLY, deployer=deployer.title)
+    # Placeholders stand for unknown values in the deployer's YAML, such as a `${DOMAIN}` that its
+    # parent substitutes from an encrypted Secret.
     is_argo = deployer.group == "argoproj.io"
-    own = deployer.placeholders if is_argo else tuple(list_own_placeholders(deployer))
+    placeholders = deployer.placeholders if is_argo else tuple(list_own_placeholders(deployer))
+
+    rules = ReleaseObjects(APPLY, deployer=deployer.title)  # the fallback if they're unreadable
     try:
         if deployer.kind in _RULE_READERS:
-            release = _RULE_READERS[deployer.kind](deployer, objects)
+            rules = _RULE_READERS[deployer.kind](deployer, objects)
         spec = SPEC_READERS[deployer.group, deployer.kind](deployer, objects)
     except ForetellError as error:
-        problem = make_problem(deployer, error, may_fail=bool(own))
-        return DeployerReading(problem, release, list_references(deployer, objects))
-    if own:
-        used = find_placeholders(own, encode((spec.sources, spec.namespace, spec.metadata)))
+        problem = make_problem(deployer, error, may_fail=bool(placeholders))
+        return DeployerReading(problem, rules, list_references(deployer, objects))
+
+    if placeholders:
+        used = find_placeholders(
+            placeholders, encode((spec.sources, spec.namespace, spec.metadata))
+        )
         spec = replace(spec, placeholders=(*spec.placeholders, *used))
     spec = replace(spec, may_fail=bool(spec.placeholders))
     references = list_references(deployer, objects) if spec.lacks_references else ()
-    return DeployerReading(spec, release, references)
+    return DeployerReading(spec, rules, references)
 
 
 def make_problem(
     deployer: RenderedObject | None, error: ForetellError, *, may_fail: bool
 ) -> RenderProblem:
-    """Record why the sources of a deployer couldn't be rendered. `may_fail` is as in DeploySpec."""
+    """Convert an error into a render problem, and decide whether the real deployment fails too.
+
+    `Reason.OLD_ERROR` is provisional: `diagnostics.py` compares the revisions to see if it's new.
+
+    Args:
+        deployer: None for the path that the target's config names.
+        may_fail: The error may occur only in a plan, for example because of a placeholder.
+    """
     if isinstance(error, NotRenderable):
         return RenderProblem.from_error(error)
     if isinstance(error, UndeclaredField):
         return RenderProblem(str(error), Reason.OLD_ERROR, is_error=True, cause=FluxCheck.SCHEMA)
+
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = (
-        deployer is not None and deployer.deployers == ("",) and "${" in deployer.text
+        deployer is not None and deployer.deployers == ROOT_DEPLOYERS and "${" in deployer.text
     )
     # Flux and Argo CD read git, but a job may generate an ignored file before it deploys.
     may_be_generated = deployer is None and isinstance(error, MissingPath) and error.is_ignored
     may_succeed = may_fail or may_have_variables or may_be_generated
+
     lacks_apis = isinstance(error, ChartError) and error.lacks_apis
     return RenderProblem(
         str(error),

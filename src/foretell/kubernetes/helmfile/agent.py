@@ -22,14 +22,10 @@ from foretell.kubernetes.agent.sides import ConfiguredSides
 from foretell.kubernetes.gitops.agent import OpenSide
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource
-from foretell.kubernetes.gitops.skipped import may_deploy_files
+from foretell.kubernetes.gitops.walk.word_search import may_deploy_files
 from foretell.kubernetes.helmfile.build import build_helmfile
 from foretell.kubernetes.helmfile.inputs import add_named_inputs
-from foretell.kubernetes.helmfile.releases import (
-    NO_RELEASE,
-    ReleaseSet,
-    UnevaluatedStep,
-)
+from foretell.kubernetes.helmfile.releases import NO_RELEASE, ReleaseSet, UnevaluatedStep
 from foretell.kubernetes.helmfile.sources import HelmfileSources
 from foretell.kubernetes.helmfile.translate import read_releases
 from foretell.kubernetes.inputs import InputFinder

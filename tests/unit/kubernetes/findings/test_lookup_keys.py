@@ -13,7 +13,7 @@ from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Trans
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.table import CheckEntry
-from foretell.kubernetes.gitops.skipped import has_any_lookup_key
+from foretell.kubernetes.gitops.walk.word_search import has_any_lookup_key
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.model.finding import Check, Severity
 from foretell.system.reads import Changes

@@ -7,6 +7,9 @@ Such a chart may create Flux or Argo CD objects that deploy this repository's fi
 
 So a plan has to render it, even if the change doesn't touch it. If the download fails, the objects
 are unknown, and the paths in the values are the best evidence of what they would deploy.
+
+`may_have_deploying_chart` searches the raw text of an unrendered directory for such a HelmRelease.
+Once the walk has reached the release, `find_deploying_charts` inspects its parsed values.
 """
 
 import posixpath
@@ -15,7 +18,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from foretell.errors import ForetellError
 from foretell.kubernetes.inputs import TokenIndex, read_input
@@ -28,11 +31,17 @@ _SOURCE_KEY = re.compile(r"(?i)source|repo")
 _CHART_METADATA = re.compile(r"(?:^|/)(?:Chart\.yaml\Z|templates/|crds/)")
 _VALUES_KEY = re.compile(rb"""\bvalues(?:\.yaml)?["']?:""")
 _SOURCE_NAME = re.compile(rb"""(?i)(?:name|repo\w{0,9}|source\w{0,9})["']?: *+["']?([\w.-]++)""")
+"""Captures `fleet` in `name: fleet`, `repository: fleet` or `sourceName: fleet`."""
 _WORD = re.compile(rb"[\w.:/@~-]++")
 _MAX_FILE_BYTES = 1024**2
 
-_Field = tuple[tuple[str, ...], str]
-"""The keys that lead to a string in Helm values, and the string."""
+
+class _Field(NamedTuple):
+    """A string in Helm values, such as `parent_key: {key: text}`. A missing key is ""."""
+
+    parent_key: str
+    key: str
+    text: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,24 +59,26 @@ class RepositoryNames:
     urls: Sequence[str] = field(repr=False)
     git_repositories: Collection[str]
 
-    def is_in_field(self, keys: Sequence[str], text: str) -> bool:
+    def is_in_field(self, value: _Field) -> bool:
         """Return whether a field of the values names the repository."""
-        if text in self.git_repositories:
-            # `flux-system` is also the name of a namespace.
-            is_namespace = "namespace" in keys[-1].lower()
-            return not is_namespace and any(map(_SOURCE_KEY.search, keys[-2:]))
+        if value.text not in self.git_repositories:
+            return self.is_url(value.text)
 
-        return self.is_url(text)
+        # A name needs a fitting key, as in `sourceRef: {name: flux-system}`, because `flux-system`
+        # is also a namespace.
+        if "namespace" in value.key.lower():
+            return False
+        return any(map(_SOURCE_KEY.search, (value.parent_key, value.key)))
 
     def is_url(self, text: str) -> bool:
         """Return whether a text is one of the URLs, with any scheme or without one."""
         if "/" not in text:
             return False
         url = parse_source_url(text if ":" in text else f"https://{text}")
-        return url is not None and any(is_same_repository(url, own) for own in self.urls)
+        return url is not None and any(is_same_repository(url, planned) for planned in self.urls)
 
     def may_be_in(self, content: bytes) -> bool:
-        """Return whether a text may have such a field, without parsing it."""
+        """Return whether a file mentions the repository at all, without parsing it."""
         urls = filter(None, map(parse_source_url, self.urls))
         names = (*self.git_repositories, *(posixpath.basename(url.repository) for url in urls))
         text = content.decode(errors="replace").lower()
@@ -108,7 +119,7 @@ def find_deploying_charts(
     directories_by_source = {}
     for key, values in sources.items():
         fields = list(_list_fields(values.inline))
-        is_named_inline = any(repository.is_in_field(*field) for field in fields)
+        is_named_inline = any(map(repository.is_in_field, fields))
         if not is_named_inline and naming_files.isdisjoint(values.files):
             continue
 
@@ -126,7 +137,7 @@ def _names_repository(root: Path, path: str, repository: RepositoryNames) -> boo
     content = read_input(root, path)
     if not repository.may_be_in(content):
         return False
-    return any(repository.is_in_field(*field) for field in _list_fields(_parse_values(content)))
+    return any(map(repository.is_in_field, _list_fields(_parse_values(content))))
 
 
 def _parse_values(content: str | bytes) -> list[dict[str, Any]]:
@@ -135,23 +146,22 @@ def _parse_values(content: str | bytes) -> list[dict[str, Any]]:
         return []
     with suppress(ForetellError):
         documents = (document.value for document in load_documents(content, source="values"))
-        return [
-            x for x in documents if isinstance(x, dict) and not {"kind", "metadata"} <= x.keys()
-        ]
+        maps = (document for document in documents if isinstance(document, dict))
+        return [values for values in maps if not ("kind" in values and "metadata" in values)]
     return []
 
 
-def _list_fields(value: Any, keys: tuple[str, ...] = ("",)) -> Iterator[_Field]:
+def _list_fields(value: object, parent_key: str = "", key: str = "") -> Iterator[_Field]:
     if isinstance(value, Mapping):
-        for key, child in value.items():
-            yield from _list_fields(child, (*keys, str(key)))
+        for child_key, child in value.items():
+            yield from _list_fields(child, key, str(child_key))
     elif isinstance(value, list | tuple):
         for child in value:
-            yield from _list_fields(child, keys)
-    elif isinstance(value, str) and keys[-2:] == ("helm", "values"):
+            yield from _list_fields(child, parent_key, key)
+    elif isinstance(value, str) and (parent_key, key) == ("helm", "values"):
         yield from _list_fields(_parse_values(value))  # Argo CD also accepts values as text
     elif isinstance(value, str):
-        yield keys, value
+        yield _Field(parent_key, key, value)
 
 
 def _list_directories(root: Path, fields: Iterable[_Field]) -> list[str]:
@@ -162,16 +172,17 @@ def _list_directories(root: Path, fields: Iterable[_Field]) -> list[str]:
     """
     directories = set()
     has_path_field = False
-    for keys, text in fields:
-        is_path_field = bool(text and _PATH_KEY.search(keys[-1]))
+    for _, key, text in fields:
+        is_path_field = bool(text and _PATH_KEY.search(key))
         # An absolute path belongs to a URL or to a container.
         if not (is_path_field or "/" in text) or text.startswith("/"):
             continue
 
-        name = posixpath.normpath(text.partition("*")[0] or ".")
+        name = posixpath.normpath(text.partition("*")[0] or ".")  # `apps/*/prod` -> `apps`
         if name == ".":
             return []
-        if (path := join_without_links(root, name)) and path.is_dir():
+        path = join_without_links(root, name)
+        if path and path.is_dir():
             directories.add(name)
             has_path_field |= is_path_field
     return sorted(directories) if has_path_field else []

@@ -1,0 +1,222 @@
+"""Collect the inputs of a render that only become known by rendering.
+
+Any directory or chart can deploy a CRD that another chart tests for in `.Capabilities`, or an
+Argo CD cluster Secret that an ApplicationSet generates from. And only both revisions together
+show which Flux variables and Helm values are known in just one of them.
+
+`repeat.py` applies these facts to the render contexts, renders, and learns from the result, until
+the facts stay the same.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Self
+
+from foretell.errors import AgentRejected, InvalidRequest
+from foretell.kubernetes.argocd.clusters import may_define_cluster, may_use_clusters, read_clusters
+from foretell.kubernetes.diff.identity import CRD
+from foretell.kubernetes.gitops.incomparable import find_left_out_objects
+from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.problems import MissingValue, ValueOrigin
+from foretell.kubernetes.sources.reading import read_objects
+from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Directory, GitPath
+from foretell.reasons import Reason
+from foretell.system.tree import safe_join
+from foretell.text.nested import get_field, get_map, get_maps
+
+_API = re.compile(r"[\w.-]{1,253}/\w{1,63}/\w{1,63}", re.ASCII)
+"""GROUP/VERSION/KIND, such as `monitoring.coreos.com/v1/ServiceMonitor`."""
+_ApisByCluster = Mapping[str, tuple[str, ...]]
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterFacts:
+    """The values for the `RenderContext` fields of the same names.
+
+    Attributes:
+        clusters: For each revision (the base first), Argo CD's clusters, or None if unknown.
+        crd_apis: For each revision, the APIs that the CRDs of each cluster serve.
+        unresolved_variables: By Flux Kustomization, the variables that stay `${NAME}`.
+        assumed_values: The Helm values that get a placeholder, such as `("image", "tag")`.
+    """
+
+    clusters: Sequence[list[ArgoCluster] | None]
+    crd_apis: Sequence[_ApisByCluster]
+    unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    assumed_values: tuple[tuple[str, ...], ...] = ()
+
+    @classmethod
+    def from_configs(cls, contexts: Sequence[RenderContext]) -> Self:
+        """Return the facts for the first pass: only the clusters that the config lists."""
+        clusters = [_list_configured_clusters(context) for context in contexts]
+        return cls(clusters=_unknown_if_all_empty(clusters), crd_apis=[{} for _ in contexts])
+
+    def apply(self, contexts: Sequence[RenderContext]) -> list[RenderContext]:
+        """Return a copy of each revision's context with these facts."""
+        return [
+            replace(
+                context,
+                clusters=clusters,
+                crd_apis=apis,
+                unresolved_variables=self.unresolved_variables,
+                assumed_values=self.assumed_values,
+            )
+            for context, clusters, apis in zip(contexts, self.clusters, self.crd_apis, strict=True)
+        ]
+
+    async def learn(self, pairs: SourcePairs, contexts: Sequence[RenderContext]) -> Self:
+        """Return the facts after a pass. They differ from `self` only if another pass is needed."""
+        # These are kept once found: applying them can remove the difference that revealed them.
+        facts = replace(
+            self,
+            unresolved_variables=self.unresolved_variables or _find_variables_to_hide(pairs),
+            assumed_values=self.assumed_values or _find_values_to_assume(pairs),
+        )
+
+        renders = pairs.renders
+        if any(map(reads_cluster_apis, renders)):
+            apis = [_list_apis(objects) for objects in _list_objects_by_revision(pairs)]
+            changed_apis = _find_changed_apis(self.crd_apis, apis)
+            if any(_may_depend_on(render, changed_apis) for render in renders):
+                facts = replace(facts, crd_apis=apis)
+
+        if any(map(may_use_clusters, list_objects(renders))):
+            revisions = zip(contexts, _list_objects_by_revision(pairs), strict=True)
+            clusters = [await _find_clusters(context, objects) for context, objects in revisions]
+            facts = replace(facts, clusters=_unknown_if_all_empty(clusters))
+        return facts
+
+
+def reads_cluster_apis(render: Render) -> bool:
+    """Return whether a chart reads `.Capabilities.APIVersions`, even if it then fails."""
+    has_failed = any(problem.lacks_apis for problem in render.problems)
+    return has_failed or any("APIs" in chart.cluster_reads for chart in render.charts)
+
+
+def _find_changed_apis(old: Sequence[_ApisByCluster], new: Sequence[_ApisByCluster]) -> set[str]:
+    """Return the APIs that differ between two passes, in any revision and cluster."""
+    changed = set[str]()
+    for old_apis, new_apis in zip(old, new, strict=True):
+        for cluster in old_apis.keys() | new_apis.keys():
+            changed |= set(old_apis.get(cluster, ())) ^ set(new_apis.get(cluster, ()))
+    return changed
+
+
+def _may_depend_on(render: Render, apis: set[str]) -> bool:
+    # A failed render may have tested for any API. But no API repairs a failed download.
+    for problem in render.problems:
+        if problem.lacks_objects and problem.reason is not Reason.NOT_FETCHED:
+            return True
+    return any(
+        chart.asked_apis is None or not apis.isdisjoint(chart.asked_apis) for chart in render.charts
+    )
+
+
+def _list_objects_by_revision(pairs: SourcePairs) -> list[list[RenderedObject]]:
+    """Return each revision's objects, plus those that only the other revision could render.
+
+    If an operator's chart fails in the head, for example, its CRDs must not count as removed.
+    """
+    revisions = list(map(list_objects, pairs.sides))
+    if len(revisions) == 1:
+        return revisions
+
+    left_out = find_left_out_objects(pairs)
+    base, head = revisions
+    return [
+        [*sorted(left_out.proposed, key=lambda manifest: manifest.key), *base],
+        [*sorted(left_out.current, key=lambda manifest: manifest.key), *head],
+    ]
+
+
+def _find_variables_to_hide(pairs: SourcePairs) -> dict[str, list[str]]:
+    """Return by Kustomization the variables that move into, out of or between unreadable objects.
+
+    If `A` moves from `substitute` to an encrypted Secret, the diff would show its value changing to
+    `${A}`, although the Secret may hold the same value.
+    """
+    moved = defaultdict[str, list[str]](list)
+    for pair in pairs.pairs:
+        if pair.before and pair.after:
+            for name, origin in sorted(pair.after.variable_sources.items()):
+                if pair.before.variable_sources.get(name, origin) != origin:
+                    moved[pair.source.title].append(name)
+    return dict(moved)
+
+
+def _find_values_to_assume(pairs: SourcePairs) -> tuple[tuple[str, ...], ...]:
+    """Return the Helm values from CI for which only one revision has a placeholder.
+
+    The diff would show a change from a default to the placeholder, although CI overrides both.
+    """
+    root = pairs.pairs[0]
+    if not (root.before and root.after):
+        return ()
+
+    return tuple(sorted(_find_ci_values(root.before) ^ _find_ci_values(root.after)))
+
+
+def _find_ci_values(render: Render) -> set[tuple[str, ...]]:
+    values = (
+        problem.cause for problem in render.problems if isinstance(problem.cause, MissingValue)
+    )
+    return {value.path for value in values if value.origin is ValueOrigin.CI}
+
+
+def _list_apis(objects: Sequence[RenderedObject]) -> dict[str, tuple[str, ...]]:
+    """Return by cluster the APIs that CRDs serve, as GROUP/VERSION/KIND and GROUP/VERSION."""
+    apis = defaultdict[str, set[str]](set)
+    for manifest in objects:
+        if (manifest.group, manifest.kind) != CRD:
+            continue
+        spec = get_map(manifest.value, "spec")
+        for version in get_maps(spec, "versions"):
+            api = f"{spec.get('group')}/{version.get('name')}/{get_field(spec, 'names', 'kind')}"
+            if version.get("served") and _API.fullmatch(api):
+                apis[manifest.cluster] |= {api, api.rpartition("/")[0]}
+    return {cluster: tuple(sorted(names)) for cluster, names in apis.items()}
+
+
+def _unknown_if_all_empty(
+    revisions: Sequence[list[ArgoCluster]],
+) -> Sequence[list[ArgoCluster] | None]:
+    """If neither revision defines a cluster, they may be registered outside of git."""
+    return revisions if any(revisions) else [None] * len(revisions)
+
+
+def _list_configured_clusters(context: RenderContext) -> list[ArgoCluster]:
+    return [ArgoCluster(**cluster.model_dump()) for cluster in context.config.clusters]
+
+
+async def _find_clusters(
+    context: RenderContext, objects: Sequence[RenderedObject]
+) -> list[ArgoCluster]:
+    """Return the clusters of one revision. Of several with the same name, the last one wins."""
+    clusters = []
+    for path in context.config.cluster_secrets:
+        clusters += await _read_clusters_at(context, path)
+    secrets = list(filter(may_define_cluster, objects))
+    clusters += await context.tools.isolation.run(read_clusters, secrets)
+
+    # A cluster without a server marks an unreadable Secret. Clusters in the config replace those.
+    configured = _list_configured_clusters(context)
+    return configured + [cluster for cluster in clusters if cluster.server or not configured]
+
+
+async def _read_clusters_at(context: RenderContext, path: str) -> list[ArgoCluster]:
+    """Return the clusters at a path of `clusterSecrets`, which this revision may not have."""
+    unreadable = [ArgoCluster(name=path, server="")]
+    run_isolated = context.tools.isolation.run
+    try:
+        if not safe_join(context.root, path).exists():
+            return []
+        output = await replace(context, tracks_origins=False).render(Directory(GitPath(path)))
+        read = await run_isolated(read_objects, output.documents, DeploySpec((), "default"))
+    except (AgentRejected, InvalidRequest):
+        return unreadable  # the target that deploys the path reports the error
+    clusters = await run_isolated(read_clusters, list(filter(may_define_cluster, read.objects)))
+    return clusters + unreadable if output.problems else clusters

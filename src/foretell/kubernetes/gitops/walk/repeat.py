@@ -1,0 +1,102 @@
+"""Repeat the pass over a target's sources until the renders stop changing.
+
+A render can reveal a CRD, cluster or variable that changes an earlier render. For example, a chart
+emits a ServiceMonitor only if the cluster has that API, and a later source installs the CRD. Each
+pass therefore starts with the `ClusterFacts` of the previous one. Renders are cached, so a repeated
+pass reuses those that the new facts don't change.
+"""
+
+from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass, replace
+from typing import Any
+
+from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePairs
+from foretell.kubernetes.gitops.walk.cluster_facts import ClusterFacts
+from foretell.kubernetes.gitops.walk.side import WalkedSide
+from foretell.kubernetes.gitops.walk.single_pass import WalkPass
+from foretell.kubernetes.inputs import InputFinder
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.model.context import DispatchContext
+from foretell.reasons import Reason
+from foretell.system.tool_log import explain_tools
+
+_MAX_PASSES = 6
+"""ApplicationSets that deploy their own cluster Secrets may never settle."""
+_UNSETTLED = RenderProblem(
+    "its ApplicationSets keep adding and removing clusters", Reason.UNKNOWN_CLUSTERS
+)
+_REPEAT_REASON = "again, with the CRDs, clusters or variables that other sources have shown"
+
+
+@dataclass(frozen=True, slots=True)
+class Start:
+    """The sources that a target's config names in one revision, and their render context."""
+
+    context: RenderContext
+    sources: Sequence[ObjectSource]
+
+
+async def walk_sources(
+    base: Start | None,
+    head: Start | None,
+    finder: InputFinder | None,
+    context: DispatchContext,
+) -> tuple[SourcePairs, RenderContext]:
+    """Follow Flux and Argo CD objects to their sources, and render those that the change affects.
+
+    An error in a source is recorded in its `Render.problems`, and isn't raised.
+
+    Args:
+        base: None if the target is new, or its deployed version is unknown.
+        head: None if the target is removed.
+        finder: None if the changed files are unknown. Every source then counts as affected.
+
+    Returns:
+        The renders, and the final render context of the head (of the base, if there is no head).
+
+    Raises:
+        AgentRejected: A revision is too large.
+    """
+    contexts = [start.context for start in (base, head) if start]
+    facts = ClusterFacts.from_configs(contexts)
+    values_to_mask: list[Mapping[str, Any]] = []
+
+    for pass_number in range(_MAX_PASSES):
+        contexts = facts.apply(contexts)
+        base_side = WalkedSide(contexts[0], base.sources) if base else None
+        head_side = WalkedSide(contexts[-1], head.sources) if head else None
+        with explain_tools(_REPEAT_REASON) if pass_number > 0 else nullcontext():
+            pairs = await WalkPass(base_side, head_side, finder, context).run()
+
+        new_facts = await facts.learn(pairs, contexts)
+        if new_facts == facts:
+            return _extend_root(pairs, values=values_to_mask), contexts[-1]
+
+        if new_facts.unresolved_variables != facts.unresolved_variables:
+            # The next pass leaves these variables as `${NAME}`. Their values may be secrets that
+            # also occur elsewhere, so they must still be masked.
+            for render in pairs.renders:
+                values_to_mask += render.values
+        facts = new_facts
+
+    return _extend_root(pairs, values=values_to_mask, problems=[_UNSETTLED]), contexts[-1]
+
+
+def _extend_root(
+    pairs: SourcePairs,
+    *,
+    values: Sequence[Mapping[str, Any]],
+    problems: Sequence[RenderProblem] = (),
+) -> SourcePairs:
+    """Attach values to mask and render problems to the source that the config names."""
+    if not (values or problems):
+        return pairs
+
+    root, *others = pairs.pairs
+    render = root.renders[-1].extend(values=values, problems=problems)
+    root = replace(root, after=render) if root.after else replace(root, before=render)
+    if problems:
+        root = replace(root, is_affected=True)  # otherwise, the problems wouldn't be reported
+    return replace(pairs, pairs=[root, *others])

@@ -1,0 +1,100 @@
+"""Read the values of a source (a directory or chart) without rendering it.
+
+A secret of a skipped source must still be masked if it appears in the diff of another source.
+"""
+
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from foretell.errors import ForetellError
+from foretell.kubernetes.gitops.pairs import ObjectSource
+from foretell.kubernetes.inputs import read_input
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import ArgoSource, Release, ResourceSet
+from foretell.secrets.names import SecretNames
+from foretell.system.reads import Reads
+from foretell.text.nested import find_strings, get_maps
+from foretell.text.yaml import load_documents
+
+_MAX_BYTES_SEARCHED_FOR_SECRETS = 100_000
+
+
+def list_values(source: ObjectSource) -> Iterator[Mapping[str, Any]]:
+    """Yield the variables and the inline Helm values of a source."""
+    if isinstance(source.spec, RenderProblem):
+        return
+    if source.spec.variables:
+        yield source.spec.variables.values
+    for source_spec in source.spec.sources:
+        if isinstance(source_spec, ArgoSource):
+            yield source_spec.options
+        elif isinstance(source_spec, ResourceSet):
+            yield from source_spec.inputs
+        elif isinstance(source_spec, Release):
+            yield from (layer for layer in source_spec.values if isinstance(layer, Mapping))
+
+
+def read_possible_secrets(
+    root: Path, paths: Sequence[str], names: SecretNames
+) -> dict[str, list[dict[str, Any]]]:
+    """Return by path the documents of each small YAML file that has a word such as `password`.
+
+    The documents of a kustomization include the Secrets that it generates.
+    """
+    reads = Reads(root.resolve())
+    documents_by_path = {}
+    for path in paths:
+        if not path.endswith((".yaml", ".yml", ".json", "Kustomization")):
+            continue
+        content = read_input(root, path)
+        if not content or len(content) > _MAX_BYTES_SEARCHED_FOR_SECRETS:
+            continue
+        if not names.may_occur_in(content.decode(errors="replace")):
+            continue
+
+        with suppress(ForetellError):  # a Helm template, for example, isn't valid YAML
+            values = (document.value for document in load_documents(content, source=path))
+            documents = [value for value in values if isinstance(value, dict)]
+            secrets = [
+                _generate_secret(reads, posixpath.dirname(path), generator)
+                for document in documents
+                for generator in _list_secret_generators(document)
+            ]
+            documents_by_path[path] = [*documents, *secrets]
+    return documents_by_path
+
+
+def _list_secret_generators(document: Mapping[str, Any]) -> Iterable[Mapping[str, Any]]:
+    is_plugin_config = document.get("kind") == "SecretGenerator"
+    return [document] if is_plugin_config else get_maps(document, "secretGenerator")
+
+
+def _generate_secret(reads: Reads, directory: str, generator: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a nameless Secret with the values of one `secretGenerator` entry.
+
+    Mirrors `Load` in api/kv/kv.go (Kustomize 5.8.1), but neither trims nor validates the keys.
+    """
+
+    def read(file_name: str) -> str:
+        path = reads.add(posixpath.join(directory, file_name))
+        return read_input(reads.root, path).decode(errors="replace") if path else ""
+
+    data = {}
+    for file_name in find_strings([generator.get("envs"), generator.get("env")]):
+        for line in read(file_name).splitlines():
+            if not line.lstrip().startswith("#"):
+                key, _, value = line.partition("=")
+                data[key] = value
+
+    for literal in find_strings(generator.get("literals")):
+        key, _, value = literal.partition("=")
+        is_quoted = value.startswith(('"', "'")) and value[0] == value[-1]
+        data[key] = value[1:-1] if is_quoted else value
+
+    for entry in find_strings(generator.get("files")):  # `FILE` or `KEY=FILE`
+        key, _, file_name = entry.rpartition("=")
+        data[key or posixpath.basename(file_name)] = read(file_name)
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": {}, "stringData": data}

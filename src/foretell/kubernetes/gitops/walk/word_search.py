@@ -1,0 +1,185 @@
+"""Predict which objects a source may have from the words in its inputs, without rendering it.
+
+The objects of a source (a directory, chart or file) are made of the words in its files and values.
+A directory without the word `repoURL`, for example, has no Argo CD Application to follow.
+
+A false match only costs a render, while a missed one can hide a change. So the `may_` functions err
+towards True. They run in the sandbox, and try the cheap `mentions` before a regular expression.
+docs/adr/0023-render-only-what-a-commit-can-affect.md lists the cases that they miss.
+"""
+
+import re
+from collections.abc import Iterable
+
+from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
+from foretell.kubernetes.findings.surroundings import LookupKey
+from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
+from foretell.kubernetes.inputs import TokenIndex
+from foretell.kubernetes.renderers import list_file_renderers
+from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
+from foretell.model.inventory import CLUSTER_LABEL
+
+_DIRECTORY_DEPLOYER_API = re.compile(
+    rb"(?:kustomize\.toolkit\.fluxcd|fluxcd\.controlplane)\.io/[v{$<]"
+)
+"""The `apiVersion` of a Flux Kustomization or ResourceSet. The version may be templated."""
+_CLUSTER_LABEL = re.compile(re.escape(CLUSTER_LABEL.encode()))
+_ADMISSION_POLICY = re.compile(
+    rb"""apiVersion["']?: *+["']?(?:(?:policies\.)?kyverno\.io|constraints\.gatekeeper\.sh)/"""
+)
+_SECRET_GENERATOR = re.compile(b"secretGenerator")
+_REFERRING_WORDS = ("fluxcd", "sourceRef", "chartRef", "valuesFrom", "substituteFrom")
+
+_COMPUTED = ""
+"""The capture of the patterns below if a template, variable or patch gives a field its value."""
+_VALUE = (
+    rb"""["']?: *+["']?(?:"""
+    rb"([\w-]++)(?![{$(]|\.\w)"  # a literal, which is captured: `shop`
+    rb"|(?=[\w-]*+(?:\{\{|[$*&!>|(<]|\.\w))"  # computed: `{{ .Values.team }}`, `a-${B}`, `&a b`
+    rb")"
+)
+_NAMESPACE_FIELD = re.compile(rb"amespace(?:Override)?" + _VALUE + rb"|metadata[./]namespace")
+"""Without its first letter, the key matches both `namespace` and `targetNamespace`."""
+_KIND_FIELD = re.compile(rb"\bkind" + _VALUE)
+_RELEASE_NAMESPACE = re.compile(
+    rb"""amespace: *+["']?\{\{-? *+\$?\.Release\.Namespace[^{}\n]*+\}\}"""
+)
+_REFERENCE_KEY = rb"(?:\w{1,40}Refs?|dependsOn|subjects)"
+_REFERENCE = re.compile(
+    rb'"%b": (?:\{[^{}]*+\}|\[[^\[\]]*+\])' % _REFERENCE_KEY  # a JSON object or array
+    + rb"|(?m:^( *+)%b:\n(?>\1(?: |- ).*+\n)*+)" % _REFERENCE_KEY  # an indented block of YAML
+)
+"""A field such as `sourceRef`, whose `kind` and `namespace` belong to another object."""
+
+
+def may_deploy_files(chart_names: Iterable[str], source: TokenIndex) -> bool:
+    """Return whether a source may have a Flux or Argo CD object that reads this repository.
+
+    Args:
+        chart_names: The directory and archive names of the charts in this repository.
+    """
+    if source.mentions("repoURL") or source.mentions("ExternalArtifact"):
+        return True
+    if source.mentions("OCIRepository") and source.has_match(_DIRECTORY_DEPLOYER_API):
+        return True  # CI may build the artifact from this repository
+    if not (source.mentions("GitRepository") or source.mentions("HelmChart")):
+        return False
+    if source.inputs.has_remote_charts or source.inputs.has_remote_files:
+        return True  # the remote content can't be searched
+
+    # A Kustomization can deploy any path. A HelmRelease must name one of this repository's charts.
+    return source.has_match(_DIRECTORY_DEPLOYER_API) or any(map(source.mentions, chart_names))
+
+
+def may_define_clusters(source: TokenIndex) -> bool:
+    """Return whether a source may have an Argo CD cluster Secret, or Helm values for one."""
+    has_label = source.mentions(CLUSTER_LABEL, "cluster") and source.has_match(_CLUSTER_LABEL)
+    return has_label or source.mentions("clusterCredentials")
+
+
+def may_install_chart(names: Iterable[str], source: TokenIndex) -> bool:
+    """Return whether a source may install a remote chart with one of these names.
+
+    Only its paths and settings are searched. File contents would match too often: each
+    Certificate mentions `cert-manager`, but doesn't install it.
+    """
+    inputs = source.inputs
+    text = "\n".join((inputs.settings, *inputs.paths))
+    if not any(name in text for name in names):
+        return False
+    return inputs.has_remote_charts or inputs.has_remote_files or source.mentions("HelmRelease")
+
+
+def may_generate_secrets(source: TokenIndex) -> bool:
+    """Return whether a source may have a `secretGenerator` of Kustomize."""
+    return source.has_match(_SECRET_GENERATOR, KUSTOMIZATION_FILES)
+
+
+def has_admission_policies(source: TokenIndex) -> bool:
+    """Return whether a source seems to have a policy of Kyverno or a constraint of Gatekeeper."""
+    is_mentioned = source.mentions("kyverno.io") or source.mentions("gatekeeper.sh")
+    return is_mentioned and source.has_match(_ADMISSION_POLICY)
+
+
+def has_any_lookup_key(lookup_keys: Iterable[LookupKey], source: TokenIndex) -> bool:
+    """Return whether a source may have an object with the names, namespace and kind of any key."""
+    for names, namespace, kind in lookup_keys:
+        if not source.mentions(*names, namespace, kind):
+            continue
+
+        # The words may come from a mere reference, so check the fields in which they occur.
+        is_in_namespace = (
+            not namespace
+            or source.inputs.has_remote_files
+            or _may_have(source.extract(_find_namespaces), namespace)
+        )
+        if is_in_namespace and (not kind or _may_have(source.extract(_find_kinds), kind)):
+            return True
+    return False
+
+
+def _may_have(field_values: frozenset[str], name: str) -> bool:
+    return name in field_values or _COMPUTED in field_values
+
+
+def _find_namespaces(text: bytes) -> frozenset[str]:
+    """Return the namespaces that a file may put objects into.
+
+    >>> _find_namespaces(b"targetNamespace: shop")
+    frozenset({'shop'})
+    >>> _find_namespaces(b"namespace: team-${NAME}") == {_COMPUTED}
+    True
+    """
+    if b"amespace" not in text:
+        return frozenset()
+    code_patterns = (renderer.code_pattern for renderer in list_file_renderers())
+    if any(pattern.search(text) for pattern in code_patterns if pattern):
+        return frozenset([_COMPUTED])  # code, such as Jsonnet, can compute any namespace
+
+    # `{{ .Release.Namespace }}` doesn't count as computed: the source's settings have its value.
+    text = _RELEASE_NAMESPACE.sub(b"", _REFERENCE.sub(b"", text))
+    return frozenset(name.decode() for name in _NAMESPACE_FIELD.findall(text))
+
+
+def _find_kinds(text: bytes) -> frozenset[str]:
+    """Return the kinds of the objects that a file may define."""
+    if b"kind" not in text:
+        return frozenset()
+    return frozenset(name.decode() for name in _KIND_FIELD.findall(_REFERENCE.sub(b"", text)))
+
+
+def may_provide_any(references: Iterable[FluxReference], source: TokenIndex) -> bool:
+    """Return whether the source may define one of the objects that Flux objects refer to."""
+    return any(_may_provide(source, reference) for reference in references)
+
+
+def _may_provide(source: TokenIndex, reference: FluxReference) -> bool:
+    # A remote base can't be searched, so it's assumed to have any object except for a Secret.
+    if reference.kind != "Secret" and source.inputs.has_remote_files:
+        return True
+    if not source.mentions(reference.namespace, reference.name):
+        return False
+    if reference.kind == "Secret":
+        return any(map(source.mentions, (*SECRET_KINDS, "secretGenerator")))
+    if reference.kind == "ConfigMap":
+        # A chart may create it: that of the source, or that of a HelmRelease in the source.
+        words = ("ConfigMap", "configMapGenerator", "sourceRef", "chartRef")
+        return source.inputs.has_remote_charts or any(map(source.mentions, words))
+    # Every HelmRelease names its HelmRepository, but only the definition has this API group.
+    return source.mentions(reference.kind, "source.toolkit")
+
+
+def may_refer_to_any(references: Iterable[FluxReference], source: TokenIndex) -> bool:
+    """Return whether the source may have a Flux object that refers to one of these objects."""
+    inputs = source.inputs
+    # A remote base can have any object. A remote chart takes such fields from its values.
+    may_have_deployers = inputs.has_remote_files or any(map(source.mentions, _REFERRING_WORDS))
+    if not may_have_deployers:
+        return False
+    for reference in references:
+        # Files refer to the generated ConfigMap `vars-7h2k5m9c4t` as `vars`.
+        if source.mentions(reference.namespace, KUSTOMIZE_HASH.sub("", reference.name)):
+            return True
+        if inputs.has_remote_files and source.mentions(reference.namespace):
+            return True
+    return False
