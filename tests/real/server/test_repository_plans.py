@@ -127,14 +127,14 @@ async def test_the_comment_is_that_of_a_pipeline(
     upstream = {"apps/app4/web.yaml": DEPLOYMENT.replace("web:1", "web:9")}
     branches = Branches(tmp_path / "shop", files, changes, upstream)
     rendered: list[str] = []
-    render_part = render._render_part
+    run_renderer = render._run_renderer
 
     def count_render(context: RenderContext, part: Any, cluster: str) -> Any:
         if not isinstance(part, Release):
             rendered.append(part.location.path)
-        return render_part(context, part, cluster)
+        return run_renderer(context, part, cluster)
 
-    monkeypatch.setattr(render, "_render_part", count_render)
+    monkeypatch.setattr(render, "_run_renderer", count_render)
     comment, conclusion = await server.plan(branches)
     assert sorted(rendered) == ["apps/app3", "apps/app3", "clusters/eu"]
     assert conclusion == "neutral"

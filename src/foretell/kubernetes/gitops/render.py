@@ -1,4 +1,10 @@
-"""Render one source of one side."""
+"""Render one source in one revision.
+
+A source is everything that one Flux or Argo CD object (its *deployer*), or the target's config,
+deploys. Its spec usually lists one directory or chart, but an Argo CD Application can list several.
+Each goes through its renderer, such as kustomize or helm, and `add_output` parses and merges the
+resulting YAML. Errors are recorded in `Render.problems`, so that other sources are still planned.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -15,7 +21,7 @@ from foretell.errors import (
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import make_problem
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
-from foretell.kubernetes.sources.objects import RenderedObject, RenderResult, YamlDocument
+from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.reading import SourceObjects, read_objects
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
@@ -33,17 +39,8 @@ from foretell.system.sandbox import Isolation
 _BATCH_SIZE = 8
 """How many sources are rendered at the same time."""
 _MAX_DEPTH = 20
+"""A longer chain of deployers is treated as a cycle."""
 T = TypeVar("T")
-
-
-async def run_batches(
-    render: Callable[[T], Awaitable[Render]], items: Sequence[T]
-) -> AsyncIterator[tuple[T, Render]]:
-    """Render a few items at a time, and yield each with its render."""
-    for start in range(0, len(items), _BATCH_SIZE):
-        batch = items[start : start + _BATCH_SIZE]
-        for pair in zip(batch, await asyncio.gather(*map(render, batch)), strict=True):
-            yield pair
 
 
 async def render_source(context: RenderContext, source: ObjectSource) -> Render:
@@ -59,36 +56,51 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
     except (AgentUnavailable, MachineFailure):
         raise
     except ForetellError as error:
-        return Render(
-            source, problems=(make_problem(source.deployer, error, may_fail=spec.may_fail),)
-        )
+        problem = make_problem(source.deployer, error, may_fail=spec.may_fail)
+        return Render(source, problems=(problem,))
+
+
+async def run_batches(
+    render: Callable[[T], Awaitable[Render]], items: Sequence[T]
+) -> AsyncIterator[tuple[T, Render]]:
+    """Render a few items at a time, and yield each with its render."""
+    for start in range(0, len(items), _BATCH_SIZE):
+        batch = items[start : start + _BATCH_SIZE]
+        for item, result in zip(batch, await asyncio.gather(*map(render, batch)), strict=True):
+            yield item, result
 
 
 async def _render_spec(context: RenderContext, source: ObjectSource, spec: DeploySpec) -> Render:
     if len(source.deployers) > _MAX_DEPTH:
         raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
+
     render = Render(
         source,
         problems=spec.problems,
         notes=(*source.notes, *(Diagnostic(Reason.NOTE, text) for text in spec.notes)),
         values=(spec.variables.values,) if spec.variables else (),
     )
-    for part in spec.sources:
-        output = await _render_part(context, part, source.cluster)
+    for source_spec in spec.sources:
+        output = await _run_renderer(context, source_spec, source.cluster)
         render = await add_output(context, render, spec, output)
         check_render_size(render.measure_bytes())
+
     if render.charts:
-        for origin in sorted({item.source for item in spec.placeholders if item.text}):
+        origins = {placeholder.source for placeholder in spec.placeholders if placeholder.text}
+        for origin in sorted(origins):
             note = Diagnostic(Reason.NOTE, f"a chart gets a placeholder for a value from {origin}")
             render = replace(render, notes=(*render.notes, note))
     return render
 
 
-async def _render_part(context: RenderContext, part: SourceSpec, cluster: str) -> RenderResult:
-    # Unless Argo CD runs it, kustomize doesn't know the cluster.
-    apis = None if isinstance(part, Directory) else context.crd_apis.get(cluster, ())
+async def _run_renderer(
+    context: RenderContext, source_spec: SourceSpec, cluster: str
+) -> RenderResult:
+    # A chart in a kustomization gets the cluster's APIs only under Argo CD, whose sources aren't
+    # of the type `Directory`.
+    apis = None if isinstance(source_spec, Directory) else context.crd_apis.get(cluster, ())
     try:
-        return await replace(context, cluster_apis=apis).render(part)
+        return await replace(context, cluster_apis=apis).render(source_spec)
     except NotRenderable as error:
         return RenderResult(problems=(RenderProblem.from_error(error),))
 
@@ -96,29 +108,45 @@ async def _render_part(context: RenderContext, part: SourceSpec, cluster: str) -
 async def add_output(
     context: RenderContext, render: Render, spec: DeploySpec, output: RenderResult
 ) -> Render:
-    """Return the render with what one of its directories or charts has produced."""
+    """Parse the output of one directory or chart, and return `render` with that merged in."""
     source = render.source
-    has_origins = context.tracks_origins or all(isinstance(x, Release) for x in spec.sources)
+    # An object without a file is attributed to its deployer's file. But if kustomize hasn't tracked
+    # origins, the file stays empty, so that `origins.py` can look it up later.
+    has_only_charts = all(isinstance(source_spec, Release) for source_spec in spec.sources)
+    has_origins = context.tracks_origins or has_only_charts
     default_file = source.deployer.file if source.deployer and has_origins else ""
 
     async def read(documents: Sequence[YamlDocument]) -> SourceObjects:
         result = await _read_objects(context.tools.isolation, documents, spec)
-        owned = [_add_deployer(item, source, output, default_file) for item in result.objects]
-        return replace(result, objects=owned)
+        attributed = [
+            replace(
+                manifest,
+                deployers=source.deployers,
+                cluster=source.cluster if source.deployer else manifest.cluster,
+                file=manifest.file or default_file,
+                name_affixes=output.name_affixes,
+            )
+            for manifest in result.objects
+        ]
+        return replace(result, objects=attributed)
 
     first = await read(output.documents)
     second = first if output.second_render is None else await read(output.second_render)
     variants = (await read(output.variants)).objects if output.variants else []
-    # If several sources of an Application have an object, the last one wins.
-    keys = {item.key for item in first.objects}
-    objects = [item for item in render.objects if item.key not in keys]
+
+    # If several sources of an Application define the same object, the last one wins.
+    new_keys = {manifest.key for manifest in first.objects}
+    objects = [manifest for manifest in render.objects if manifest.key not in new_keys]
     objects += first.objects
-    second_render = [item for item in render.second_render if item.key not in keys]
+    second_render = [manifest for manifest in render.second_render if manifest.key not in new_keys]
     second_render += second.objects
+    if second_render == objects:
+        second_render = objects  # later steps skip the second render if it's the same list
+
     return Render(
         source,
         objects=objects,
-        second_render=objects if second_render == objects else second_render,
+        second_render=second_render,
         variants=(*render.variants, *variants),
         problems=(
             *render.problems,
@@ -138,36 +166,38 @@ async def add_output(
 async def _read_objects(
     isolation: Isolation, documents: Sequence[YamlDocument], spec: DeploySpec
 ) -> SourceObjects:
-    """Run `read_objects` in the sandbox. The schemas of CRDs stay here, unless it edits a CRD."""
+    """Parse documents in the sandbox, and apply the spec's variables and metadata to them.
+
+    CRD schemas are most of the bytes of a large render, and slow to copy to the sandbox. So a CRD
+    that the spec doesn't edit is sent as a stub without its schema, and restored afterwards.
+    """
     if not (documents or spec.variables):
         return SourceObjects()
-    originals, crd_stubs = {}, []
+
+    sent = []
+    originals_by_stub = {}
     for document in documents:
-        text = document.text
-        has_variables = spec.variables and ("${" in text or "$$" in text)
-        is_edited = has_variables or spec.metadata or find_placeholders(spec.placeholders, text)
-        crd_stubs.append(document if is_edited else make_crd_stub(document))
-        if crd_stubs[-1] is not document:
-            originals[crd_stubs[-1].text] = document
-    result = await isolation.run(read_objects, crd_stubs, spec)
-    returned = [item.text for item in result.objects if item.text in originals]
-    if sorted(returned) != sorted(originals):  # a CRD stub was edited, or an object imitates one
+        stub = document if _may_edit(spec, document.text) else make_crd_stub(document)
+        sent.append(stub)
+        if stub is not document:
+            originals_by_stub[stub.text] = document
+    result = await isolation.run(read_objects, sent, spec)
+
+    # Each stub must come back exactly once. If one was edited after all, or another object imitates
+    # one, start over with the full documents.
+    returned = [manifest.text for manifest in result.objects if manifest.text in originals_by_stub]
+    if sorted(returned) != sorted(originals_by_stub):
         return await isolation.run(read_objects, documents, spec)
+
     objects = []
-    for item in result.objects:
-        if (original := originals.get(item.text)) and original.value:
-            item = replace(item, text=original.text, value=dict(original.value))
-        objects.append(item)
+    for manifest in result.objects:
+        original = originals_by_stub.get(manifest.text)
+        if original and original.value:
+            manifest = replace(manifest, text=original.text, value=dict(original.value))
+        objects.append(manifest)
     return replace(result, objects=objects)
 
 
-def _add_deployer(
-    item: RenderedObject, source: ObjectSource, output: RenderResult, default_file: str
-) -> RenderedObject:
-    return replace(
-        item,
-        deployers=source.deployers,
-        cluster=source.cluster if source.deployer else item.cluster,
-        file=item.file or default_file,
-        name_affixes=output.name_affixes,
-    )
+def _may_edit(spec: DeploySpec, text: str) -> bool:
+    has_variables = spec.variables and ("${" in text or "$$" in text)
+    return bool(has_variables or spec.metadata or find_placeholders(spec.placeholders, text))
