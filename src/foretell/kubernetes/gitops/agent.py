@@ -1,4 +1,15 @@
-"""The base class of the agents that render from files. `diff_sides` is the whole road."""
+"""The base class of the agents that render from files, such as `helm` and `kustomize`.
+
+A subclass turns its config into *sources*: directories, charts or files that render to objects.
+`SourceAgent.diff_sides` renders and compares them for the two *sides* of a plan, `current` and
+`proposed`. `ComparisonMode` defines where the sides come from:
+
+    REVISIONS    the base and the head of a pull request; unaffected sources are skipped
+    VERSIONS     the deployed version and a requested one, such as the tags v1 and v2
+
+A new or removed deployment has only one side. Lists of sides hold those that exist, `current`
+first, so the last is the proposed side unless the deployment is removed.
+"""
 
 from abc import abstractmethod
 from collections.abc import Sequence
@@ -21,16 +32,15 @@ from foretell.kubernetes.gitops.incomparable import (
     diagnose_left_out_objects,
     find_left_out_objects,
 )
+from foretell.kubernetes.gitops.installs import list_installs, render_installs
 from foretell.kubernetes.gitops.origins import add_origins
-from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
-from foretell.kubernetes.gitops.render import render_source, run_batches
+from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePairs
 from foretell.kubernetes.gitops.walk.repeat import Start, walk_sources
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RaisedError
 from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
-from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import Checkout, ComparisonMode, DispatchContext, Revisions
 from foretell.model.diagnostic import Diagnostic
@@ -41,7 +51,6 @@ from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.tool_log import explain_tools
 from foretell.system.tree import is_empty_directory
 from foretell.text.urls import Url, parse_url_or_path
 
@@ -52,17 +61,35 @@ _MAX_FINDERS = 4
 
 @dataclass(frozen=True, slots=True)
 class OpenSide:
-    """One side with its files. `checkout` has the path that the config names."""
+    """One side whose files are checked out.
+
+    Attributes:
+        notes: Warnings about the config, such as a revision that ignores the pull request.
+        links_files: The files are those of the pull request, so a report can link to them.
+    """
 
     checkout: CheckoutTree
     context: RenderContext
     notes: tuple[Diagnostic, ...] = ()
     links_files: bool = False
-    """Whether its files are those of the pull request, so that a report can link to them."""
+
+
+@dataclass(frozen=True, slots=True)
+class _RenderedSides:
+    """The renders of both sides.
+
+    Attributes:
+        cascade: The indirect effects, such as the pruning of a removed Application's objects.
+        last_context: The last side's context, with the clusters and CRDs that the walk has found.
+    """
+
+    pairs: SourcePairs
+    cascade: Cascade
+    last_context: RenderContext
 
 
 class SourceAgent(KubernetesAgent[C]):
-    """An agent that turns its config into sources. All that follows is the same for each."""
+    """Renders and compares the sources that a subclass derives from its config."""
 
     shares_renders = True
 
@@ -83,19 +110,20 @@ class SourceAgent(KubernetesAgent[C]):
     async def list_sources(
         self, sides: ConfiguredSides[C], opened: Sequence[OpenSide], finder: InputFinder | None
     ) -> Sequence[Sequence[ObjectSource]]:
-        """Return the sources of each side that exists. The first one has no deployer.
+        """Return a list of sources for each opened side, starting with the path in the config.
 
-        Return nothing if it's proven that the change can't affect them.
+        Return `()` if the change provably can't affect them. `finder` is None if the changed files
+        are unknown.
         """
 
     async def add_deployed(
         self, pairs: SourcePairs, sides: ConfiguredSides[C], context: RenderContext
     ) -> SourcePairs:
-        """Add what is deployed as the current side, if no version or revision describes that."""
+        """Hook for a plan without a current side: return the pairs with the live state added."""
         return pairs
 
     async def add_results(self, diff: Done, pairs: SourcePairs, sides: ConfiguredSides[C]) -> Done:
-        """Add other kinds of results to the diff of the objects."""
+        """Hook to add results to the diff of the objects, such as a diff of Helm values."""
         return diff
 
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
@@ -106,33 +134,57 @@ class SourceAgent(KubernetesAgent[C]):
             return UNAFFECTED
 
         with mask_errors(sides.connection_secrets):
-            # Turn the config into sources, such as a directory or a Helm release.
             opened = await self._open_sides(sides)
             finder = await self._make_finder(context, opened)
             sources = await self.list_sources(sides, opened, finder)
             if not sources:
                 return UNAFFECTED
+            rendered = await self._render(sides, opened, sources, finder)
 
-            # Follow their Flux and Argo CD objects, and render each source that the change affects.
-            current = Start(opened[0].context, sources[0]) if sides.current else None
-            proposed = Start(opened[-1].context, sources[-1]) if sides.proposed else None
-            pairs, last_context = await walk_sources(current, proposed, finder, context)
-            # This is the proposed side, unless the target is removed.
-            last_side = opened[-1]
-            if context.mode is ComparisonMode.VERSIONS:
-                _raise_error_of_root(pairs)
-            if sides.current is None:
-                pairs = await self.add_deployed(pairs, sides, last_context)
+        diff = await self._diff_renders(sides, opened, rendered, finder)
+        return await self.add_results(diff, rendered.pairs, sides) if diff.is_affected else diff
 
-            # Work out what the deployers do, for example if an Application is removed.
+    async def _render(
+        self,
+        sides: ConfiguredSides[C],
+        opened: Sequence[OpenSide],
+        sources: Sequence[Sequence[ObjectSource]],
+        finder: InputFinder | None,
+    ) -> _RenderedSides:
+        """Render the sources, and those that their Flux and Argo CD objects deploy."""
+        context = sides.context
+        current = Start(opened[0].context, sources[0]) if sides.current else None
+        proposed = Start(opened[-1].context, sources[-1]) if sides.proposed else None
+        pairs, last_context = await walk_sources(current, proposed, finder, context)
+        if context.mode is ComparisonMode.VERSIONS:
+            _raise_error_of_root(pairs)
+        if sides.current is None:
+            pairs = await self.add_deployed(pairs, sides, last_context)
+
+        # The cascade shows which Helm releases are new. Their objects may differ as an install,
+        # so it's computed again after rendering them that way.
+        cascade = await follow_cascade(pairs, self.tools.isolation)
+        if installs := list_installs(pairs, cascade, context):
+            pairs = await render_installs(pairs, installs, last_context)
             cascade = await follow_cascade(pairs, self.tools.isolation)
-            if installs := _list_installs(pairs, cascade, context):
-                pairs = await _render_installs(pairs, installs, last_context)
-                cascade = await follow_cascade(pairs, self.tools.isolation)
-            if last_side.links_files:
-                pairs = await add_origins(pairs, last_context)
 
-        # Say what the renders leave open.
+        if opened[-1].links_files:
+            pairs = await add_origins(pairs, last_context)
+        return _RenderedSides(pairs, cascade, last_context)
+
+    async def _diff_renders(
+        self,
+        sides: ConfiguredSides[C],
+        opened: Sequence[OpenSide],
+        rendered: _RenderedSides,
+        finder: InputFinder | None,
+    ) -> Done:
+        context = sides.context
+        pairs = rendered.pairs
+        last_context = rendered.last_context
+        last_side = opened[-1]
+
+        # Report anything that the renders couldn't determine, such as an unreachable chart.
         sides.phases.begin("compare")
         change = TargetChange(
             pairs,
@@ -158,18 +210,18 @@ class SourceAgent(KubernetesAgent[C]):
             changes=finder.changes if finder else None,
             unknown_current_hint=self.unknown_current_hint,
         )
-        diff = await self._compare(target, pairs, cascade, diagnostics)
-        diff = replace(diff, compared=_list_commits(sides, opened))
-        return await self.add_results(diff, pairs, sides) if diff.is_affected else diff
+        diff = await self._compare(target, pairs, rendered.cascade, diagnostics)
+        return replace(diff, compared=_list_commits(sides, opened))
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
-        """Compare both checkouts as a pipeline does, which renders only the affected sources."""
+        """Compare a pull request with its target branch, or return None if that's inconclusive."""
         sides = await self._configure_sides(context)
         if sides.have_same_config:  # including the revision
             return EQUAL_INPUTS
 
         base, head = [side.checkout for side in await self._open_sides(sides)]
         if base.commit and head.commit:
+            # With `revisions`, the plan renders only the sources that read a changed file.
             revisions = Revisions(Checkout(str(base.root), ""), Checkout(str(head.root), ""))
             context = replace(context, revisions=revisions)
         compared = await self._plan(context)
@@ -191,7 +243,7 @@ class SourceAgent(KubernetesAgent[C]):
     async def _make_finder(
         self, context: DispatchContext, opened: Sequence[OpenSide]
     ) -> InputFinder | None:
-        """Return the finder if the sides are the two revisions of a plan, and otherwise None."""
+        """Return the tracker of changed files, or None unless the sides are the base and head."""
         if context.revisions is None:
             return None
         changes = await self.checkouts.compare(*context.revisions)
@@ -211,7 +263,7 @@ class SourceAgent(KubernetesAgent[C]):
         cascade: Cascade,
         diagnostics: list[Diagnostic],
     ) -> Done:
-        """Set aside the objects that can't be compared, with a diagnostic for each, and compare."""
+        """Compare the objects, except for those that only one side could render."""
         left_out = find_left_out_objects(pairs)
         failing = set()
         for render in pairs.proposed:
@@ -219,6 +271,8 @@ class SourceAgent(KubernetesAgent[C]):
                 failing.add(render.source.title)
         diagnostics = [*diagnostics, *diagnose_duplicate_objects(pairs)]
         diagnostics += diagnose_left_out_objects(pairs, left_out, failing)
+
+        # A left-out Secret `db-7h2k5m9c4t` is just `db` in the other side's references to it.
         if left_out.current or left_out.proposed:
             pairs, reverted = await self.tools.isolation.run(align_references, pairs, left_out)
             diagnostics += reverted
@@ -229,37 +283,32 @@ class SourceAgent(KubernetesAgent[C]):
 
     async def check_out(self, side: ConfiguredSide[C], config: DirectoryConfig) -> OpenSide:
         """Return a side whose files are at the `path` of this config."""
-        source, context = side.raw.checkout, side.context
+        context = side.context
         checkout = await self._find_files(side, config)
-        notes = []
-        if config.revision is None and source is None and _changes_version(context):
-            detail = (
-                f"both versions are rendered from {checkout.name} as it is now: to see "
-                "what changes in the files, set repoURL and a revision such as {{ version.tag }}"
-            )
-            notes.append(Diagnostic(Reason.NOTE, detail))
-        if side.raw is context.proposed and _ignores_pull_request(config, checkout, context):
-            detail = (
-                "the config follows the target branch, so the pull request's files aren't "
-                "rendered. Set revision to {{ version.tag }}"
-            )
-            notes.append(Diagnostic(Reason.MISSING_SETTING, detail))
-        links_files = _is_in_pull_request(config, context) if config.repo_url else bool(source)
+        notes = _diagnose_revision(side, config, checkout)
+        links_files = (
+            _is_in_pull_request(config, context) if config.repo_url else bool(side.raw.checkout)
+        )
 
-        # An assumed alias is followed like a confirmed one. A diagnostic reports the assumption.
+        # Discovery may have guessed other names for this repository. They're followed like those in
+        # `repoAliases`, and a diagnostic reports the guess.
         aliases = [*config.repo_aliases, *side.raw.guesses.assumed_aliases]
         config = config.model_copy(update={"repo_aliases": aliases})
         render_context = self.make_context(checkout, config, context)
-        # Files are for links, and to prove that a render problem is untouched. The walk narrows
-        # this down.
+        # Each object's file is needed for links, and to prove that a change doesn't touch the
+        # unrenderable files of a source. The walk turns this off for unaffected sources.
         render_context.tracks_origins = links_files or context.mode is ComparisonMode.REVISIONS
         return OpenSide(checkout, render_context, tuple(notes), links_files)
 
     async def _find_files(self, side: ConfiguredSide[C], config: DirectoryConfig) -> CheckoutTree:
         """Return the checkout with the config's path. The targets of a plan share checkouts."""
-        raw, context, url, revision = side.raw, side.context, config.repo_url, config.revision
+        raw = side.raw
+        context = side.context
+        url = config.repo_url
+        revision = config.revision
         if url and revision:
             find = partial(self.checkouts.find_version, config.path, url, revision, raw, context)
+            # The side's role is in the cache key, because it can change which commit is chosen.
             role = raw is context.proposed, raw.is_merge_base
             origin = repr((url, raw.agent_config.get("revision"), raw.version, role))
         else:
@@ -272,8 +321,10 @@ class SourceAgent(KubernetesAgent[C]):
                 plan_id=context.plan_id,
             )
             origin = url or repr((config.path, raw.checkout))
+
         key = digest("checkout", context.plan_id, origin, revision)
         checkout = await self.shared.fetches.get_or_create(key, find)
+        # A cached clone has the path of the first target that requested it.
         return replace(checkout, path=config.path) if url else checkout
 
     def make_context(
@@ -281,16 +332,38 @@ class SourceAgent(KubernetesAgent[C]):
     ) -> RenderContext:
         """Return the context in which one side's sources are rendered."""
         return RenderContext(
-            self.tools,
-            self.checkouts,
-            self.shared,
-            config,
-            checkout.root,
-            context.plan_id,
-            context.compare,
+            tools=self.tools,
+            checkouts=self.checkouts,
+            shared_state=self.shared,
+            config=config,
+            root=checkout.root,
+            plan_id=context.plan_id,
+            compare=context.compare,
             assumes_sources=context.assumes_sources,
             base=context.base,
         )
+
+
+def _diagnose_revision(
+    side: ConfiguredSide[C], config: DirectoryConfig, checkout: CheckoutTree
+) -> list[Diagnostic]:
+    """Warn if the config's revision keeps the planned change out of the rendered files."""
+    context = side.context
+    notes = []
+    if config.revision is None and side.raw.checkout is None and _changes_version(context):
+        detail = (
+            f"both versions are rendered from {checkout.name} as it is now: to see "
+            "what changes in the files, set repoURL and a revision such as {{ version.tag }}"
+        )
+        notes.append(Diagnostic(Reason.NOTE, detail))
+
+    if side.raw is context.proposed and _ignores_pull_request(config, checkout, context):
+        detail = (
+            "the config follows the target branch, so the pull request's files aren't "
+            "rendered. Set revision to {{ version.tag }}"
+        )
+        notes.append(Diagnostic(Reason.MISSING_SETTING, detail))
+    return notes
 
 
 def _ignores_pull_request(
@@ -305,7 +378,8 @@ def _ignores_pull_request(
 
 
 def _list_commits(sides: ConfiguredSides[C], opened: Sequence[OpenSide]) -> ComparedRevisions:
-    current, proposed = opened[0].checkout, opened[-1].checkout
+    current = opened[0].checkout
+    proposed = opened[-1].checkout
     return ComparedRevisions(
         current_commit=current.commit if sides.current else "",
         proposed_commit=proposed.commit if sides.proposed else "",
@@ -314,7 +388,10 @@ def _list_commits(sides: ConfiguredSides[C], opened: Sequence[OpenSide]) -> Comp
 
 
 def _raise_error_of_root(pairs: SourcePairs) -> None:
-    """Raise the error of what the config itself names. Without revisions, it has no old errors."""
+    """Fail the plan if the path or chart in the config doesn't render on one of the sides.
+
+    This is only for versions. Between revisions, an error may be reported as pre-existing instead.
+    """
     root = pairs.pairs[0]
     for render, prefix in ((root.after, ""), (root.before, CURRENT_ERROR_PREFIX)):
         if render is None:
@@ -323,53 +400,6 @@ def _raise_error_of_root(pairs: SourcePairs) -> None:
             if isinstance(problem.cause, RaisedError) and problem.is_error:
                 with mask_errors(prefix=prefix):
                     raise problem.cause.error
-
-
-def _list_installs(
-    pairs: SourcePairs, cascade: Cascade, context: DispatchContext
-) -> list[SourcePair]:
-    """Return the new Helm releases that may render otherwise as an install.
-
-    The walk renders a release without knowing the other side, and so as an upgrade.
-    """
-    installs = []
-    for pair in pairs.pairs:
-        render = pair.after
-        if render and render.source.helm_release and render.source.key in cascade.installs:
-            may_differ = any(chart.tells_install_from_upgrade for chart in render.charts)
-            has_failed = any(isinstance(problem.cause, RaisedError) for problem in render.problems)
-            if may_differ or has_failed or context.has_mandatory_rules:
-                installs.append(pair)
-    return installs
-
-
-async def _render_installs(
-    pairs: SourcePairs, installs: Sequence[SourcePair], context: RenderContext
-) -> SourcePairs:
-    """Render these releases as installs. What their first upgrade deploys becomes a variant."""
-
-    async def install(pair: SourcePair) -> Render:
-        source, release = pair.source, pair.source.helm_release
-        assert release
-        assert isinstance(source.spec, DeploySpec)
-        spec = replace(source.spec, sources=(replace(release, is_install=True),))
-        with explain_tools("a new release may render otherwise as an install"):
-            return replace(await render_source(context, replace(source, spec=spec)), source=source)
-
-    replacements = {}
-    async for pair, render in run_batches(install, installs):
-        upgrade = pair.renders[-1]
-        upgrade_problems = [problem for problem in upgrade.problems if not problem.is_error]
-        replacements[pair.source] = replace(
-            render,
-            variants=(*upgrade.objects, *upgrade.second_render),
-            problems=tuple(dict.fromkeys((*render.problems, *upgrade_problems))),
-            values=(*render.values, *upgrade.values),
-        )
-    updated = []
-    for pair in pairs.pairs:
-        updated.append(replace(pair, after=replacements.get(pair.source, pair.after)))
-    return replace(pairs, pairs=updated)
 
 
 def _find_source_diagnostics(change: TargetChange, sides: ConfiguredSides[C]) -> list[Diagnostic]:
@@ -392,6 +422,7 @@ def _changes_version(context: DispatchContext) -> bool:
 
 
 def _is_in_pull_request(config: DirectoryConfig, context: DispatchContext) -> bool:
-    url, head = parse_url_or_path(config.repo_url or ""), context.head
+    url = parse_url_or_path(config.repo_url or "")
+    head = context.head
     name = f"{head.owner}/{head.repo}".lower() if head else None
     return isinstance(url, Url) and url.repository == name
