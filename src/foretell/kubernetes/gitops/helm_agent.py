@@ -1,7 +1,11 @@
-"""The agent `helm`: see docs/guides/helm.md.
+"""The `helm` agent, which plans one release of a chart. See docs/guides/helm.md.
 
-It has one source, its release. Unlike the other agents, it also compares the values, and can read
-the current side from a live release.
+It compares the current and the proposed *side*: two revisions of a repository, or two versions of a
+deployment. If the current side is unknown and the config has a kubeconfig, the live release takes
+its place. Unlike the other agents, it also shows a diff of the merged values, and doesn't follow
+Flux or Argo CD objects.
+
+The chart never gets a secret from the inventory, only a *placeholder* string in its place.
 """
 
 import posixpath
@@ -16,23 +20,17 @@ from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
+from foretell.kubernetes.gitops.helm_live import pair_with_live_release
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.readers import SPEC_READERS
-from foretell.kubernetes.gitops.render import add_output, render_source
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig, make_chart_reference
-from foretell.kubernetes.helm.live_release import LiveRelease, read_live_release
-from foretell.kubernetes.helm.live_secrets import (
-    has_same_secrets,
-    mask_live_secrets,
-    restore_placeholders,
-    swap_placeholders,
-)
+from foretell.kubernetes.helm.live_release import read_live_release
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
 from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_values
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.config import DirectoryConfig
-from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
+from foretell.kubernetes.sources.objects import join_documents
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, RemoteChart
 from foretell.model.context import ComparisonMode
@@ -88,7 +86,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         return config.repo_url is not None and make_chart_reference(config) is None
 
     async def diff_sides(self, sides: ConfiguredSides[HelmConfig]) -> Done:
-        """Compare both sides. If helm fails on a placeholder, say how to choose a better one."""
+        """Compare both sides. If helm fails on a placeholder, explain how to choose another."""
         try:
             return await super().diff_sides(sides)
         except RendererError as error:
@@ -99,8 +97,8 @@ class HelmAgent(SourceAgent[HelmConfig]):
 
     async def open_side(self, side: ConfiguredSide[HelmConfig]) -> OpenSide:
         """Check out the chart, or for a chart that is pulled, the files with its values."""
-        config, source = side.config, side.raw.checkout
-        # The chart's own config has validated these values.
+        config = side.config
+        # Rendering takes a DirectoryConfig. HelmConfig has already validated these fields.
         settings = DirectoryConfig.model_construct(
             path=config.chart,
             kube_version=config.kube_version,
@@ -108,26 +106,36 @@ class HelmAgent(SourceAgent[HelmConfig]):
             timeout=config.timeout,
             follow=False,
         )
-        if (reference := make_chart_reference(config)) is None:
-            location = {"repo_url": config.repo_url, "revision": config.revision}
-            opened = await self.check_out(side, settings.model_copy(update=location))
-            return replace(opened, notes=(*opened.notes, *_diagnose_submodules(opened.checkout)))
-        if source and source.url:
+        if (reference := make_chart_reference(config)) is not None:
+            return await self._open_remote_chart(side, reference, settings)
+
+        location = {"repo_url": config.repo_url, "revision": config.revision}
+        opened = await self.check_out(side, settings.model_copy(update=location))
+        return replace(opened, notes=(*opened.notes, *_diagnose_submodules(opened.checkout)))
+
+    async def _open_remote_chart(
+        self, side: ConfiguredSide[HelmConfig], reference: ChartReference, settings: DirectoryConfig
+    ) -> OpenSide:
+        config = side.config
+        repository = side.raw.checkout  # the one with the inventory and the values files, if any
+        if repository and repository.url:
             raise AgentRejected(
                 "a repository's own inventory can't pull a chart on a server: commit the "
                 "chart, or add the deployment to the workspace's inventory"
             )
-        if config.values_files and not source:
+        if config.values_files and not repository:
             raise AgentRejected(
                 f"cannot read values file {config.values_files[0]}: {reference.name} does not come "
                 "from a repository"
             )
-        root = await self.checkouts.check_out(source) if source else get_scratch_directory()
+
+        root = await self.checkouts.check_out(repository) if repository else get_scratch_directory()
         checkout = CheckoutTree(root, reference.name)
         context = replace(self.make_context(checkout, settings, side.context), own_chart=reference)
         if side.context.mode is ComparisonMode.VERSIONS:
-            await context.pull_or_fail(reference)  # nothing else could be shown
-        return OpenSide(checkout, context, links_files=bool(source))
+            # Between revisions, a failed pull falls back to a diff of the files. Here, it can't.
+            await context.pull_or_fail(reference)
+        return OpenSide(checkout, context, links_files=bool(repository))
 
     async def list_sources(
         self,
@@ -140,13 +148,15 @@ class HelmAgent(SourceAgent[HelmConfig]):
         return [[self._make_source(side, files)] for side, files in pairs]
 
     def _make_source(self, side: ConfiguredSide[HelmConfig], opened: OpenSide) -> ObjectSource:
-        config, reference = side.config, opened.context.own_chart
+        config = side.config
+        reference = opened.context.own_chart
         release = Release(
             RemoteChart.from_reference(reference) if reference else GitPath(opened.checkout.path),
             _choose_release_name(side),
             config.namespace,
             (*map(GitPath, config.values_files), config.values),
-            # A live release has the tests among its hooks, and `helm test` would get past a rule.
+            # Test hooks are rendered in two cases: a live release lists them, so they would look
+            # deleted, and a rule that can block the merge must see what `helm test` would create.
             skips_tests=config.kubeconfig is None and not side.context.has_mandatory_rules,
             deployer_rules=HELM,
             is_installed_by_ci=True,
@@ -161,67 +171,33 @@ class HelmAgent(SourceAgent[HelmConfig]):
         self, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig], context: RenderContext
     ) -> SourcePairs:
         """Add the live release as the current side, if the config has a kubeconfig."""
-        side, (pair,) = sides.existing[-1], pairs.pairs
+        side = sides.existing[-1]
+        (pair,) = pairs.pairs
         if side.config.kubeconfig is None or pair.after is None:
             return pairs
+
         with mask_errors(prefix=CURRENT_ERROR_PREFIX):
-            binary, network = await get_helm(self.tools), Network.from_settings(self.tools.settings)
+            binary = await get_helm(self.tools)
+            network = Network.from_settings(self.tools.settings)
             live = await read_live_release(binary, _choose_release_name(side), side.config, network)
         if live is None:
             return pairs
-        after = await self._align_with_live_release(pair.after, live, side, context)
-        text = await self.tools.isolation.run(
-            mask_live_secrets, live.text, join_documents(after.objects), side.placeholders
-        )
-        spec = DeploySpec((), side.config.namespace)
-        before = await _read_text(context, ObjectSource(None, spec, pair.source.rules), text)
-        if live.note:
-            after = replace(after, notes=(*after.notes, Diagnostic(Reason.NOTE, live.note)))
-        pair = SourcePair(replace(before, values=(live.values,)), after)
+
+        pair = await pair_with_live_release(pair.after, live, side, context)
         return replace(pairs, pairs=[pair], has_current=True)
-
-    async def _align_with_live_release(
-        self,
-        render: Render,
-        live: LiveRelease,
-        side: ConfiguredSide[HelmConfig],
-        context: RenderContext,
-    ) -> Render:
-        """Remove what would differ from a live release although nothing changes.
-
-        A live release never lists the objects of `crds/`. And a value that is derived from a secret
-        always differs, such as a password's checksum, because the chart got a placeholder. A second
-        render with other placeholders makes such a value count as random. But if the live release
-        has other secrets, the checksum really changes.
-        """
-        source, release, values = render.source, render.source.helm_release, side.config.values
-        assert release
-        second_render = render.second_render
-        if has_same_secrets(live.values, values, side.placeholders):
-            layers = (*release.values[:-1], swap_placeholders(values, side.placeholders))
-            spec = DeploySpec((replace(release, values=layers),), side.config.namespace)
-            other = await render_source(context, replace(source, spec=spec))
-            text = await self.tools.isolation.run(
-                restore_placeholders, join_documents(other.second_render), side.placeholders
-            )
-            second_render = (await _read_text(context, source, text)).objects
-        crds = {item.key for item in render.objects if item.is_in_crds}
-        return replace(
-            render,
-            objects=[item for item in render.objects if item.key not in crds],
-            second_render=[item for item in second_render if item.key not in crds],
-        )
 
     async def add_results(
         self, diff: Done, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig]
     ) -> Done:
-        """Add the diff of the values, if each side has rendered its chart."""
+        """Flag Flux and Argo CD objects, and add the diff of the values if there is a chart."""
         (pair,) = pairs.pairs
         objects = pair.renders[-1].objects
-        if any((item.group, item.kind) in SPEC_READERS for item in objects):
+        if any((manifest.group, manifest.kind) in SPEC_READERS for manifest in objects):
             diff = replace(diff, notes=(*diff.notes, _HAS_DEPLOYERS_NOTE))
         if changes_a_deployer(diff.results[0]):
+            # Policy rules can't see the objects that a changed Application, say, would deploy.
             diff = replace(diff, is_input_complete=False)
+
         is_live = pair.before is not None and sides.current is None
         if is_live or not pair.renders[-1].charts:
             return diff
@@ -233,10 +209,11 @@ class HelmAgent(SourceAgent[HelmConfig]):
         names = get_name_patterns(sides.context.compare)
         hmac_key = derive_key_with_id(self.tools.secret_key, "content")
         values = ComparedValues(
-            current=_get_values(pair.before),
-            proposed=_get_values(pair.after),
+            current=_get_merged_values(pair.before),
+            proposed=_get_merged_values(pair.after),
             manifests=[join_documents(render.objects) for render in pair.renders],
-            # The defaults of dependencies, and the objects whose YAML isn't plain.
+            # `values[0]` holds the merged values. The rest, such as the defaults of dependencies,
+            # are only searched for secrets.
             related=[layer for render in pair.renders for layer in render.values[1:]],
             placeholders=sorted(sides.placeholders),
             outside_git=sides.outside_git,
@@ -247,16 +224,9 @@ class HelmAgent(SourceAgent[HelmConfig]):
         )
 
 
-def _get_values(render: Render | None) -> JsonObject | None:
+def _get_merged_values(render: Render | None) -> JsonObject | None:
     """Return the merged values of a release, or None unless its chart was rendered."""
     return render.values[0] if render and render.charts else None
-
-
-async def _read_text(context: RenderContext, source: ObjectSource, text: str) -> Render:
-    """Return a render that has the objects of this text."""
-    assert isinstance(source.spec, DeploySpec)
-    output = RenderResult((YamlDocument(text),))
-    return await add_output(context, Render(source), source.spec, output)
 
 
 def _diagnose_submodules(chart: CheckoutTree) -> Iterator[Diagnostic]:

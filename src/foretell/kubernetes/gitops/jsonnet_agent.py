@@ -1,13 +1,13 @@
 """The agent `jsonnet`: see docs/guides/jsonnet.md."""
 
 import json
-from dataclasses import replace
+from collections.abc import Iterator, Mapping
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
 from foretell.kubernetes.sources.config import DirectoryConfig, JsonnetConfig, make_config_reader
-from foretell.kubernetes.sources.specs import DeploySpec, GitPath
+from foretell.kubernetes.sources.specs import GitPath, SourceSpec
 
 
 class JsonnetAgent(ManifestsAgent):
@@ -19,23 +19,29 @@ class JsonnetAgent(ManifestsAgent):
     repository_keys = ManifestsAgent.repository_keys | {"extVars", "tlas", "libs", "environment"}
     subject = "the Jsonnet program"
 
-    def _make_deploy_spec(self, config: DirectoryConfig, path: str) -> DeploySpec:
+    def _make_source_spec(self, config: DirectoryConfig, path: str) -> SourceSpec:
         assert isinstance(config, JsonnetConfig)
         if config.helm or config.exclude or config.images or config.kustomization:
             raise AgentRejected("the agent jsonnet takes no exclude, helm, images or kustomization")
-        variables = []
-        for is_argument, values in ((False, config.ext_vars), (True, config.tlas)):
-            for name, value in values.items():
-                is_code = not isinstance(value, str)
-                text = json.dumps(value) if is_code else str(value)
-                variables.append(
-                    JsonnetVariable(name, text, is_code=is_code, is_argument=is_argument)
-                )
-        source = JsonnetSource(
+
+        variables = (
+            *_make_variables(config.ext_vars, is_argument=False),
+            *_make_variables(config.tlas, is_argument=True),
+        )
+        return JsonnetSource(
             GitPath(path),
             tuple(config.libs),
-            tuple(variables),
+            variables,
             is_standalone=True,
             environment=config.environment or "",
         )
-        return replace(super()._make_deploy_spec(config, path), sources=(source,))
+
+
+def _make_variables(
+    values: Mapping[str, object], *, is_argument: bool
+) -> Iterator[JsonnetVariable]:
+    """Pass a string as with `--ext-str`, and any other value as JSON code, to keep its type."""
+    for name, value in values.items():
+        is_code = not isinstance(value, str)
+        text = json.dumps(value) if is_code else str(value)
+        yield JsonnetVariable(name, text, is_code=is_code, is_argument=is_argument)

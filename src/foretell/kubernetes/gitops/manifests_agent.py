@@ -1,4 +1,8 @@
-"""The agents `kustomize` and `manifests`: see docs/guides/kustomize.md."""
+"""The `manifests` and `kustomize` agents. See docs/guides/kustomize.md.
+
+Both render the `path` in their config, for each *side* of a plan (current and proposed).
+`SourceAgent` follows the Flux and Argo CD objects in the output, and compares the sides.
+"""
 
 from collections.abc import Sequence
 
@@ -45,9 +49,10 @@ class ManifestsAgent(SourceAgent[DirectoryConfig]):
         return config.repo_url is not None
 
     async def open_side(self, side: ConfiguredSide[DirectoryConfig]) -> OpenSide:
-        """Check out the path. The resources that the inventory marks as clusters count too."""
+        """Check out the path, and add the inventory's Argo CD clusters to those in the config."""
         config = side.config
         if side.raw.clusters:
+            # Validate them like the config's own. The path is only there because it's required.
             listed = self.config_reader.read({"path": ".", "clusters": list(side.raw.clusters)})
             config = config.model_copy(update={"clusters": [*listed.clusters, *config.clusters]})
         return await self.check_out(side, config)
@@ -62,38 +67,47 @@ class ManifestsAgent(SourceAgent[DirectoryConfig]):
         return [[self._make_source(side.context.config, side.checkout.path)] for side in opened]
 
     def _make_source(self, config: DirectoryConfig, path: str) -> ObjectSource:
+        values = {name: str(value) for name, value in config.substitute.items()}
+        spec = DeploySpec(
+            sources=(self._make_source_spec(config, path),),
+            namespace=config.namespace,
+            variables=Variables(values) if values else None,
+        )
+
         rules = ReleaseObjects(APPLY)
         if config.helm:
             rules = ReleaseObjects(HELM, name=f"{config.namespace}/{config.helm.release_name}")
         settings = config.model_dump(include=ROOT_KEYS, by_alias=True, exclude_defaults=True)
-        return ObjectSource(None, self._make_deploy_spec(config, path), rules, settings=settings)
+        return ObjectSource(deployer=None, spec=spec, rules=rules, settings=settings)
 
-    def _make_deploy_spec(self, config: DirectoryConfig, path: str) -> DeploySpec:
+    def _make_source_spec(self, config: DirectoryConfig, path: str) -> SourceSpec:
+        """Choose how to render the path: by its file type, as a chart, or as a directory."""
         overrides = dict(config.kustomization)
         if config.images:
             images = [entry.value for entry in Fields(overrides).get_maps("images")]
             overrides["images"] = [*images, *map(parse_image, config.images)]
-        source: SourceSpec = Directory(
-            GitPath(path), overrides, self.needs_kustomization, exclude=tuple(config.exclude)
-        )
+
         file_renderer = find_file_renderer(path)
-        if (config.helm or file_renderer) and (overrides or config.exclude):
+        has_directory_options = overrides or config.exclude
+        if has_directory_options and (file_renderer or config.helm):
             tool = file_renderer.file_format.name if file_renderer else "`helm`"
             raise AgentRejected(f"{tool} can't be combined with exclude, images or kustomization")
+
         if file_renderer:
-            source = file_renderer.make_source(GitPath(path))
-        elif helm := config.helm:
-            source = Release(
+            source: SourceSpec = file_renderer.make_source(GitPath(path))
+            return source
+        if helm := config.helm:
+            return Release(
                 GitPath(path),
-                helm.release_name,
-                config.namespace,
-                (*map(GitPath, helm.values_files), helm.values),
+                name=helm.release_name,
+                namespace=config.namespace,
+                values=(*map(GitPath, helm.values_files), helm.values),
                 deployer_rules=HELM,
                 is_installed_by_ci=True,
             )
-        values = {name: str(value) for name, value in config.substitute.items()}
-        variables = Variables(values) if values else None
-        return DeploySpec((source,), config.namespace, variables=variables)
+        return Directory(
+            GitPath(path), overrides, self.needs_kustomization, exclude=tuple(config.exclude)
+        )
 
 
 class KustomizeAgent(ManifestsAgent):

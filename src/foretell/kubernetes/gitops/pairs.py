@@ -169,7 +169,8 @@ class SourcePair:
     @property
     def has_same_spec(self) -> bool:
         """Whether both revisions have the source, and deploy it with the same settings."""
-        old, new = self.before, self.after
+        old = self.before
+        new = self.after
         return bool(old and new and old.source.spec == new.source.spec)
 
     @property

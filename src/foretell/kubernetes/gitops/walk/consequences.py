@@ -101,7 +101,8 @@ async def _select_referring_deployers(
 
 def _read_source_ref(chart: RenderedObject) -> FluxReference:
     source_ref = get_map(chart.value, "spec", "sourceRef")
-    kind, name = str(source_ref.get("kind")), str(source_ref.get("name"))
+    kind = str(source_ref.get("kind"))
+    name = str(source_ref.get("name"))
     return FluxReference(chart.cluster, kind, chart.namespace, name)
 
 

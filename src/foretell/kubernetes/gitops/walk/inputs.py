@@ -30,7 +30,8 @@ _DEPLOYABLE_FILE = re.compile(
 
 async def find_source_inputs(finder: InputFinder, entry: SourceEntry) -> Inputs:
     """Return the inputs that are known before the source is rendered."""
-    source, spec = entry.source, entry.source.spec
+    source = entry.source
+    spec = entry.source.spec
     if isinstance(spec, RenderProblem):
         return await _estimate_unreadable_source(finder, entry)
 
@@ -69,7 +70,8 @@ async def find_hidden_inputs(finder: InputFinder, entry: SourceEntry, render: Re
 
 
 async def _estimate_unreadable_source(finder: InputFinder, entry: SourceEntry) -> Inputs:
-    source, side = entry.source, entry.side
+    source = entry.source
+    side = entry.side
     if not (source.deployer and source.has_manifest):
         return source.inputs
 

@@ -71,7 +71,8 @@ def _require_same_omissions(pair: SourcePair) -> SourcePair:
     If a commit moves Helm values into an encrypted Secret, the head renders without them. The diff
     would then show a return to the chart's defaults, which doesn't happen in the cluster.
     """
-    old, new = pair.before, pair.after
+    old = pair.before
+    new = pair.after
     if not (old and new) or set(_list_omissions(old)) == set(_list_omissions(new)):
         return pair
     return replace(pair, before=_discard_if_incomplete(old), after=_discard_if_incomplete(new))

@@ -186,7 +186,8 @@ class SourceSelection:
 
 
 def _fingerprint(source: ObjectSource, settings: str) -> str:
-    spec, deployer = source.spec, source.deployer
+    spec = source.spec
+    deployer = source.deployer
     # If the spec is unreadable, any edit of the deployer's YAML may change its objects.
     identity = spec if isinstance(spec, DeploySpec) else (spec.identity, deployer and deployer.text)
     return digest("node", settings, *source.key, encode(identity), source.inputs.settings)

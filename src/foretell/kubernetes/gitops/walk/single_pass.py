@@ -70,7 +70,8 @@ class WalkPass:
 
     async def run(self) -> SourcePairs:
         """Return a pair of renders for each source found. A skipped source has empty renders."""
-        selection, context = self._selection, self._context
+        selection = self._selection
+        context = self._context
         related = RelatedSources(selection, has_mandatory_rules=context.has_mandatory_rules)
         for side in selection.sides:
             await self._add_sources(side, side.nodes)
@@ -135,7 +136,8 @@ class WalkPass:
 
     async def _add_sources(self, side: WalkedSide, nodes: Sequence[Node]) -> None:
         """Add sources, and select those that read a changed file or may lead to one."""
-        selection, finder = self._selection, self._finder
+        selection = self._selection
+        finder = self._finder
         entries = selection.add(side, nodes)
         if finder is None:
             for entry in entries:
