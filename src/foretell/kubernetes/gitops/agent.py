@@ -221,7 +221,7 @@ class SourceAgent(KubernetesAgent[C]):
 
         base, head = [side.checkout for side in await self._open_sides(sides)]
         if base.commit and head.commit:
-            # With `revisions`, the plan renders only the sources that read a changed file.
+            # With `revisions`, the plan can skip the sources that the change doesn't affect.
             revisions = Revisions(Checkout(str(base.root), ""), Checkout(str(head.root), ""))
             context = replace(context, revisions=revisions)
         compared = await self._plan(context)
@@ -265,7 +265,7 @@ class SourceAgent(KubernetesAgent[C]):
     ) -> Done:
         """Compare the objects, except for those that only one side could render."""
         left_out = find_left_out_objects(pairs)
-        failing = set()
+        failing = set()  # the error of such a deployer already explains its missing objects
         for render in pairs.proposed:
             if any(problem.is_error and not problem.flux_check for problem in render.problems):
                 failing.add(render.source.title)
