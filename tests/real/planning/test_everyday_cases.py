@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from foretell.bugs import BUG_NOTICE
-from foretell.kubernetes.gitops import compare
+from foretell.kubernetes.gitops.compare.comparer import ApplicationComparer
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop
@@ -30,7 +30,7 @@ async def test_a_crash_is_called_a_bug_and_gets_no_advice(shop: Shop) -> None:
     def crash(*_: object) -> None:
         raise KeyError(CANARY)
 
-    shop.monkeypatch.setattr(compare.ApplicationComparer, "compare", crash)
+    shop.monkeypatch.setattr(ApplicationComparer, "compare", crash)
     run = await shop.plan_pull_request(shop.propose(write_flux(APPS), write_flux(SCALED)))
     assert (run.code, run.risk) == (1, "blocked")
     assert "KeyError" in run.comment

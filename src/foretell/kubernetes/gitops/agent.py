@@ -24,15 +24,14 @@ from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
-from foretell.kubernetes.gitops.compare import ApplicationComparer, ComparedTarget
-from foretell.kubernetes.gitops.diagnostics import TargetChange, find_diagnostics
-from foretell.kubernetes.gitops.incomparable import (
-    align_references,
-    diagnose_duplicate_objects,
-    diagnose_left_out_objects,
-    find_left_out_objects,
-)
+from foretell.kubernetes.gitops.compare.comparer import ApplicationComparer
+from foretell.kubernetes.gitops.compare.target import ComparedTarget
+from foretell.kubernetes.gitops.diagnostics.change import TargetChange
+from foretell.kubernetes.gitops.diagnostics.find import find_diagnostics
+from foretell.kubernetes.gitops.duplicates import diagnose_duplicate_objects
+from foretell.kubernetes.gitops.incomparable import diagnose_left_out_objects, find_left_out_objects
 from foretell.kubernetes.gitops.installs import list_installs, render_installs
+from foretell.kubernetes.gitops.name_references import align_references
 from foretell.kubernetes.gitops.origins import add_origins
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePairs
 from foretell.kubernetes.gitops.walk.repeat import Start, walk_sources

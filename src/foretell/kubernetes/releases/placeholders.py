@@ -7,7 +7,7 @@ the value that the failing template lacks, adds a placeholder, and tries again:
     {{ .Values.key | b64enc }}             CI has `--set key=$KEY`: an assumption
     {{ required "a host" .Values.host }}   nothing sets it: an error, if the change adds the line
 
-Each placeholder is reported as a render problem. `gitops/diagnostics.py` compares the render
+Each placeholder is reported as a render problem. `gitops/diagnostics/` compares the render
 problems of both sides.
 """
 

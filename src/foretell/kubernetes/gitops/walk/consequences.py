@@ -15,8 +15,8 @@ from functools import partial
 
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, list_references_to
-from foretell.kubernetes.gitops.applications import is_application_title
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
+from foretell.kubernetes.gitops.compare.application_names import is_application_title
 from foretell.kubernetes.gitops.pairs import list_objects
 from foretell.kubernetes.gitops.walk.cluster_facts import reads_cluster_apis
 from foretell.kubernetes.gitops.walk.pairing import make_pairs

@@ -1,23 +1,23 @@
-"""Recognize the render errors that no deployer could avoid.
+"""Recognize the render errors that would occur however a chart or directory is deployed.
 
-A source whose deployer is unknown is rendered standalone, so it may fail only because it lacks
-something that the deployer or CI supplies: a Helm value, a Flux variable, or a generated file that
-git ignores. Such an error doesn't block. But nothing repairs a kustomization that lists a file
-which doesn't exist, or a template with a syntax error.
+If no Flux or Argo CD object is known to deploy a path, Foretell renders it standalone. It may then
+fail only for lack of something that the real deployment supplies: a Helm value, a Flux variable, or
+a generated file that git ignores. Such an error doesn't block the pull request. A *certain* error
+does, such as a template with a syntax error, or a kustomization that lists a deleted file.
 """
 
 import posixpath
 import re
 
 from foretell.errors import ForetellError, MissingPath
+from foretell.kubernetes.gitops.git_paths import list_git_paths
 from foretell.kubernetes.gitops.pairs import SourcePair
-from foretell.kubernetes.gitops.uses import list_source_paths
 from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.problems import FluxCheck, MissingValue, RaisedError, RenderProblem
 
 _VARIABLE = re.compile(r"\$[{(A-Z]|\{\{|cannot unmarshal (?:!!)?str")
-"""Matches a variable in an error message, or Go's error for one where a number is expected."""
+"""Matches `${x}`, `$(x)`, `$X` and `{{`, or Go's error for such text in place of a number."""
 
 
 def is_certain_error(problem: RenderProblem, pair: SourcePair, *, assumes_sources: bool) -> bool:
@@ -46,8 +46,11 @@ def _mentions_variable(message: str) -> bool:
 
 
 def _may_fit_other_revision(error: ForetellError | None, pair: SourcePair) -> bool:
-    """Return whether the deployer's settings may be right for the revision that it really reads."""
+    """Return whether the spec may be valid for the branch or tag that it really tracks.
+
+    For example, an Application's `path` may exist at its `targetRevision: v1`, but not in the head.
+    """
     if not pair.has_same_spec:
         return True
-    named_paths = {posixpath.normpath(path) for path in list_source_paths(pair.source)}
+    named_paths = {posixpath.normpath(location.path) for location in list_git_paths(pair.source)}
     return isinstance(error, MissingPath) and error.path in named_paths

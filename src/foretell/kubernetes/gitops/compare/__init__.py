@@ -1,0 +1,16 @@
+"""Turn the renders of a target into a masked diff for each of its applications.
+
+An *application* is an Argo CD Application or a Flux Kustomization, with the objects that it
+deploys. Start reading at `comparer.py`, whose `ApplicationComparer.compare` runs these steps:
+
+    application_names.py   choose and name the applications that get a diff of their own
+    applications.py        assign objects, sources and diagnostics to them
+    shared_secrets.py      find the secrets that one application copies from another
+    failed_sources.py      mask and show the inputs of sources that can't be rendered
+    cluster_diff.py        compare an application's objects in one cluster
+    outcome.py             combine its clusters, and decide whether the result is complete
+    uses.py                record how it uses the changed files, for the fallback renderer
+    findings.py            check all applications of a cluster together
+
+`target.py` has the settings that these steps share.
+"""

@@ -1,0 +1,232 @@
+"""Group the objects, sources and diagnostics of a cluster by application.
+
+An *application* is an Argo CD Application or a Flux Kustomization. It contains its own manifest and
+all objects below it, except for those of nested applications that have a diff of their own:
+
+    clusters/prod                            Group
+    ├── Namespace/shop                       NO_APPLICATION
+    └── Kustomization/flux-system/apps       apps
+        ├── HelmRelease/shop/db              apps
+        │   └── StatefulSet/shop/db          apps
+        └── Kustomization/flux-system/web    web
+            └── Deployment/shop/web          web
+
+The labels in this tree are the objects' *titles*. An object with children is their *deployer*, and
+the directory or chart that it renders is its *source*.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import chain
+from typing import Any
+
+from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.gitops.cascade import Cascade
+from foretell.kubernetes.gitops.compare.application_names import ApplicationNames, is_application
+from foretell.kubernetes.gitops.pairs import (
+    DeployerKey,
+    Render,
+    SourcePair,
+    SourcePairs,
+    list_objects,
+)
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.model.diagnostic import Diagnostic
+
+NO_APPLICATION = ""
+"""The name of the group with the objects that belong to no application."""
+_ROOT_TITLE = ""
+"""Takes the place of a deployer's title for the `path` in the agent's config."""
+
+
+@dataclass(slots=True)
+class ApplicationRevision:
+    """An application in the base or the head.
+
+    Attributes:
+        second_render: The same input, rendered again to detect random values.
+        variants: Other objects that it can deploy. Only policy rules get them.
+        nested_objects: The objects of nested applications. Their secrets are masked here too, as
+            they may come from this application's objects.
+        values: The Helm values and Flux variables, including nested ones for the same reason.
+        deployer_rules: The rules, such as pruning, of the deployers in and above the application.
+    """
+
+    objects: list[RenderedObject] = field(default_factory=list)
+    second_render: list[RenderedObject] = field(default_factory=list)
+    variants: list[RenderedObject] = field(default_factory=list)
+    nested_objects: list[RenderedObject] = field(default_factory=list)
+    values: list[Mapping[str, Any]] = field(default_factory=list, repr=False)
+    deployer_rules: dict[DeployerKey, ReleaseObjects] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class ApplicationObjects:
+    """Everything that belongs to one application's diff.
+
+    Attributes:
+        base: None if the whole target is new. If only the application is new, it has no objects.
+        head: None if the whole target is removed.
+        titles: The titles of its objects in either revision.
+        deployers: The titles of all deployers above those objects, even in other applications.
+        pairs: The renders of the sources whose deployers are among its objects.
+    """
+
+    name: str
+    base: ApplicationRevision | None = None
+    head: ApplicationRevision | None = None
+    titles: set[str] = field(default_factory=set)
+    deployers: set[str] = field(default_factory=set)
+    pairs: list[SourcePair] = field(default_factory=list)
+    diagnostics: list[Diagnostic] = field(default_factory=list)
+
+    @property
+    def revisions(self) -> list[ApplicationRevision]:
+        return [revision for revision in (self.base, self.head) if revision]
+
+    @property
+    def latest(self) -> ApplicationRevision:
+        return self.revisions[-1]
+
+    @property
+    def is_unaffected(self) -> bool:
+        """Whether its objects and its own sources are the same in both revisions."""
+        if self.base is None or self.head is None:
+            return False
+        if self.diagnostics or any(pair.is_affected for pair in self.pairs):
+            return False
+
+        old = map(_identify_definition, self.base.objects + self.base.second_render)
+        new = map(_identify_definition, self.head.objects + self.head.second_render)
+        return set(old) == set(new)
+
+
+def group_by_application(
+    pairs: SourcePairs,
+    cascade: Cascade,
+    diagnostics: Sequence[Diagnostic],
+    names: ApplicationNames,
+    *,
+    inherit_diagnostics: bool,
+) -> dict[str, ApplicationObjects]:
+    """Return the applications by name, with `NO_APPLICATION` first.
+
+    Args:
+        inherit_diagnostics: Also give an application its parents' diagnostics that hide objects.
+            Use this if the parents aren't shown.
+    """
+    all_names = [NO_APPLICATION, *sorted({*names.by_title.values(), *names.listed})]
+    applications = {name: ApplicationObjects(name) for name in all_names}
+    applications[NO_APPLICATION].titles.add(_ROOT_TITLE)
+
+    # An object has the same application in both revisions, so that a move doesn't show as a
+    # deletion. The last entry wins: the head over the base, and a changed definition over others.
+    objects = list_objects(chain(*pairs.sides), with_second_render=True)
+    name_by_key = {}
+    for obj in (*objects, *_list_changed_definitions(pairs)):
+        name_by_key[obj.key] = _list_enclosing_applications(obj, names)[-1]
+    for obj in objects:
+        application = applications[name_by_key[obj.key]]
+        application.titles.add(obj.title)
+        application.deployers.update(obj.deployers)
+
+    index = _ApplicationIndex(applications.values(), names, name_by_key)
+    if pairs.has_current:
+        for name, revision in index.split_revision(pairs.current, cascade.current).items():
+            applications[name].base = revision
+    if pairs.has_proposed:
+        for name, revision in index.split_revision(pairs.proposed, cascade.proposed).items():
+            applications[name].head = revision
+
+    for pair in pairs.pairs:
+        for name in index.containing[pair.source.title] or [NO_APPLICATION]:
+            applications[name].pairs.append(pair)
+    for diagnostic in diagnostics:
+        for name in index.list_recipients(diagnostic, inherit=inherit_diagnostics):
+            applications[name].diagnostics.append(diagnostic)
+    return applications
+
+
+class _ApplicationIndex:
+    """Looks up the names of the applications that an object, deployer or diagnostic belongs to.
+
+    Attributes:
+        containing: By title, the applications that contain the object.
+        at_or_below: By title, those that contain the object or anything that it deploys.
+    """
+
+    def __init__(
+        self,
+        applications: Collection[ApplicationObjects],
+        names: ApplicationNames,
+        name_by_key: Mapping[tuple[str, ...], str],
+    ) -> None:
+        self._names = names
+        self._name_by_key = name_by_key
+        self._all = [application.name for application in applications]
+        self._empty = [application.name for application in applications if not application.titles]
+
+        self.containing = defaultdict[str, list[str]](list)
+        self.at_or_below = defaultdict[str, list[str]](list)
+        for application in applications:
+            for title in application.titles:
+                self.containing[title].append(application.name)
+            for title in application.titles | application.deployers:
+                self.at_or_below[title].append(application.name)
+
+    def list_recipients(self, diagnostic: Diagnostic, *, inherit: bool) -> list[str]:
+        if not diagnostic.hides_objects:
+            return self.containing[diagnostic.subject] or [NO_APPLICATION]
+
+        by_title = self.at_or_below if inherit else self.containing
+        recipients = by_title[diagnostic.subject] or [NO_APPLICATION]
+        # An application that is listed but wasn't found may be among the hidden objects.
+        return recipients + self._empty
+
+    def split_revision(
+        self, renders: Sequence[Render], deployer_rules: Mapping[DeployerKey, ReleaseObjects]
+    ) -> dict[str, ApplicationRevision]:
+        """Return each application's share of the base or the head."""
+        shares = {name: ApplicationRevision() for name in self._all}
+        enclosing_by_title = defaultdict(set)
+        for obj in list_objects(renders):
+            shares[self._name_by_key[obj.key]].objects.append(obj)
+            enclosing = _list_enclosing_applications(obj, self._names)
+            enclosing_by_title[obj.title].update(enclosing)
+            for parent in set(enclosing) - {enclosing[-1]}:
+                shares[parent].nested_objects.append(obj)
+
+        for render in renders:
+            for obj in render.second_render:
+                shares[self._name_by_key[obj.key]].second_render.append(obj)
+            for obj in render.variants:
+                shares[_list_enclosing_applications(obj, self._names)[-1]].variants.append(obj)
+            for name in enclosing_by_title[render.source.title] or [NO_APPLICATION]:
+                shares[name].values += (*render.values, render.source.settings)
+
+        for key, rules in deployer_rules.items():
+            _, title = key
+            for name in self.at_or_below[title]:
+                shares[name].deployer_rules[key] = rules
+        return shares
+
+
+def _list_enclosing_applications(obj: RenderedObject, names: ApplicationNames) -> list[str]:
+    """Return the names from the outermost to the innermost: `[NO_APPLICATION, "apps", "web"]`."""
+    titles = (*obj.deployers, obj.title) if is_application(obj) else obj.deployers
+    return [NO_APPLICATION, *(names.by_title[title] for title in titles if title in names.by_title)]
+
+
+def _list_changed_definitions(pairs: SourcePairs) -> list[RenderedObject]:
+    """Return the objects that a deployer adds or changes."""
+    if not (pairs.has_current and pairs.has_proposed):
+        return []
+    old_definitions = set(map(_identify_definition, list_objects(pairs.current)))
+    deployed = (obj for obj in list_objects(pairs.proposed) if obj.deployers[-1] != _ROOT_TITLE)
+    return [obj for obj in deployed if _identify_definition(obj) not in old_definitions]
+
+
+def _identify_definition(obj: RenderedObject) -> tuple[object, ...]:
+    """Return a key that changes if the object is edited, or moves to another deployer."""
+    return obj.key, obj.text, obj.deployers[-1]

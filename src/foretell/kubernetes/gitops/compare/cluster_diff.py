@@ -1,0 +1,246 @@
+"""Compare the objects that one application has in one cluster.
+
+An application (an Argo CD Application or Flux Kustomization) can span clusters: its manifest may be
+in a management cluster, and its workloads in `prod-eu`. Objects in different clusters can have the
+same name, so each cluster is compared separately. `outcome.py` combines the results.
+"""
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, replace
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.kubernetes.agent.compare import compare_target
+from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
+from foretell.kubernetes.diff.chart_updates import assess_chart_updates
+from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.findings.cluster import ComparedApplication
+from foretell.kubernetes.gitops.cascade import Cascade
+from foretell.kubernetes.gitops.compare.applications import (
+    NO_APPLICATION,
+    ApplicationObjects,
+    ApplicationRevision,
+)
+from foretell.kubernetes.gitops.compare.failed_sources import FailedSources
+from foretell.kubernetes.gitops.compare.target import ComparedTarget
+from foretell.kubernetes.gitops.duplicates import find_overwritten_objects, join_unique
+from foretell.kubernetes.gitops.incomparable import LeftOut
+from foretell.kubernetes.gitops.pairs import SourcePairs
+from foretell.kubernetes.sources.objects import RenderedObject, join_documents
+from foretell.model.diagnostic import Diagnostic
+from foretell.model.result import KindResult
+
+OWN_CLUSTER = ""
+"""The `cluster` of the objects that stay in the planned cluster."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterDiff:
+    """The diff of one application in one cluster.
+
+    Attributes:
+        is_fully_shown: False if a chart update may have effects that the diff doesn't show.
+        findings_input: The changes and unmasked objects, for the checks in `findings.py`.
+    """
+
+    cluster: str
+    result: KindResult
+    notes: tuple[str, ...]
+    diagnostics: tuple[Diagnostic, ...]
+    is_fully_shown: bool
+    findings_input: ComparedApplication
+
+
+def list_clusters(application: ApplicationObjects) -> list[str]:
+    """Return the clusters to compare. There is at least one, even without any objects."""
+    clusters = set[str]()
+    for revision in application.revisions:
+        clusters.update(obj.cluster for obj in (*revision.objects, *revision.variants))
+    return sorted(clusters) or [OWN_CLUSTER]
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterComparer:
+    """Holds the inputs that all applications and clusters of a target share."""
+
+    tools: AgentTools
+    target: ComparedTarget
+    pairs: SourcePairs
+    cascade: Cascade
+    left_out: LeftOut
+    failed_sources: FailedSources
+
+    async def compare(
+        self, application: ApplicationObjects, cluster: str, secrets: frozenset[str]
+    ) -> ClusterDiff:
+        """Return the diff with `secrets` masked. Raises AgentRejected if an object is invalid."""
+        target = self.target
+        base, head = self._make_manifests(application, cluster)
+        config = DiffConfig(
+            target.context.compare,
+            secrets,
+            target.subject,
+            has_findings=False,  # all applications are checked together later
+            outside_git=target.outside_git,
+            without_context=self.failed_sources.failed_input_titles,
+            unrendered_inputs=self.failed_sources.unrendered_input_titles & application.titles,
+            unknown_current_hint=target.unknown_current_hint,
+        )
+        diff = await compare_target(self.tools, base, head, config, target.context)
+        (result,) = diff.results
+
+        old_releases = base.releases if base else ()
+        new_releases = head.releases if head else ()
+        assert result.unmasked, "a comparison of manifests has real values"
+        findings_input = ComparedApplication(
+            result.resources,
+            result.unmasked,
+            application.name,
+            releases=new_releases,
+            current_releases=old_releases,
+        )
+
+        if target.links_files and application.head:
+            result = _attach_source_files(result, application.head.objects, cluster)
+
+        # The releases include those of parent applications, which report their own chart updates.
+        own_deployers = {pair.source.title for pair in application.pairs}
+        updates = assess_chart_updates(
+            [release for release in old_releases if release.deployer in own_deployers],
+            [release for release in new_releases if release.deployer in own_deployers],
+            result.resources,
+            lacks_values=target.context.lacks_values,
+        )
+        notes = diff.notes
+        if updates.has_unused_values and result.has_changes is False:
+            notes = (*notes, "the Helm values change, but no object does")
+
+        if cluster != OWN_CLUSTER:
+            mask = target.make_mask(secrets)
+            result = _add_note_to_changes(result, f"cluster {mask(cluster)}")
+        return ClusterDiff(
+            cluster,
+            result,
+            notes=notes,
+            diagnostics=(*diff.diagnostics, *updates.diagnostics),
+            is_fully_shown=updates.is_fully_shown,
+            findings_input=findings_input,
+        )
+
+    def _make_manifests(
+        self, application: ApplicationObjects, cluster: str
+    ) -> tuple[Manifests | None, Manifests | None]:
+        """Return the base and the head. One is None if the whole target is new or removed."""
+        base, head = application.base, application.head
+        name = self.target.name
+        is_partial = self._is_partial(application, cluster)
+
+        old = new = None
+        if base:
+            old = _select_objects(base, cluster, self.left_out.current, other_revision=head or base)
+            old = replace(old, name=name, is_partial=is_partial)
+        if head:
+            new = _select_objects(
+                head, cluster, self.left_out.proposed, other_revision=base or head
+            )
+            deleted_scopes = self.cascade.deleted_scopes.get(cluster, ())
+            new = replace(new, name=name, is_partial=is_partial, deleted_scopes=deleted_scopes)
+        return old, new
+
+    def _is_partial(self, application: ApplicationObjects, cluster: str) -> bool:
+        """Return whether the target may have objects that this diff doesn't cover.
+
+        If so, an empty render must not cause the warning "the chart renders no objects".
+        """
+        if any(diagnostic.hides_objects for diagnostic in application.diagnostics):
+            return True
+        if len(self.pairs.pairs) == 1:
+            return False
+        if cluster != OWN_CLUSTER or application.name != NO_APPLICATION:
+            return True
+
+        has_helmfile_releases = any(
+            pair.source.deployer and not pair.source.has_manifest for pair in application.pairs
+        )
+        has_nested_applications = any(revision.nested_objects for revision in application.revisions)
+        return has_helmfile_releases or has_nested_applications
+
+
+def _select_objects(
+    revision: ApplicationRevision,
+    cluster: str,
+    left_out: Collection[RenderedObject],
+    *,
+    other_revision: ApplicationRevision,
+) -> Manifests:
+    """Return a revision's objects in a cluster, except for `left_out` and overwritten duplicates.
+
+    The omitted objects go into `related`, so that copies of their secrets are still masked. Those
+    in `left_out` also go into `variants`, so that policy rules still get them.
+    """
+
+    def is_comparable(obj: RenderedObject) -> bool:
+        return obj.cluster == cluster and obj not in left_out
+
+    comparable = list(filter(is_comparable, revision.objects))
+    overwritten = find_overwritten_objects(comparable, other_revision.objects)
+    overwritten_keys = {(obj.key, obj.deployers) for obj in overwritten}
+
+    def is_shown(obj: RenderedObject) -> bool:
+        return is_comparable(obj) and (obj.key, obj.deployers) not in overwritten_keys
+
+    text = join_unique(filter(is_shown, comparable))
+    second_render = join_unique(filter(is_shown, revision.second_render))
+
+    both_renders = revision.objects + revision.second_render
+    variants = [obj for obj in both_renders if obj in left_out] + revision.variants
+    omitted = [obj for obj in revision.objects if not is_comparable(obj)] + overwritten
+    return Manifests(
+        text,
+        # Reuse the same string if both are equal, so that pickle serializes it only once.
+        second_render=text if second_render == text else second_render,
+        values=revision.values,
+        related=join_documents(omitted + revision.nested_objects),
+        parsed={join_documents([obj]): obj.value for obj in both_renders + revision.nested_objects},
+        releases=tuple(_list_releases(revision, comparable, cluster)),
+        variants=join_unique(obj for obj in variants if obj.cluster == cluster),
+    )
+
+
+def _list_releases(
+    revision: ApplicationRevision, objects: Iterable[RenderedObject], cluster: str
+) -> Iterator[ReleaseObjects]:
+    """Yield the rules of each Helm release, Kustomization or Application, with its `objects`."""
+    by_deployer = defaultdict[str, list[RenderedObject]](list)
+    for obj in objects:
+        by_deployer[obj.deployers[-1]].append(obj)
+
+    for (release_cluster, _), release in revision.deployer_rules.items():
+        if release_cluster != cluster:
+            continue
+        templates = [obj for obj in by_deployer[release.deployer] if not obj.is_in_crds]
+        crds = [obj for obj in by_deployer[release.deployer] if obj.is_in_crds]
+        yield replace(
+            release,
+            text=join_documents(templates) if release.deployer_rules.runs_helm else "",
+            crds_directory=join_documents(crds),
+            members=tuple(obj.identity for obj in templates + crds),
+        )
+
+
+def _attach_source_files(
+    result: KindResult, objects: Iterable[RenderedObject], cluster: str
+) -> KindResult:
+    files = {
+        obj.title: posixpath.normpath(obj.file)
+        for obj in objects
+        if obj.cluster == cluster and obj.file
+    }
+    changes = (replace(change, file=files.get(change.title, "")) for change in result.resources)
+    return replace(result, resources=tuple(changes))
+
+
+def _add_note_to_changes(result: KindResult, note: str) -> KindResult:
+    changes = (replace(change, notes=(*change.notes, note)) for change in result.resources)
+    return replace(result, resources=tuple(changes))

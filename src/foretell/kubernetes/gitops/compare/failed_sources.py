@@ -1,0 +1,142 @@
+"""Select the inputs to show and to mask if a source (a directory, chart or file) can't be rendered.
+
+If a chart fails, the report shows the diff of its inputs instead: its values files, its HelmRelease
+and the ConfigMaps in `valuesFrom`. Normally, a value there is masked because it ends up in a
+rendered Secret. Without that evidence, the inputs need stricter masking. This module selects them,
+and `kubernetes/unrendered.py` reads, masks and compares the files in the sandbox.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from foretell.kubernetes.flux.references import list_references
+from foretell.kubernetes.gitops.compare.applications import ApplicationObjects
+from foretell.kubernetes.gitops.compare.target import ComparedTarget
+from foretell.kubernetes.gitops.duplicates import join_unique
+from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objects
+from foretell.kubernetes.gitops.problem_changes import list_differing_problems
+from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_input_secrets
+from foretell.model.diagnostic import is_unknown
+from foretell.model.result import UNRENDERED, KindResult
+from foretell.secrets.names import get_name_patterns
+from foretell.system.sandbox import Isolation
+
+UNKNOWN_RESULT = KindResult(UNRENDERED, current="", proposed="", has_changes=None)
+
+
+@dataclass(frozen=True)
+class FailedSources:
+    """The sources of one target that fail or are skipped. A title is `KIND/NAMESPACE/NAME`."""
+
+    target: ComparedTarget
+    pairs: SourcePairs
+    isolation: Isolation
+
+    @cached_property
+    def failed_input_titles(self) -> frozenset[str]:
+        """The objects that pass values to an affected source that fails in either revision."""
+        return self._list_input_titles(self._failed_pairs)
+
+    @cached_property
+    def unrendered_input_titles(self) -> frozenset[str]:
+        """The objects that pass values to a source that is skipped or fails in both revisions."""
+        return self._list_input_titles(pair for pair in self.pairs.pairs if pair.is_unrendered)
+
+    async def guess_secrets(self) -> frozenset[str]:
+        """Return the values to mask in the files and objects that the failed sources read."""
+        if not self._failed_pairs:
+            return frozenset()
+
+        titles = self.failed_input_titles
+        old = {
+            obj.key: obj.value for obj in list_objects(self.pairs.current) if obj.title in titles
+        }
+        new = {
+            obj.key: obj.value for obj in list_objects(self.pairs.proposed) if obj.title in titles
+        }
+        objects = {str(key): (old.get(key, {}), new.get(key, {})) for key in old | new}
+
+        inputs = self._collect_changed_inputs(self._failed_pairs, self.target.placeholders)
+        inputs = replace(inputs, settings={**inputs.settings, **objects})
+        return await self.isolation.run(list_input_secrets, inputs)
+
+    async def diff_changed_inputs(
+        self, application: ApplicationObjects, secrets: frozenset[str]
+    ) -> KindResult:
+        """Return an Unknown result with the changed inputs of the sources that cause it.
+
+        Flux and Argo CD objects aren't included, because the diff of the objects has them.
+        """
+        subjects = {
+            diagnostic.subject for diagnostic in application.diagnostics if is_unknown([diagnostic])
+        }
+        pairs = [pair for pair in application.pairs if pair.source.title in subjects]
+        inputs = self._collect_changed_inputs(pairs, secrets)
+        if inputs.roots and (inputs.files or inputs.settings):
+            return await self.isolation.run(diff_inputs, inputs)
+        return UNKNOWN_RESULT
+
+    @cached_property
+    def _failed_pairs(self) -> list[SourcePair]:
+        failed = []
+        for pair in self.pairs.affected:
+            lacks_objects = any(render.lacks_objects for render in pair.renders)
+            # After a failed `required`, all objects exist, but with a placeholder for the value.
+            has_error = any(problem.is_error for problem in list_differing_problems(pair))
+            if lacks_objects or has_error:
+                failed.append(pair)
+        return failed
+
+    def _list_input_titles(self, pairs: Iterable[SourcePair]) -> frozenset[str]:
+        """Return the Flux and Argo CD objects above these sources, and the ConfigMaps they read."""
+        titles = set[str]()
+        for pair in pairs:
+            for render in pair.renders:
+                titles.update(render.source.deployers)
+
+        for render in self.pairs.renders:
+            deployer = render.source.deployer
+            if deployer and deployer.title in titles:
+                for reference in list_references(deployer, ()):
+                    if reference.kind == "ConfigMap":
+                        titles.add(f"ConfigMap/{reference.namespace}/{reference.name}")
+        return frozenset(titles)
+
+    def _collect_changed_inputs(
+        self, pairs: Sequence[SourcePair], secrets: frozenset[str]
+    ) -> ChangedInputs:
+        files = set[str]()
+        settings = {}
+        for pair in pairs:
+            problems = [
+                problem
+                for problem in pair.problems
+                if problem.lacks_objects or problem.has_placeholder
+            ]
+            if not problems:
+                continue
+
+            if all(problem.file for problem in problems):
+                # Only these files are unreadable. The diff of the objects covers the others.
+                files |= pair.changed_files & {problem.file for problem in problems}
+            else:
+                files |= pair.changed_files
+
+            old_settings = pair.before.source.settings if pair.before else {}
+            new_settings = pair.after.source.settings if pair.after else {}
+            if old_settings != new_settings:
+                settings[pair.source.title or "the agent's config"] = (old_settings, new_settings)
+
+        changes = self.target.changes
+        renders = self.pairs.renders
+        return ChangedInputs(
+            roots=(changes.base, changes.head) if changes else (),
+            files=files if changes else (),
+            settings=settings,
+            names=get_name_patterns(self.target.context.compare),
+            secrets=secrets,
+            values=[values for render in renders for values in render.values],
+            related=join_unique(obj for obj in list_objects(renders) if obj.kind == "Secret"),
+            generates_secrets=any(pair.generates_secrets for pair in pairs),
+        )

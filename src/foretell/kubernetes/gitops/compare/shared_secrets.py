@@ -1,0 +1,104 @@
+"""Find the secrets that an application must mask, although they come from another one.
+
+Each application (an Argo CD Application or Flux Kustomization) is compared and masked separately.
+But a password from a Secret of `infra` may be substituted into a ConfigMap of `web`, where nothing
+marks it as secret. Such a value can come from any Secret, or from a Flux or Argo CD object above
+the application.
+
+These secrets are collected once. Doing so for each application would take quadratic time.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.gitops.compare.applications import NO_APPLICATION, ApplicationObjects
+from foretell.kubernetes.gitops.compare.target import ComparedTarget
+from foretell.kubernetes.gitops.pairs import SourcePairs
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.model.inventory import CompareSettings
+from foretell.secrets.masking import Secrets
+from foretell.secrets.names import get_name_patterns
+from foretell.secrets.secret_manifests import is_secret_manifest
+from foretell.system.sandbox import Isolation
+
+
+async def find_shared_secrets(
+    target: ComparedTarget,
+    pairs: SourcePairs,
+    applications: Sequence[ApplicationObjects],
+    isolation: Isolation,
+) -> Mapping[str, Sequence[str]]:
+    """Map the name of each application that contains a shared secret to all shared secrets."""
+    application_objects: dict[str, list[KubeObject]] = {}
+    parent_titles = set[str]()
+    for application in applications:
+        parent_titles |= application.deployers - application.titles
+        if application.name == NO_APPLICATION:
+            continue  # it already masks the secrets of all others, which are nested in it
+        objects: list[RenderedObject] = []
+        for revision in application.revisions:
+            objects += [*revision.objects, *revision.second_render]
+        application_objects[application.name] = _list_unique(objects)
+    if not application_objects:
+        return {}
+
+    shared_objects = []
+    shared_values = []
+    secret_inputs = []
+    for render in pairs.renders:
+        if any(obj.kind == "Secret" for obj in render.objects):
+            secret_inputs.append(render.values)
+        for obj in render.objects:
+            if obj.kind == "Secret" or obj.title in parent_titles:
+                shared_objects.append(obj)
+        for values in render.values:
+            if render.source.title in parent_titles or is_secret_manifest(values):
+                shared_values.append(values)
+
+    secrets, application_names = await isolation.run(
+        _find_copies,
+        _list_unique(shared_objects),
+        shared_values,
+        application_objects,
+        settings=target.context.compare,
+        secret_inputs=secret_inputs,
+        outside_git=target.outside_git,
+    )
+    return dict.fromkeys(application_names, secrets)
+
+
+def _find_copies(
+    shared_objects: Sequence[KubeObject],
+    shared_values: Sequence[Mapping[str, object]],
+    application_objects: Mapping[str, Sequence[KubeObject]],
+    *,
+    settings: CompareSettings,
+    secret_inputs: Sequence[Sequence[Mapping[str, object]]],
+    outside_git: Sequence[str] | None,
+) -> tuple[Sequence[str], Sequence[str]]:
+    """Return the secrets in the shared objects and values, and the applications that contain one.
+
+    Args:
+        secret_inputs: The Helm values and Flux variables of each render that produces a Secret.
+        outside_git: The inputs that don't come from git, or None if that is unknown.
+    """
+    names = get_name_patterns(settings)
+    shared = Secrets(names)
+    shared.set_inputs(secret_inputs, outside_git)
+    for value in (shared_values, *shared_objects):
+        shared.collect(value)
+    secrets = sorted(shared.list_values())
+    if not secrets:
+        return [], []
+
+    # An object contains a shared secret if it is masked differently with and without them.
+    plain = Secrets(names)
+    applications_with_copy = []
+    for name, objects in application_objects.items():
+        if any(shared.mask_value(obj) != plain.mask_value(obj) for obj in objects):
+            applications_with_copy.append(name)
+    return secrets, applications_with_copy
+
+
+def _list_unique(objects: Iterable[RenderedObject]) -> list[KubeObject]:
+    return list({obj.text: obj.value for obj in objects}.values())

@@ -1,0 +1,44 @@
+"""The settings that all steps of a target's comparison share."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+
+from foretell.kubernetes.sources.config import DirectoryConfig
+from foretell.model.context import DispatchContext
+from foretell.secrets.masking import Secrets
+from foretell.secrets.names import get_name_patterns
+from foretell.system.reads import Changes
+
+Mask = Callable[[str], str]
+"""Returns a text with its secrets masked."""
+
+
+@dataclass(frozen=True, slots=True)
+class ComparedTarget:
+    """A target, such as `web` on `prod-eu` or a whole cluster, apart from its renders.
+
+    Attributes:
+        config: The agent's config in the head, or in the base if the target is removed.
+        subject: Names the rendered source in messages, such as "the chart".
+        name: The path of that source.
+        links_files: The rendered files are those of the pull request, so reports can link to them.
+        placeholders: The texts that the renderer got in place of secrets.
+        credentials: The secrets in the config's URLs.
+        outside_git: The renderer's inputs that don't come from git, or None if that is unknown.
+        changes: The files that differ between the base and the head, or None if that is unknown.
+        unknown_current_hint: Advice for the warning that the deployed version is unknown.
+    """
+
+    context: DispatchContext
+    config: DirectoryConfig
+    subject: str
+    name: str
+    links_files: bool
+    placeholders: frozenset[str]
+    credentials: frozenset[str] = field(repr=False)
+    outside_git: tuple[str, ...] | None = field(repr=False)
+    changes: Changes | None
+    unknown_current_hint: str
+
+    def make_mask(self, secrets: Iterable[str]) -> Mask:
+        return Secrets(get_name_patterns(self.context.compare), secrets).mask_text

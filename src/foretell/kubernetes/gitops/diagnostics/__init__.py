@@ -1,0 +1,11 @@
+"""Find what a plan can't determine about a source, from its renders in the base and the head.
+
+Start reading at `find.py`. Its `find_diagnostics` runs the checks of these modules:
+
+    render_problems.py   incomplete renders: new errors, hidden changes or pre-existing problems
+    hidden_values.py     values that only the cluster has, such as those of a Secret
+    repositories.py      git repositories and OCI artifacts that may contain the changed files
+
+`change.py` has the input that all checks share. `certain_errors.py` recognizes the new errors that
+would occur however the source is deployed.
+"""

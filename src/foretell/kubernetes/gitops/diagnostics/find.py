@@ -1,0 +1,80 @@
+"""Collect the diagnostics of one source (a directory, chart or file that renders to objects).
+
+A *diagnostic* is something that the plan couldn't determine. To add a kind, write a function that
+takes the source's renders in the base and the head, and call it in `find_diagnostics`. The checks
+are independent: their order only decides the order in the report.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from foretell.kubernetes.gitops.diagnostics.change import TargetChange
+from foretell.kubernetes.gitops.diagnostics.hidden_values import diagnose_hidden_values
+from foretell.kubernetes.gitops.diagnostics.render_problems import diagnose_render_problems
+from foretell.kubernetes.gitops.diagnostics.repositories import (
+    diagnose_assumed_repositories,
+    diagnose_oci_artifacts,
+)
+from foretell.kubernetes.gitops.incomparable import list_toggled_namespaces
+from foretell.kubernetes.gitops.pairs import SourcePair
+from foretell.model.diagnostic import Diagnostic
+from foretell.model.evidence import diagnose_unpinned_remotes
+from foretell.reasons import Reason
+
+
+def find_diagnostics(pair: SourcePair, change: TargetChange) -> list[Diagnostic]:
+    """Return all diagnostics about one source and its objects."""
+    diagnostics = [
+        *diagnose_render_problems(pair, change),
+        *_diagnose_toggled_namespaces(pair),
+        *diagnose_oci_artifacts(pair),
+        *diagnose_assumed_repositories(pair, change),
+        *_diagnose_new_root_kustomization(pair),
+        *diagnose_hidden_values(pair, change),
+        *_list_render_notes(pair),
+    ]
+
+    # Two render problems can lead to the same diagnostic, once as new and once as pre-existing.
+    superseded = {
+        replace(diagnostic, is_preexisting=True)
+        for diagnostic in diagnostics
+        if not diagnostic.is_preexisting
+    }
+    return [diagnostic for diagnostic in diagnostics if diagnostic not in superseded]
+
+
+def _diagnose_toggled_namespaces(pair: SourcePair) -> Iterator[Diagnostic]:
+    """Report the objects that gain or lose a namespace, if the scope of their kind is unknown."""
+    for _, new in list_toggled_namespaces(pair):
+        detail = (
+            f"{new.kind}/{new.name} has a namespace on only one side. Unless its kind is "
+            "cluster-scoped, Flux refuses it without one: namespace not specified"
+        )
+        yield Diagnostic(Reason.CLUSTER_DATA, detail, pair.source.title)
+
+
+def _diagnose_new_root_kustomization(pair: SourcePair) -> Iterator[Diagnostic]:
+    """Report a Flux Kustomization that starts to deploy the `path` of the agent's config.
+
+    Its render replaces that of the plain directory, and lacks the files that Flux skips. A pull
+    request could add such a Kustomization to hide files from the policy rules.
+    """
+    base, head = pair.before, pair.after
+    if base is None or head is None or pair.source.deployer:
+        return
+    if head.replaced_by and not base.replaced_by:
+        detail = "it now deploys the planned path, so files that Flux skips aren't compared"
+        yield Diagnostic(Reason.TIMING, detail, head.replaced_by)
+
+
+def _list_render_notes(pair: SourcePair) -> Iterator[Diagnostic]:
+    """Yield the renderer's notes, and those about remote charts or bases that aren't pinned."""
+    if pair.after is None:
+        return
+    old_notes = pair.before.notes if pair.before else ()
+    for note in pair.after.notes:
+        yield replace(note, subject=pair.source.title, is_preexisting=note in old_notes)
+
+    old_remotes = pair.before.remotes if pair.before else frozenset()
+    for note in diagnose_unpinned_remotes(old_remotes, pair.after.remotes):
+        yield replace(note, subject=pair.source.title)

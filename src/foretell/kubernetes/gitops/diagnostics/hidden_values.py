@@ -1,0 +1,144 @@
+"""Report changes that a diff can't show, because they depend on values in the cluster.
+
+Suppose that Flux substitutes `${DB_HOST}` from a SOPS-encrypted Secret. Both revisions are rendered
+with the same *placeholder* text for it, so the diff is empty even if a pull request edits the
+value. But a `Placeholder` also has a `version`, which changes whenever the value may. So two
+unequal placeholders with the same text reveal a hidden change.
+"""
+
+import re
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+
+from foretell.kubernetes.diff.releases import has_new_queries
+from foretell.kubernetes.gitops.diagnostics.change import TargetChange
+from foretell.kubernetes.gitops.pairs import Render, SourcePair
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import DeploySpec, Placeholder, find_placeholders
+from foretell.model.diagnostic import Diagnostic
+from foretell.reasons import Reason
+
+_CHART_FILE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values\.yaml\Z)|\.tgz\Z")
+"""Matches a chart's own files, but not a release's `values-prod.yaml`."""
+
+
+def diagnose_hidden_values(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
+    """Yield the diagnostics for one directory, chart or file, and for its objects."""
+    head = pair.after
+    if head is None:
+        return
+
+    if change.pairs.has_current:
+        for obj in head.objects:
+            yield from _diagnose_object(obj, change)
+        yield from _diagnose_chart_values(pair.before, head, change)
+
+    # A pull request could evade a blocking policy rule by taking a field from a hidden value.
+    if change.has_mandatory_rules:
+        if change.compares_revisions:
+            yield from _diagnose_new_cluster_queries(pair.before, head, pair.changed_files)
+        if change.pairs.has_current:
+            yield from _diagnose_new_placeholder_uses(head, change)
+
+
+def _diagnose_object(new: RenderedObject, change: TargetChange) -> Iterator[Diagnostic]:
+    old = change.current_objects.get(new.key)
+    old_placeholders = old.placeholders if old else ()
+    old_text = old.text if old else ""
+
+    # Compare in both directions: if substitution is turned off, `${name}` stays in the manifest,
+    # but only the old object has it as a placeholder.
+    remaining = {placeholder for placeholder in old_placeholders if placeholder.text in new.text}
+    differing = remaining.symmetric_difference(new.placeholders)
+    changed = {placeholder for placeholder in differing if placeholder.text in old_text}
+    yield from _diagnose_suppliers(new.title, change, changed=changed, added=differing - changed)
+
+
+def _diagnose_chart_values(
+    base: Render | None, head: Render, change: TargetChange
+) -> Iterator[Diagnostic]:
+    """Check the placeholders in a release's values, which may not appear in any of its objects."""
+    new_placeholders = _list_chart_placeholders(head)
+    if not new_placeholders:
+        return
+
+    title = head.source.title
+    old_placeholders = _list_chart_placeholders(base) if base else ()
+    old_texts = {placeholder.text for placeholder in old_placeholders}
+    differing = set(new_placeholders) - set(old_placeholders)
+    changed = {placeholder for placeholder in differing if placeholder.text in old_texts}
+    yield from _diagnose_suppliers(title, change, changed=changed, added=differing - changed)
+
+    # Equal objects don't prove that an edit of the chart or its values has no effect: with the real
+    # value, a template may take another branch, as in `{{ if eq .Values.tier "gold" }}`.
+    if base is None or not old_placeholders or title in change.deployers_with_edits:
+        return
+    changes_templates = base.charts[0].templates_digest != head.charts[0].templates_digest
+    if changes_templates or base.values != head.values:
+        detail = (
+            f"no object changes with a placeholder for {new_placeholders[0].source}, but one may "
+            "with the real value"
+        )
+        yield Diagnostic(Reason.HIDDEN_VALUE, detail, title)
+
+
+def _list_chart_placeholders(render: Render) -> tuple[Placeholder, ...]:
+    spec = render.source.spec
+    return spec.placeholders if render.charts and isinstance(spec, DeploySpec) else ()
+
+
+def _diagnose_suppliers(
+    subject: str,
+    change: TargetChange,
+    *,
+    changed: Collection[Placeholder],
+    added: Collection[Placeholder],
+) -> Iterator[Diagnostic]:
+    """Report each Secret or ConfigMap whose value for `subject` may change, or may not exist.
+
+    Args:
+        changed: The placeholders that both revisions use, but possibly for different values.
+        added: The placeholders that only the head uses.
+    """
+    changed_suppliers = {placeholder.source for placeholder in changed}
+    unverified_suppliers = set()
+    for placeholder in added:
+        if placeholder.source in change.edited_titles:
+            changed_suppliers.add(placeholder.source)
+        if not placeholder.is_defined:
+            unverified_suppliers.add(placeholder.source)
+
+    for supplier in sorted(filter(None, changed_suppliers | unverified_suppliers)):
+        is_changed = supplier in changed_suppliers
+        state = "may change with this commit" if is_changed else "only the cluster has"
+        detail = f"it uses a value from {supplier} that {state}"
+        yield Diagnostic(Reason.HIDDEN_VALUE, detail, subject)
+
+
+def _diagnose_new_cluster_queries(
+    base: Render | None, head: Render, changed_files: Collection[str]
+) -> Iterator[Diagnostic]:
+    old_charts = base.charts if base else ()
+    is_unchanged_local_chart = not head.remotes and not any(map(_CHART_FILE.search, changed_files))
+    if not old_charts and is_unchanged_local_chart:
+        # This is a new release of a chart that the base has too. The queries in its templates are
+        # pre-existing, and only those in the release's values are new.
+        old_charts = tuple(replace(chart, value_queries=()) for chart in head.charts)
+
+    if has_new_queries(old_charts, head.charts):
+        detail = "its chart has a new use of `lookup` or .Capabilities, which rules can't see"
+        yield Diagnostic(Reason.NEW_USE, detail, head.source.title)
+
+
+def _diagnose_new_placeholder_uses(head: Render, change: TargetChange) -> Iterator[Diagnostic]:
+    """Report the placeholders on added lines, such as a new `image: ${IMAGE}`."""
+    for new in head.objects:
+        if not new.placeholders:
+            continue
+        old = change.current_objects.get(new.key)
+        old_lines = old.text.split("\n") if old else ()
+        added = "\n".join(set(new.text.split("\n")).difference(old_lines))
+        placeholders = find_placeholders(new.placeholders, added)
+        for supplier in sorted({placeholder.source for placeholder in placeholders}):
+            detail = f"it has a new use of a value from {supplier}, which rules can't see"
+            yield Diagnostic(Reason.NEW_USE, detail, new.title)

@@ -1,0 +1,203 @@
+"""Turn the render problems of a source (a directory, chart or file) into diagnostics.
+
+A *render problem* is a reason why one revision's render is incomplete. Its meaning depends on which
+revisions have it:
+
+    Revision    Example                                   Diagnostic
+    head only   a template gets a syntax error            a new error
+    head only   a new chart can't be downloaded           Unknown
+    both        an encrypted file is edited               Unknown
+    both        an encrypted file stays the same          pre-existing, so only a note
+    base only   a syntax error is fixed                   repaired: the objects show as added
+
+If the renderer could use a *placeholder* for an input that isn't in git, such as a Helm value that
+CI sets, the diagnostic is usually an assumption: the diff is shown, but needs review.
+"""
+
+import posixpath
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER
+from foretell.kubernetes.gitops.diagnostics.certain_errors import is_certain_error
+from foretell.kubernetes.gitops.diagnostics.change import TargetChange
+from foretell.kubernetes.gitops.pairs import SourcePair, list_objects
+from foretell.kubernetes.gitops.problem_changes import (
+    is_repaired,
+    list_new_problems,
+    list_removed_problems,
+)
+from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
+from foretell.kubernetes.sources.problems import (
+    MissingValue,
+    ProblemScope,
+    RenderProblem,
+    ValueOrigin,
+)
+from foretell.kubernetes.sources.specs import DeploySpec
+from foretell.model.diagnostic import Diagnostic
+from foretell.reasons import Reason
+from foretell.text.nested import find_strings, get_field
+from foretell.text.wording import join_with_and
+
+
+def diagnose_render_problems(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
+    """Yield the diagnostics for the problems of the head only, of both, and of the base only."""
+    new_problems = list_new_problems(pair, change.pairs)
+    for problem in new_problems:
+        yield _diagnose_new_problem(problem, pair, change)
+
+    if pair.after:
+        remaining = [problem for problem in pair.after.problems if problem not in new_problems]
+        yield from _diagnose_remaining_problems(remaining, pair, change)
+
+    yield from _diagnose_removed_problems(pair)
+
+
+def _diagnose_new_problem(
+    problem: RenderProblem, pair: SourcePair, change: TargetChange
+) -> Diagnostic:
+    title = pair.source.title
+    if _is_error_of_change(problem, pair, change):
+        is_certain = is_certain_error(problem, pair, assumes_sources=change.assumes_sources)
+        return Diagnostic(Reason.NEW_ERROR, problem.message, title, is_certain=is_certain)
+    if problem.has_placeholder and (problem.missing_input or pair.before is None):
+        return _describe_placeholder(problem, pair)
+    return Diagnostic(_get_reason(problem), problem.message, title, suggestion=problem.suggestion)
+
+
+def _is_error_of_change(problem: RenderProblem, pair: SourcePair, change: TargetChange) -> bool:
+    if problem.missing_input and problem.file in pair.changed_files:
+        return True  # the change deletes a file that is still needed
+    if not problem.is_error:
+        return False
+    return not (_may_come_from_ci(problem, pair) or _uses_guessed_cluster_name(pair, change))
+
+
+def _may_come_from_ci(problem: RenderProblem, pair: SourcePair) -> bool:
+    """Return whether a CI job may supply the missing input, as with `--set image.tag=...`.
+
+    This is assumed only for a new source that neither Flux nor Argo CD deploys, because its job may
+    not be in the repository yet. A value that nothing declares is more likely a typo.
+    """
+    if isinstance(problem.cause, MissingValue) and problem.cause.origin is ValueOrigin.UNKNOWN:
+        return False
+    return problem.has_placeholder and pair.before is None and not pair.source.deployer
+
+
+def _uses_guessed_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
+    """Return whether an ApplicationSet may have put the wrong cluster name into this source.
+
+    The local cluster is called `in-cluster` by default, but a cluster Secret can rename it. If the
+    clusters are unknown, a missing `values-in-cluster.yaml` therefore doesn't prove an error.
+    """
+    deployer = pair.source.deployer
+    if change.knows_clusters or not (deployer and "ApplicationSet/" in deployer.deployers[-1]):
+        return False
+    sources = [get_field(deployer.value, "spec", key) for key in ("source", "sources")]
+    return any(LOCAL_CLUSTER.name in text for text in find_strings(sources))
+
+
+def _diagnose_remaining_problems(
+    problems: Iterable[RenderProblem], pair: SourcePair, change: TargetChange
+) -> Iterator[Diagnostic]:
+    """Report the problems of both revisions, which may hide the effect of the change."""
+    title = pair.source.title
+    reported_checks = set()
+    for problem in problems:
+        if problem.flux_check and not problem.lacks_objects:
+            # The cluster may run a Flux version without this check. One note per check is enough.
+            if problem.flux_check not in reported_checks:
+                reported_checks.add(problem.flux_check)
+                detail = f"Flux would refuse {title} with or without this change: {problem.message}"
+                yield Diagnostic(Reason.NOTE, detail, title, is_preexisting=True)
+        elif problem.is_error and not problem.flux_check and not change.compares_revisions:
+            # The base is a version that was really deployed, so it didn't have this error then.
+            yield Diagnostic(Reason.NEW_ERROR, problem.message, title)
+        elif problem.has_placeholder and problem.file not in pair.changed_files:
+            yield replace(_describe_placeholder(problem, pair), is_preexisting=True)
+        else:
+            prefix = "it fails with or without this change: " if problem.is_error else ""
+            # A mandatory policy rule needs all objects of the source, even unchanged ones (ADR 45).
+            is_preexisting = _is_untouched(problem, pair, change) and not change.has_mandatory_rules
+            yield Diagnostic(
+                _get_reason(problem),
+                prefix + problem.message,
+                title,
+                is_preexisting=is_preexisting,
+                suggestion=problem.suggestion,
+            )
+
+
+def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange) -> bool:
+    """Return whether it's proven that the objects which the problem hides stay the same.
+
+    A wrong True can turn Unknown into "No changes".
+    """
+    if problem.reason is Reason.UNKNOWN_FIELD or not pair.is_affected:
+        # Only the spec matters: it contains the unknown field, or no input file has changed.
+        return pair.has_same_spec
+    if problem.scope is ProblemScope.FINGERPRINT:
+        # The unreadable text is unchanged, or else the problem would count as new.
+        return _has_same_post_processing(pair)
+
+    # The other scopes depend on the spec and on files.
+    if not (change.pairs.tracks_files and pair.has_same_spec):
+        return False
+    if problem.scope is ProblemScope.FILE:
+        return problem.file not in pair.changed_files
+    if problem.scope is ProblemScope.BUILD:
+        # Editing `deployment.yaml` affects only the objects rendered from it. Any other file, such
+        # as a patch or `kustomization.yaml`, may affect the hidden objects too.
+        files = {obj.file for obj in list_objects(pair.renders)}
+        manifests = {file for file in files if posixpath.basename(file) not in KUSTOMIZATION_FILES}
+        return bool(pair.changed_files) and pair.changed_files <= manifests
+    return False
+
+
+def _has_same_post_processing(pair: SourcePair) -> bool:
+    """Return whether both revisions apply the same variables, metadata and namespace."""
+    if not (pair.before and pair.after):
+        return False
+    old, new = pair.before.source.spec, pair.after.source.spec
+    if not (isinstance(old, DeploySpec) and isinstance(new, DeploySpec)):
+        return False
+    has_same_edits = old.variables == new.variables and old.metadata == new.metadata
+    return has_same_edits and old.namespace == new.namespace
+
+
+def _diagnose_removed_problems(pair: SourcePair) -> Iterator[Diagnostic]:
+    """Report the problems of the base only, which leave nothing to compare the head with."""
+    title = pair.source.title
+    problems = list_removed_problems(pair)
+    if is_repaired(pair):
+        error = next(problem.message for problem in problems if problem.is_failure)
+        yield Diagnostic(Reason.REPAIRED, f"it renders again. Before, it failed: {error}", title)
+        return
+
+    for problem in problems:
+        if problem.missing_input:
+            yield _describe_placeholder(problem, pair)
+        elif problem.lacks_objects or not problem.flux_check:  # a Flux check alone hides nothing
+            prefix = "the current side: " if problem.is_error else ""
+            yield Diagnostic(_get_reason(problem), prefix + problem.message, title)
+
+
+def _get_reason(problem: RenderProblem) -> Reason:
+    """Return the reason for a problem that isn't reported as an error of the change."""
+    return Reason.OLD_ERROR if problem.is_error else problem.reason
+
+
+def _describe_placeholder(problem: RenderProblem, pair: SourcePair) -> Diagnostic:
+    """Report that a placeholder was used. All missing Helm values of a source share one text."""
+    title = pair.source.title
+    names = sorted(
+        {str(other.cause) for other in pair.problems if isinstance(other.cause, MissingValue)}
+    )
+    if isinstance(problem.cause, MissingValue) and len(names) > 1:
+        detail = f"the values {join_with_and(names)} aren't in git, so the plan uses placeholders"
+        return Diagnostic(Reason.PLACEHOLDER, detail, title)
+
+    cause = f"{problem.missing_input} isn't in git" if problem.missing_input else problem.message
+    effect = "renders the chart without them" if problem.omits_values else "uses a placeholder"
+    return Diagnostic(Reason.PLACEHOLDER, f"{cause}, so the plan {effect}", title)

@@ -1,0 +1,75 @@
+"""Find the render problems that a change adds or removes.
+
+A *render problem* is a reason why one revision's render of a source (a directory, chart or file) is
+incomplete, such as an encrypted manifest or a chart that fails.
+"""
+
+from collections import Counter
+
+from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs
+from foretell.kubernetes.sources.problems import RenderProblem
+
+
+def list_added_problems(pair: SourcePair) -> list[RenderProblem]:
+    """Return the problems that this source has only in the head."""
+    return _subtract_problems(pair.after, pair.before)
+
+
+def list_removed_problems(pair: SourcePair) -> list[RenderProblem]:
+    """Return the problems that this source has only in the base."""
+    return _subtract_problems(pair.before, pair.after)
+
+
+def list_differing_problems(pair: SourcePair) -> list[RenderProblem]:
+    """Return the problems that this source has in only one of the revisions."""
+    return list_added_problems(pair) + list_removed_problems(pair)
+
+
+def list_new_problems(pair: SourcePair, pairs: SourcePairs) -> list[RenderProblem]:
+    """Return the added problems, except for failed Flux checks that come from another source.
+
+    For example, moving an invalid object to another Kustomization causes no new problem.
+    """
+    added = list_added_problems(pair)
+    if not any(problem.flux_check for problem in added):
+        return added
+
+    old_failures = set[object]()
+    for render in pairs.current:
+        old_failures.update(problem.identity for problem in render.problems if problem.flux_check)
+    return [problem for problem in added if problem.identity not in old_failures]
+
+
+def is_repaired(pair: SourcePair) -> bool:
+    """Return whether the source can't be deployed in the base, but fully renders in the head."""
+    if pair.after is None or pair.after.lacks_objects:
+        return False
+
+    has_failed = False
+    for problem in list_removed_problems(pair):
+        if problem.has_placeholder:
+            continue
+        if problem.is_failure:
+            has_failed = True
+        elif problem.lacks_objects:
+            return False  # a limit of Foretell: these objects may well be deployed
+    return has_failed
+
+
+def _subtract_problems(render: Render | None, other: Render | None) -> list[RenderProblem]:
+    """Return the problems of `render` that have no counterpart in `other`. Repetitions count."""
+    if render is None:
+        return []
+    other_problems = other.problems if other else ()
+    unmatched = Counter(problem.identity for problem in other_problems)
+    # If both revisions fail one of Flux's checks, the cluster probably runs an older Flux that
+    # lacks this check. So all failures of that check are ignored, even those of other objects.
+    ignored_checks = {problem.flux_check for problem in other_problems if problem.flux_check}
+
+    problems = []
+    for problem in render.problems:
+        if unmatched[problem.identity] > 0:
+            unmatched[problem.identity] -= 1
+        elif problem.flux_check not in ignored_checks:
+            problems.append(problem)
+    return problems
