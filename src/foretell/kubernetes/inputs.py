@@ -1,6 +1,14 @@
-"""Find out, without rendering a source, what it reads and which objects it may define.
+"""Find out, without rendering a source, which files it reads and which objects it may define.
 
-See docs/adr/0023-render-only-what-a-commit-can-affect.md.
+A *source* is a directory, chart or file that renders to objects. Most commits affect one of
+hundreds, and rendering all would take minutes. Two cheap tests let a plan skip the rest (ADR 23):
+
+- `InputFinder.run` prepares a render without helm, kustomize or a network, and records the paths
+  that it reads. `overlays/prod` reads `base/deployment.yaml`, so an edit of that file affects it.
+- `InputFinder.select` searches those files for words. A source without the words `web` and `db` is
+  assumed not to define or use the Service `web-db`.
+
+The files come from a pull request, so both run in the sandbox, a child process.
 """
 
 import asyncio
@@ -12,11 +20,11 @@ import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, fields, is_dataclass, replace
+from dataclasses import dataclass, field, fields, is_dataclass
 from functools import cache, cached_property, lru_cache
 from pathlib import Path
 from types import FunctionType
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from foretell.model.digest import digest
 from foretell.system.ids import new_id
@@ -28,22 +36,30 @@ from foretell.system.tree import list_entries
 GIT_CRYPT_HEADER = b"\0GITCRYPT\0"
 T = TypeVar("T")
 Extractor = Callable[[bytes], frozenset[str]]
+
 _MAX_FILE_BYTES = 64 * 1024**2
-_MAX_CACHED_STEPS, _MAX_CACHED_BYTES = 20_000, 64 * 1024**2
+_MAX_CACHED_STEPS = 20_000
+_MAX_CACHED_BYTES = 64 * 1024**2
 _BYTES_PER_PATH = 64
 """The memory that one entry of a set needs. Sets share the paths themselves."""
 _GZIP_MAGIC = b"\x1f\x8b"
+_GZIP_WBITS = zlib.MAX_WBITS | 16  # makes zlib expect a gzip header
 _ONLY_WORDS = bytes(byte if bytes([byte]).isalnum() else ord(" ") for byte in range(256))
+"""A table for `bytes.translate` that turns everything but ASCII letters and digits into spaces."""
 
 
 @dataclass(frozen=True, slots=True)
 class Inputs:
-    """What a source reads in one revision. `paths`, `searched` and `excluded` are as in `Reads`.
+    """The inputs of a source in one revision. Paths are relative to the repository.
 
-    `settings` is the text of the inputs that aren't files, such as inline Helm values.
-    `has_remote_charts` and `has_remote_files` mean that it has more inputs, whose content is
-    unknown. A change in one of the files and directories in `watched` affects the source, although
-    it doesn't read them.
+    Attributes:
+        paths: The files, directories and links that it uses, or needs but doesn't find.
+        searched: The directories in which it also looked for other entries.
+        settings: The inputs that aren't files, such as inline Helm values, as text.
+        has_remote_charts: It also reads a remote chart, whose content is unknown here.
+        has_remote_files: The same for other remote files.
+        watched: Files and directories whose change affects it, although it doesn't read them.
+        excluded: Files and directories that it finds, but leaves out on purpose.
     """
 
     paths: frozenset[str] = frozenset()
@@ -56,13 +72,13 @@ class Inputs:
 
     def __or__(self, other: "Inputs") -> "Inputs":
         return Inputs(
-            _unite(self.paths, other.paths),
-            _unite(self.searched, other.searched),
-            self.settings + other.settings,
-            self.has_remote_charts or other.has_remote_charts,
-            self.has_remote_files or other.has_remote_files,
-            self.watched | other.watched,
-            self.excluded | other.excluded,
+            paths=_unite(self.paths, other.paths),
+            searched=_unite(self.searched, other.searched),
+            settings=self.settings + other.settings,
+            has_remote_charts=self.has_remote_charts or other.has_remote_charts,
+            has_remote_files=self.has_remote_files or other.has_remote_files,
+            watched=self.watched | other.watched,
+            excluded=self.excluded | other.excluded,
         )
 
     def estimate_bytes(self) -> int:
@@ -78,10 +94,111 @@ class Inputs:
 
 
 def _unite(first: frozenset[str], second: frozenset[str]) -> frozenset[str]:
-    """Return one of the sets if possible. A set that many sources share is pickled only once."""
+    """Return the union, reusing an argument if possible, as a shared set is pickled only once."""
     if second <= first:
         return first
     return second if first <= second else first | second
+
+
+class InputFinder:
+    """Records and caches the inputs of sources, for all targets that compare the same revisions.
+
+    A `step` is a module-level function that runs in the sandbox, with picklable arguments.
+
+    Attributes:
+        validates: An API server validates the change, so more sources need to be rendered.
+    """
+
+    def __init__(self, changes: Changes, isolation: Isolation, *, validates: bool = False) -> None:
+        self.changes = changes
+        self.isolation = isolation
+        self.validates = validates
+        self._id = new_id()
+        self._cache = MemoryCache(_MAX_CACHED_STEPS, _MAX_CACHED_BYTES)
+
+    async def run(self, root: Path, step: Callable[..., T], *args: object) -> tuple[Inputs, T]:
+        """Run `step(reads, *args)` in the checkout `root`, and return its inputs and its result."""
+        await asyncio.sleep(0)  # otherwise, a loop over cached results would block the worker
+
+        # The base reuses the head's result, unless the step depends on a path that differs.
+        changes = self.changes
+        if root != changes.head:
+            inputs, result = await self.run(changes.head, step, *args)
+            if not (inputs.are_changed_by(changes) or inputs.searched & changes.directories):
+                return inputs, result
+
+        key = digest("inputs", str(root), encode((step, args)))
+        return await self._cache.get_or_create(
+            key, lambda: self.isolation.run(_record_inputs, root, self._id, step, args)
+        )
+
+    async def compute(self, key: str, step: Callable[..., T], *args: object) -> T:
+        """Return `step(*args)` without recording inputs. The cache `key` must identify `args`."""
+        key = digest("step", encode(step), key)
+        return await self._cache.get_or_create(key, lambda: self.isolation.run(step, *args))
+
+    async def select(
+        self, root: Path, sources: Mapping[str, Inputs], matches: Callable[["TokenIndex"], bool]
+    ) -> list[str]:
+        """Return the keys of the sources whose words match. `matches` runs in the sandbox."""
+        if not sources:
+            return []
+        return await self.isolation.run(_select_sources, root, self._id, sources, matches)
+
+    async def list_charts(self) -> frozenset[str]:
+        """Return the last segment of each path that may be a chart in the base or the head."""
+        changes = self.changes
+        return await self.compute("the change", _list_chart_names, changes.head, changes.files)
+
+    async def find_files(self, root: Path, paths: Iterable[str]) -> Inputs:
+        """Return the inputs that consist of these files, which may not exist."""
+        inputs = Inputs()
+        for path in paths:
+            file_inputs, _ = await self.run(root, Reads.add, path)
+            inputs |= file_inputs
+        return inputs
+
+
+class TokenIndex:
+    """Searches the files and settings of one source, to predict what its objects may contain."""
+
+    def __init__(self, inputs: Inputs, checkout: "_Checkout") -> None:
+        self.inputs = inputs
+        self._checkout = checkout
+        self._extracts: dict[Extractor, frozenset[str]] = {}
+        self._has_word = cache(self._find_word)
+
+    @cached_property
+    def _settings(self) -> bytes:
+        """The settings with line breaks and quotes unescaped, so that embedded YAML matches."""
+        return self.inputs.settings.replace("\\n", "\n").replace('\\"', '"').encode()
+
+    @cached_property
+    def _words_of_settings(self) -> bytes:
+        return _join_words(self._settings)
+
+    def mentions(self, *names: str) -> bool:
+        """Return whether each word of `names` occurs somewhere: `web` and `db` for `web-db`."""
+        words = " ".join(names).encode(errors="replace").translate(_ONLY_WORDS).split()
+        return all(map(self._has_word, words))
+
+    def _find_word(self, word: bytes) -> bool:
+        is_in_settings = _pad(word) in self._words_of_settings
+        return is_in_settings or self._checkout.has_any(self.inputs.paths, word)
+
+    def has_match(self, pattern: re.Pattern[bytes], file_names: tuple[str, ...] = ()) -> bool:
+        """Search the settings and the files. `file_names` limits the files to these endings."""
+        paths = self.inputs.paths
+        if file_names:
+            paths = self._checkout.select_by_name(paths, file_names)
+        return bool(pattern.search(self._settings)) or self._checkout.has_any(paths, pattern)
+
+    def extract(self, find: Extractor) -> frozenset[str]:
+        """Return the union of the results of `find` for the settings and for each file."""
+        if find not in self._extracts:
+            in_files = (self._checkout.extract(path, find) for path in self.inputs.paths)
+            self._extracts[find] = find(self._settings).union(*in_files)
+        return self._extracts[find]
 
 
 class _Checkout(FrozenCheckout):
@@ -91,7 +208,9 @@ class _Checkout(FrozenCheckout):
         super().__init__(root)
         self.extract = cache(lambda path, find: find(read_input(root, path)))
         self._read_words = cache(lambda path: _join_words(read_input(root, path)))
-        self.select_by_name = lru_cache(64)(_select_by_name)
+        self.select_by_name = lru_cache(maxsize=64)(_select_by_name)
+
+        # By word or pattern: the files searched so far, and those of them that contain it.
         self._searched = defaultdict[object, set[str]](set)
         self._matching = defaultdict[object, set[str]](set)
 
@@ -109,7 +228,7 @@ class _Checkout(FrozenCheckout):
 
     def _has(self, path: str, needle: bytes | re.Pattern[bytes]) -> bool:
         if isinstance(needle, bytes):
-            return b" %b " % needle in self._read_words(path)
+            return _pad(needle) in self._read_words(path)
         return bool(needle.search(read_input(self.root, path)))
 
 
@@ -117,103 +236,47 @@ def _select_by_name(paths: frozenset[str], endings: tuple[str, ...]) -> frozense
     return frozenset(path for path in paths if path.endswith(endings))
 
 
-class TokenIndex:
-    """The words in the `inputs` of a source. Its objects are made of them."""
-
-    def __init__(self, inputs: Inputs, checkout: _Checkout) -> None:
-        self.inputs, self._checkout = inputs, checkout
-        self._extracts: dict[Extractor, frozenset[str]] = {}
-        self._has_word = cache(self._find_word)
-
-    @cached_property
-    def _settings(self) -> bytes:
-        """The settings, with the texts in them as they are written."""
-        return self.inputs.settings.replace("\\n", "\n").replace('\\"', '"').encode()
-
-    @cached_property
-    def _words_of_settings(self) -> bytes:
-        return _join_words(self._settings)
-
-    def mentions(self, *names: str) -> bool:
-        """Return whether each word of `names` occurs somewhere: `web` and `db` for `web-db`."""
-        words = " ".join(names).encode(errors="replace").translate(_ONLY_WORDS).split()
-        return all(map(self._has_word, words))
-
-    def _find_word(self, word: bytes) -> bool:
-        is_in_settings = b" %b " % word in self._words_of_settings
-        return is_in_settings or self._checkout.has_any(self.inputs.paths, word)
-
-    def has_match(self, pattern: re.Pattern[bytes], file_names: tuple[str, ...] = ()) -> bool:
-        """Return whether the settings, or a file whose name ends like this, match the pattern."""
-        paths = self.inputs.paths
-        if file_names:
-            paths = self._checkout.select_by_name(paths, file_names)
-        return bool(pattern.search(self._settings)) or self._checkout.has_any(paths, pattern)
-
-    def extract(self, find: Extractor) -> frozenset[str]:
-        """Return all that a function finds in the settings and in the files."""
-        if find not in self._extracts:
-            in_files = (self._checkout.extract(path, find) for path in self.inputs.paths)
-            self._extracts[find] = find(self._settings).union(*in_files)
-        return self._extracts[find]
+def _join_words(text: bytes) -> bytes:
+    """Return the distinct words of a text, each with a space before and after it."""
+    return _pad(b" ".join(set(text.translate(_ONLY_WORDS).split())))
 
 
-class InputFinder:
-    """Records what the sources of two revisions read, once for all targets.
+def _pad(word: bytes) -> bytes:
+    """Add spaces around a word, so that a search for `web` doesn't find `webhook`."""
+    return b" %b " % word
 
-    `validates` says whether an API server validates the change, which needs more sources.
+
+def read_input(root: Path, path: str) -> bytes:
+    """Return a file's searchable content, which is empty for links and binary or missing files.
+
+    A gzip file, such as a packed chart, is decompressed. The result is cut at `_MAX_FILE_BYTES`.
     """
+    file = f"{root}/{path}"
+    if not os.path.isfile(file) or os.path.islink(file):
+        return b""
+    with open(file, "rb") as stream:
+        content = stream.read(min(os.path.getsize(file), _MAX_FILE_BYTES))
 
-    def __init__(self, changes: Changes, isolation: Isolation, *, validates: bool = False) -> None:
-        self.changes, self.isolation, self.validates = changes, isolation, validates
-        self._id = new_id()
-        self._cache = MemoryCache(_MAX_CACHED_STEPS, _MAX_CACHED_BYTES)
-
-    async def run(self, root: Path, step: Callable[..., T], *args: object) -> tuple[Inputs, T]:
-        """Return what `step(reads, *args)` reads in the base or the head, and its result."""
-        await asyncio.sleep(0)  # otherwise, a loop over cached results would block the worker
-        changes = self.changes
-        if root != changes.head:
-            inputs, result = await self.run(changes.head, step, *args)
-            if not (inputs.are_changed_by(changes) or inputs.searched & changes.directories):
-                return inputs, result  # in the base, the step would read the same
-        key = digest("inputs", str(root), encode((step, args)))
-        return await self._cache.get_or_create(
-            key, lambda: self.isolation.run(_record_inputs, root, self._id, step, args)
-        )
-
-    async def compute(self, key: str, step: Callable[..., T], *args: object) -> T:
-        """Return the result of a step, without its reads. `key` stands for its arguments."""
-        key = digest("step", encode(step), key)
-        return await self._cache.get_or_create(key, lambda: self.isolation.run(step, *args))
-
-    async def select(
-        self, root: Path, sources: Mapping[str, Inputs], matches: Callable[[TokenIndex], bool]
-    ) -> list[str]:
-        """Return the keys of the sources whose words match. `matches` runs in the sandbox."""
-        if not sources:
-            return []
-        return await self.isolation.run(_select_sources, root, self._id, sources, matches)
-
-    async def list_charts(self) -> frozenset[str]:
-        """Return the last segment of each path that may be a chart in the base or the head."""
-        changes = self.changes
-        return await self.compute("the change", _list_chart_names, changes.head, changes.files)
-
-    async def find_files(self, root: Path, paths: Iterable[str]) -> Inputs:
-        """Return the inputs that consist of these files, which may not exist."""
-        inputs = Inputs()
-        for path in paths:
-            inputs |= (await self.run(root, Reads.add, path))[0]
-        return inputs
+    if content.startswith(_GZIP_MAGIC):
+        with suppress(zlib.error):
+            return zlib.decompressobj(_GZIP_WBITS).decompress(content, _MAX_FILE_BYTES)
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return content.replace(b"\0", b"")  # enough to find ASCII words
+    return b"" if b"\0" in content else content
 
 
 def encode(value: object) -> str:
-    """Return a text that is equal for equal JSON values and dataclasses. 1 differs from true."""
-    return json.dumps(value, sort_keys=True, ensure_ascii=True, default=_list_fields)
+    """Serialize JSON values, dataclasses and functions, for comparisons and cache keys.
+
+    Unlike `==`, this distinguishes 1 from True:
+
+    >>> encode({"b": 1, "a": True})
+    '{"a": true, "b": 1}'
+    """
+    return json.dumps(value, sort_keys=True, ensure_ascii=True, default=_make_serializable)
 
 
-def _list_fields(value: Any) -> object:
+def _make_serializable(value: object) -> object:
     if isinstance(value, FunctionType):
         return value.__module__, value.__qualname__
     if not is_dataclass(value):
@@ -222,13 +285,16 @@ def _list_fields(value: Any) -> object:
 
 
 def _list_chart_names(head: Path, changed_files: Iterable[str]) -> frozenset[str]:
-    """Links, submodules and deleted files count too, because they may stand for a chart."""
+    """Return the names of chart directories and archives: `web` for `charts/web/Chart.yaml`.
+
+    Links, submodules and deleted files count too, because they may stand for a chart.
+    """
     names = set()
     for path in {*list_entries(head, ""), *changed_files}:
-        *directories, name = "", *path.split("/")
+        directory, name = os.path.split(path)
         file = f"{head}/{path}"
         if name == "Chart.yaml":
-            names.add(directories[-1])
+            names.add(os.path.basename(directory))
         elif name.endswith((".tgz", ".gz")) or os.path.islink(file) or not os.path.isfile(file):
             names.add(name)
     return frozenset(names)
@@ -236,7 +302,10 @@ def _list_chart_names(head: Path, changed_files: Iterable[str]) -> frozenset[str
 
 @lru_cache(maxsize=4)
 def _open_checkout(root: Path, finder_id: str) -> _Checkout:
-    """Return the checkout that all steps of one finder share, in this process."""
+    """Return the checkout that all steps of one finder share in this sandbox process.
+
+    `finder_id` is only a cache key. It keeps a later finder from getting stale file contents.
+    """
     return _Checkout(root.resolve())
 
 
@@ -245,8 +314,10 @@ def _record_inputs(
 ) -> tuple[Inputs, T]:
     reads = Reads(_open_checkout(root, finder_id))
     result = step(reads, *args)
-    inputs = Inputs(frozenset(reads.paths), frozenset(reads.searched))
-    return replace(inputs, excluded=frozenset(reads.excluded)), result
+    inputs = Inputs(
+        frozenset(reads.paths), frozenset(reads.searched), excluded=frozenset(reads.excluded)
+    )
+    return inputs, result
 
 
 def _select_sources(
@@ -254,23 +325,3 @@ def _select_sources(
 ) -> list[str]:
     checkout = _open_checkout(root, finder_id)
     return [key for key, inputs in sources.items() if matches(TokenIndex(inputs, checkout))]
-
-
-def read_input(root: Path, path: str) -> bytes:
-    """Return the content of a recorded path, unpacked. It's empty unless that has text."""
-    file = f"{root}/{path}"
-    if not os.path.isfile(file) or os.path.islink(file):
-        return b""
-    with open(file, "rb") as stream:
-        content = stream.read(min(os.path.getsize(file), _MAX_FILE_BYTES))
-    if content.startswith(_GZIP_MAGIC):
-        with suppress(zlib.error):
-            return zlib.decompressobj(zlib.MAX_WBITS | 16).decompress(content, _MAX_FILE_BYTES)
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return content.replace(b"\0", b"")
-    return b"" if b"\0" in content else content
-
-
-def _join_words(text: bytes) -> bytes:
-    """Return each word of a text, between spaces."""
-    return b" %b " % b" ".join(set(text.translate(_ONLY_WORDS).split()))

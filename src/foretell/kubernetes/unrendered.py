@@ -1,20 +1,19 @@
-"""Show how the inputs of a source change, if the source itself can't be rendered."""
+"""Show how the inputs of a chart or directory change, if it can't be rendered.
+
+If a chart can't be downloaded, the result is Unknown, but the diff of `values-prod.yaml` still
+helps the reviewer. Without a render, there is no proof of which values end up in a Secret. So the
+diff has no context lines, values that look secret are masked, and a file such as `.env` or
+`secrets.yaml` is only reported as changed.
+"""
 
 import posixpath
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
-from foretell.errors import (
-    AgentError,
-    AgentRejected,
-    AgentUnavailable,
-    InvalidRequest,
-    MachineFailure,
-    VersionNotFound,
-)
+from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.diff import collect_secrets
 from foretell.model.result import UNRENDERED, KindResult
 from foretell.secrets.change_notes import annotate_changes
@@ -32,95 +31,89 @@ _MAX_FILES = 50
 _MAX_FILE_BYTES = 256 * 1024
 _SYNTAX_ERROR = re.compile(r"line (\d++): invalid YAML")
 _SECRET_KIND = re.compile(r"""(?i)\bkind["']?\s*[:=]\s*["']?Secret\b|\bsecret\.new\b""")
+"""Matches `kind: Secret` in a template, or a call of `secret.new`."""
 _KEY_FILE = re.compile(
     r"""(?:^|[./_-])
     (?: env | envrc | key | pem | htpasswd | netrc | npmrc | pgpass | dockerconfigjson | kubeconfig
       | id_(?:rsa|ecdsa|ed25519) ) (?:$|\.(?!ya?ml))""",
     re.VERBOSE,
 )
+"""Matches `.env`, `.env.prod` and `tls.key`, but not `env.yaml`."""
 _SECRETS_PATH = re.compile(r"(?:^|(?<!external)(?<!sealed)[./_-])(?:secrets?|credentials)[./]")
-"""In a file such as `secrets.yaml` or `secrets/db`, a value with any name may be secret."""
+"""Matches `secrets.yaml` and `secrets/db`, but not `external-secrets/` or `sealed-secrets/`."""
 _GENERATED_SECRETS: SensitiveFlags = {"secretGenerator": {"*": {"literals": {"*": True}}}}
-_POSITION = re.compile(
-    r"(?<=line )\d+|(?<=column )\d+|(?<=document )\d+|(?<=/tmp)\w{8}\b| at [0-9a-f]{12,}\b"
-    r"|(?:(?<=\.yaml)|(?<=\.yml)|(?<=\.tpl)|(?<=\.txt)|(?<=sonnet)):\d[\d:-]*"
-)
-
-
-def strip_positions(message: str) -> str:
-    """Remove line numbers, commits and temporary names, which may differ between equal errors."""
-    return _POSITION.sub("", message)
-
-
-def describe_fetch_error(error: AgentError, name: str) -> str:
-    """Return why the source `name` is missing.
-
-    A missing version and a failure of the machine are reraised: they're errors, not unknown.
-    """
-    if isinstance(error, VersionNotFound | MachineFailure):
-        raise error
-    message = error.message.partition("\n")[0]
-    if isinstance(error, AgentUnavailable):
-        # Keep only the cause, so that reports merge the failures of one host.
-        return f"cannot fetch {name}: {message.rpartition(': ')[2]}"
-    return message
 
 
 @dataclass(frozen=True, slots=True)
 class ChangedInputs:
-    """The changed inputs of the sources that couldn't be rendered. Pairs are (current, proposed).
+    """The changed inputs of the charts and directories that couldn't be rendered.
 
-    `files` are paths in the checkouts `roots`. `settings` has the other inputs, by title.
-    `secrets` are known to be secret, and `values` and the manifests `related` have more. If a
-    source `generates_secrets` with Kustomize, any file but a manifest may hold a Secret's value.
+    Attributes:
+        roots: The checkouts of the base and the head. It may be empty if there are no `files`.
+        files: Paths in those checkouts.
+        settings: The old and new value of each input that isn't a file, by its name in the diff.
+        names: The patterns of secret keys, such as `password`.
+        secrets: Values that are already known to be secret.
+        values: Helm values and Flux variables, to collect more secrets from.
+        related: The YAML of rendered Secrets, to collect more secrets from.
+        generates_secrets: A Kustomize `secretGenerator` may read any file that isn't a manifest.
     """
 
     roots: Sequence[Path]
     files: Collection[str]
-    settings: Mapping[str, Sequence[Mapping[str, Any]]] = field(repr=False)
+    settings: Mapping[str, tuple[Mapping[str, Any], Mapping[str, Any]]] = field(repr=False)
     names: SecretNames
     secrets: Collection[str] = field(repr=False)
-    values: Any = field(default=None, repr=False)
+    values: Sequence[Mapping[str, Any]] | None = field(default=None, repr=False)
     related: str = field(default="", repr=False)
     generates_secrets: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class _File:
-    """One side of an input. `content` is a list of YAML documents, or else its text."""
+    """An input in one revision.
+
+    Attributes:
+        content: Its YAML documents if all are maps, or else its text. A missing file has `[]`.
+        is_shown: False if it's unreadable, or may have secrets that masking would miss.
+        invalid_line: The line of the syntax error in a YAML file that isn't a template.
+    """
 
     content: list[Any] | str = field(repr=False)
     is_shown: bool = True
-    invalid_line: str = ""
-    """The line of the syntax error in a YAML file that isn't a template."""
+    invalid_line: int | None = None
 
     @property
     def flags(self) -> SensitiveFlags:
+        """The fields that are secret whatever their name or value."""
         return {"*": _GENERATED_SECRETS} if isinstance(self.content, list) else None
 
 
-def list_input_secrets(inputs: ChangedInputs) -> frozenset[str]:
-    """Return the values in the inputs that a successful render might have shown to be secret."""
-    sides = _read_inputs(inputs)
-    known = _collect_secrets(inputs, sides).list_values()
-    pairs = [(before.content, after.content) for before, after in sides.values()]
-    related = inputs.values, _parse_maps("related.yaml", inputs.related)[0]
-    return frozenset(find_input_secrets(pairs, list(related), known))
+class _FilePair(NamedTuple):
+    old: _File
+    new: _File
+
+
+class _ParsedYaml(NamedTuple):
+    maps: list[Any]
+    invalid_line: int | None = None
 
 
 def diff_inputs(inputs: ChangedInputs) -> KindResult:
-    """Return an unknown result with the masked diff of the inputs.
+    """Return an Unknown result with the masked diff of the inputs."""
+    files = _read_inputs(inputs)
+    secrets = _collect_known_secrets(inputs, files)
+    secrets.collect(list(list_input_secrets(inputs)), flags=True)  # the whole list is secret
 
-    It has no lines of context, because an unchanged value may be secret too.
-    """
-    paths, sides = sorted(inputs.files), _read_inputs(inputs)
-    secrets = _collect_secrets(inputs, sides)
-    secrets.collect(list(list_input_secrets(inputs)), True)
-    compared = [
-        _diff_file(secrets, secrets.mask_title(name), *files) for name, files in sides.items()
-    ]
-    diffs = [diff for diff, _ in compared]
-    diffs += (_make_note(secrets.mask_title(path)) for path in paths[_MAX_FILES:])
+    diffs = []
+    field_changes: list[FieldChange] = []
+    for name, (old, new) in files.items():
+        diff, changes = _diff_file(secrets, secrets.mask_title(name), old, new)
+        diffs.append(diff)
+        field_changes += changes
+
+    unread_paths = sorted(inputs.files)[_MAX_FILES:]
+    diffs += [_make_note(secrets.mask_title(path)) for path in unread_paths]
     return KindResult(
         UNRENDERED,
         current="",
@@ -129,29 +122,38 @@ def diff_inputs(inputs: ChangedInputs) -> KindResult:
         diff="".join(diff.text for diff in diffs) or None,
         additions=sum(diff.additions for diff in diffs),
         deletions=sum(diff.deletions for diff in diffs),
-        fields=tuple(field for _, fields in compared for field in fields),
+        fields=tuple(field_changes),
     )
 
 
-def _read_inputs(inputs: ChangedInputs) -> dict[str, list[_File]]:
-    """Return both sides of each input, by its name."""
-    sides = {
-        path: [_read_file(root, path, inputs) for root in inputs.roots]
-        for path in sorted(inputs.files)[:_MAX_FILES]
-    }
-    for title, pair in inputs.settings.items():
-        sides[title] = [_File([settings] if settings else []) for settings in pair]
-    return sides
+def list_input_secrets(inputs: ChangedInputs) -> frozenset[str]:
+    """Return the values in the inputs that a successful render might have shown to be secret."""
+    files = _read_inputs(inputs)
+    known = _collect_known_secrets(inputs, files).list_values()
+    contents = [(old.content, new.content) for old, new in files.values()]
+    related = [inputs.values, _parse_yaml(inputs.related).maps]
+    return frozenset(find_input_secrets(contents, related, known))
 
 
-def _collect_secrets(inputs: ChangedInputs, sides: Mapping[str, Sequence[_File]]) -> Secrets:
+def _read_inputs(inputs: ChangedInputs) -> dict[str, _FilePair]:
+    files = {}
+    for path in sorted(inputs.files)[:_MAX_FILES]:
+        base, head = inputs.roots
+        files[path] = _FilePair(_read_file(base, path, inputs), _read_file(head, path, inputs))
+    for name, (old, new) in inputs.settings.items():
+        files[name] = _FilePair(_File([old] if old else []), _File([new] if new else []))
+    return files
+
+
+def _collect_known_secrets(inputs: ChangedInputs, files: Mapping[str, _FilePair]) -> Secrets:
     secrets = Secrets(inputs.names, inputs.secrets)
     secrets.add_object_names(name for path in inputs.files for name in path.split("/"))
     secrets.set_inputs(inputs.values)
     secrets.collect(inputs.values)
     collect_secrets(inputs.related, secrets)
-    for file in (file for files in sides.values() for file in files):
-        secrets.collect(file.content, file.flags)
+    for pair in files.values():
+        for file in pair:
+            secrets.collect(file.content, file.flags)
     return secrets
 
 
@@ -165,48 +167,65 @@ def _read_file(root: Path, path: str, inputs: ChangedInputs) -> _File:
         text = file.read_text(encoding="utf-8")
     except (AgentRejected, UnicodeDecodeError):
         return _File("", is_shown=False)
-    has_only_secrets = inputs.generates_secrets or bool(_SECRETS_PATH.search(path))
-    maps, invalid_line = _parse_maps(path, text)
-    if maps:
-        are_manifests = all(item.keys() & {"metadata", "secretGenerator"} for item in maps)
-        return _File(maps, is_shown=are_manifests or not has_only_secrets)
-    # In other text, masking finds only the values that have a secret's name or format.
-    may_be_secret = _SECRET_KIND.search(text) or _KEY_FILE.search(path)
-    has_secret_name = any(map(inputs.names.is_secret, posixpath.basename(path).split(".")))
-    return _File(text, not (may_be_secret or has_secret_name or has_only_secrets), invalid_line)
+
+    any_value_may_be_secret = inputs.generates_secrets or bool(_SECRETS_PATH.search(path))
+    parsed = _parse_yaml(text) if path.endswith((".yaml", ".yml", ".json")) else _ParsedYaml([])
+    if parsed.maps:
+        # In a manifest or a kustomization, the structure shows which fields to mask.
+        are_manifests = all("metadata" in doc or "secretGenerator" in doc for doc in parsed.maps)
+        return _File(parsed.maps, is_shown=are_manifests or not any_value_may_be_secret)
+
+    # In plain text, masking finds only the values that have a secret's name or format. So any sign
+    # of a secret hides the whole file.
+    may_have_secrets = (
+        any_value_may_be_secret
+        or _SECRET_KIND.search(text)
+        or _KEY_FILE.search(path)
+        or any(map(inputs.names.is_secret, posixpath.basename(path).split(".")))
+    )
+    return _File(text, is_shown=not may_have_secrets, invalid_line=parsed.invalid_line)
 
 
-def _parse_maps(path: str, text: str) -> tuple[list[Any], str]:
-    """Return the documents if all of them are maps, and the line of a syntax error."""
-    if not path.endswith((".yaml", ".yml", ".json")):
-        return [], ""
+def _parse_yaml(text: str) -> _ParsedYaml:
+    """Return the documents if all of them are maps, and otherwise none."""
     try:
         values = [document.value for document in load_documents(text, source="")]
     except InvalidRequest as error:
         match = _SYNTAX_ERROR.search(error.message)
-        return [], match[1] if match and "{{" not in text else ""
-    return values if all(isinstance(value, dict) for value in values) else [], ""
+        is_template = "{{" in text
+        return _ParsedYaml([], invalid_line=int(match[1]) if match and not is_template else None)
+    return _ParsedYaml(values if all(isinstance(value, dict) for value in values) else [])
 
 
 def _diff_file(
-    secrets: Secrets, name: str, before: _File, after: _File
+    secrets: Secrets, name: str, old_file: _File, new_file: _File
 ) -> tuple[TextDiff, Sequence[FieldChange]]:
-    """Return the masked diff, and if both sides have YAML, its fields below `name`."""
-    if after.invalid_line and before.content and isinstance(before.content, list):
-        # One side would be formatted and the other not, so that nearly every line would differ.
-        return _make_note(name, f"line {after.invalid_line} isn't valid YAML"), ()
-    if not (before.is_shown and after.is_shown):
+    """Return the masked diff, and for YAML also the changed fields, with `name` as their root."""
+    if new_file.invalid_line is not None and _has_documents(old_file.content):
+        # Only the old file would be reformatted, so that nearly every line would differ.
+        return _make_note(name, f"line {new_file.invalid_line} isn't valid YAML"), ()
+    if not (old_file.is_shown and new_file.is_shown):
         return _make_note(name), ()
-    old, new = (secrets.mask_manifest(file.content, file.flags) for file in (before, after))
-    new = annotate_changes(secrets, before.content, after.content, old, new)
+
+    old = secrets.mask_manifest(old_file.content, old_file.flags)
+    new = secrets.mask_manifest(new_file.content, new_file.flags)
+    new = annotate_changes(secrets, old_file.content, new_file.content, old, new)
+    are_both_yaml = _has_documents(old) and _has_documents(new)
+
+    # There are no context lines, because an unchanged value may be secret too. Instead, each hunk's
+    # header gets the path of its field.
     located: Sequence[FieldChange] = ()
-    if all(isinstance(side, list) and len(side) == 1 for side in (old, new)):
-        # Without context, only the path in a hunk's header says where a line is.
+    if are_both_yaml and len(old) == len(new) == 1:
         located = find_field_changes(Writer().locate(old[0]), Writer().locate(new[0]))
     diff = diff_texts(_to_text(old), _to_text(new), names=(name, name), context=0, fields=located)
-    if not all(side and isinstance(side, list) for side in (old, new)):
+
+    if not are_both_yaml:
         return diff, ()
     return diff, find_field_changes(LocatedValue({name: old}), LocatedValue({name: new}))
+
+
+def _has_documents(content: list[Any] | str) -> bool:
+    return isinstance(content, list) and bool(content)
 
 
 def _make_note(name: str, reason: str = "the content isn't shown") -> TextDiff:

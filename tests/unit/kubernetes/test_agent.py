@@ -8,7 +8,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.kubernetes.agent.compare import compare_manifests
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests
-from foretell.kubernetes.unrendered import strip_positions
+from foretell.kubernetes.sources.error_messages import strip_positions
 from foretell.model.change import Action
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.testing.agents import agent_tools

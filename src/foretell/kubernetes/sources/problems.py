@@ -16,7 +16,7 @@ from enum import StrEnum
 from typing import Any, Self
 
 from foretell.errors import ForetellError, NotRenderable
-from foretell.kubernetes.unrendered import strip_positions
+from foretell.kubernetes.sources.error_messages import strip_positions
 from foretell.reasons import Reason
 
 _HELM_FAILURE_PREFIX = re.compile(r"execution error at \([^()]*+\): ")

@@ -27,6 +27,7 @@ from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.artifacts import IGNORE_FILE, copy_with_includes
 from foretell.kubernetes.sources.config import ROOT_KEYS, DirectoryConfig
+from foretell.kubernetes.sources.error_messages import describe_fetch_error
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -50,7 +51,6 @@ from foretell.kubernetes.sources.specs import (
     SourceSpec,
     find_includes,
 )
-from foretell.kubernetes.unrendered import describe_fetch_error
 from foretell.model.context import Checkout
 from foretell.model.digest import digest
 from foretell.model.evidence import RemoteVersion
