@@ -2,7 +2,7 @@
 
 import pytest
 
-from foretell.kubernetes import agent
+from foretell.kubernetes.diff.comparison import compare
 from foretell.model.result import Done
 from tests.support.canary import assert_absent
 from tests.support.git import Files
@@ -87,7 +87,7 @@ async def test_an_application_does_not_parse_the_objects_of_others(
     planner: Planner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     related: list[str] = []
-    monkeypatch.setattr(agent, "collect_secrets", lambda text, *_: related.append(text))
+    monkeypatch.setattr(compare, "collect_secrets", lambda text, *_: related.append(text))
     names = [f"app{number}" for number in range(5)]
     root = "".join(application(name, path=name) for name in names)
     edits = {f"{name}/a.yaml": manifest("Secret", name, stringData={"a": CANARY}) for name in names}
