@@ -2,7 +2,7 @@
 
 import pytest
 
-from foretell.kubernetes.diff.comparison import compare
+from foretell.kubernetes.agent import compare
 from foretell.model.result import Done
 from tests.support.canary import assert_absent
 from tests.support.git import Files
