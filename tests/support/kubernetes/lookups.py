@@ -10,9 +10,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Transition
+from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
+from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.gitops.walk.word_search import has_any_lookup_key
 from foretell.kubernetes.inputs import Inputs, TokenIndex, _Checkout
 

@@ -1,5 +1,13 @@
-"""Find out whether a change will deploy, and what it will break.
+"""Predict whether a change will deploy, and what it will break (ADR 33).
 
-Start with `collect_findings` in `collect.py`. It takes the compared objects of one cluster
-(`cluster.py`), and runs the checks that `table.py` lists.
+A *finding* is a predicted failure or risk, such as a Service that loses its pods. There are two
+entry points:
+
+- `collect_findings` in `collect.py` checks the compared objects of one cluster. It runs the checks
+  that `table.py` lists, and lets a private API server try the change (`validation/`).
+- `list_lookup_keys` in `lookup_keys.py` runs earlier. It describes the unchanged objects that the
+  checks will read, so that the plan renders them too.
+
+Start reading at `collect.py`. The input of a check is in `transition.py` and `cluster.py`. Most
+other modules hold the checks for one subject, such as `ports.py`.
 """

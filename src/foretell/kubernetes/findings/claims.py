@@ -2,11 +2,12 @@
 
 from collections.abc import Iterator
 
-from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding, Transition
+from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import Link, list_links
 from foretell.kubernetes.findings.pods import DEPLOYMENT, STATEFUL_SET
 from foretell.kubernetes.findings.renames import find_successor
 from foretell.kubernetes.findings.rollouts import list_changed_templates, rolls_gradually
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field, get_maps
 

@@ -6,8 +6,9 @@ from dataclasses import dataclass, field, replace
 from msgspec import structs
 
 from foretell.errors import InvalidRequest, Unavailable
-from foretell.kubernetes.findings.cluster import ClusterInput, Transition
+from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
+from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.catalog import list_types_without_crd, make_crds
 from foretell.kubernetes.findings.validation.dry_run import DryRun, Validation
 from foretell.kubernetes.findings.validation.selection import (

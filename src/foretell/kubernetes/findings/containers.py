@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.secret_values import decode_secret_value
-from foretell.kubernetes.findings.cluster import Address, ClusterState, RawFinding, Transition
+from foretell.kubernetes.findings.cluster import Address, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import LinkVerb, list_links, list_parts
 from foretell.kubernetes.findings.operators import may_get_more_keys
 from foretell.kubernetes.findings.pods import (
@@ -24,6 +24,7 @@ from foretell.kubernetes.findings.pods import (
     list_moved_ports,
     read_protocol,
 )
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import FieldPath, find_strings, get_field, get_map, get_maps
 

@@ -15,10 +15,10 @@ from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
     RawFinding,
-    Transition,
     join_objects,
 )
 from foretell.kubernetes.findings.pods import POD_PATHS, list_moved_ports
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import find_strings, get_map, get_maps
 

@@ -10,13 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings import operators
-from foretell.kubernetes.findings.cluster import (
-    Address,
-    ClusterObject,
-    ClusterState,
-    RawFinding,
-    Transition,
-)
+from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import (
     CRD_PROVIDER,
     MIDDLEWARES,
@@ -28,6 +22,7 @@ from foretell.kubernetes.findings.links import (
 )
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.renames import is_typo
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 
 LOCAL_KINDS = frozenset(

@@ -13,9 +13,10 @@ An unset namespace ("") may be any namespace.
 from collections.abc import Collection, Iterable
 
 from foretell.kubernetes.diff.identity import GroupKind
-from foretell.kubernetes.findings.cluster import Address, ClusterObject, Transition
+from foretell.kubernetes.findings.cluster import Address, ClusterObject
 from foretell.kubernetes.findings.links import LINKING_KINDS
 from foretell.kubernetes.findings.pods import is_unresolved
+from foretell.kubernetes.findings.transition import Transition
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
 
 _SECRET_GENERATOR_SUFFIXES = ("Secret", "Certificate", "OnePasswordItem")

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from foretell.kubernetes.diff.identity import CRD, GroupKind, KubeObject, read_crd_scopes
 from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, split_crds_directory
 from foretell.kubernetes.findings import operators
-from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition
+from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.links import (
     Link,
     LinkVerb,
@@ -23,6 +23,7 @@ from foretell.kubernetes.findings.links import (
     list_links,
     list_parts,
 )
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field
 

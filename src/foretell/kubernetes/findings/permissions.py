@@ -11,16 +11,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice, product
 from typing import NamedTuple
 
-from foretell.kubernetes.findings.cluster import (
-    Address,
-    ClusterObject,
-    ClusterState,
-    RawFinding,
-    Transition,
-)
+from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import list_links
 from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved, list_images
 from foretell.kubernetes.findings.renames import find_renamed, is_typo
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import find_strings, get_map, get_maps
 from foretell.text.wording import join_names

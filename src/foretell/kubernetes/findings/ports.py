@@ -8,7 +8,7 @@ listen on a number that it doesn't declare, so a finding about a number needs mo
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition, join_objects
+from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, join_objects
 from foretell.kubernetes.findings.links import list_parts
 from foretell.kubernetes.findings.pods import (
     is_unresolved,
@@ -25,6 +25,7 @@ from foretell.kubernetes.findings.selectors import (
     list_monitored,
     takes_over_traffic,
 )
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import find_by_pointer, get_at, get_maps
 

@@ -5,15 +5,10 @@ Sources: the Kubernetes docs, "RBAC Good Practices" and "Pod Security Standards"
 
 from collections.abc import Iterator
 
-from foretell.kubernetes.findings.cluster import (
-    Address,
-    ClusterObject,
-    ClusterState,
-    RawFinding,
-    Transition,
-)
+from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.permissions import list_grants
 from foretell.kubernetes.findings.pods import list_containers
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import FieldPath, find_strings, get_field, get_map, get_maps
 from foretell.text.wording import join_names

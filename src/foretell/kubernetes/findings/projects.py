@@ -16,11 +16,11 @@ from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
     RawFinding,
-    Transition,
     join_objects,
     read_related_objects,
 )
 from foretell.kubernetes.findings.pods import is_unresolved
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import (
     FieldPath,

@@ -11,7 +11,8 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from foretell.errors import InvalidRequest
-from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition
+from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import FieldPath, find_by_pointer, get_at, get_map
 from foretell.text.patterns import make_matcher

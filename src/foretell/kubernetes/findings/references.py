@@ -17,7 +17,6 @@ from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
     RawFinding,
-    Transition,
     join_objects,
 )
 from foretell.kubernetes.findings.links import (
@@ -29,6 +28,7 @@ from foretell.kubernetes.findings.links import (
 )
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.renames import find_renamed, is_typo
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field
 

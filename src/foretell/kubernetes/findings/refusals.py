@@ -10,9 +10,10 @@ from collections.abc import Iterator, Mapping
 
 from foretell.kubernetes.diff.identity import CRD, GroupKind, read_crd_scopes
 from foretell.kubernetes.diff.releases import DeployTool
-from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding, Transition
+from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.renames import is_typo
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import FieldPath, get_at, get_dotted, get_field, get_map, get_maps
 from foretell.text.versions import read_minor_version

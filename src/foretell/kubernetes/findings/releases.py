@@ -1,4 +1,8 @@
-"""Checks for what the deployers of objects do: Helm releases, and Flux and Argo CD objects."""
+"""Checks for objects that are recreated, shared between deployers, or moved between releases.
+
+A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects.
+`ReleaseObjects` describes any deployer in one revision, and its `members` are its objects.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -13,73 +17,111 @@ from foretell.kubernetes.findings.cluster import (
     ClusterState,
     ComparedApplication,
     RawFinding,
-    Transition,
     join_objects,
 )
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.change import Effect, Impact
 from foretell.model.finding import Check, Severity
 
 
 def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:
-    """Find objects with data that the deployer deletes, although the manifests keep them."""
-    for _, item, facts in cluster.updates:
+    """Find objects with data that the deployer deletes, although the manifests keep them.
+
+        apps/web/claim.yaml -> apps/storage/claim.yaml  # moves to another Flux Kustomization
+
+    The old Kustomization can prune the claim first. The new one then creates an empty volume.
+    """
+    for _, resource, facts in cluster.updates:
         if facts.effect is Effect.RECREATED and facts.impact is Impact.DATA_LOSS:
             reason = f": {facts.reason}" if facts.reason else ""
             message = (
-                f"{item} is deleted and created again, and can lose its data{reason}. "
+                f"{resource} is deleted and created again, and can lose its data{reason}. "
                 "To keep it, first deploy a change that turns off its pruning"
             )
-            yield item.report(Severity.NOTE, Check.RECREATED, (), message)
+            yield resource.report(Severity.NOTE, Check.RECREATED, (), message)
 
 
-def check_several_owners(cluster: Transition) -> Iterator[RawFinding]:
-    """Find objects that get a second deployer."""
+def check_several_deployers(cluster: Transition) -> Iterator[RawFinding]:
+    """Find objects that get a second deployer.
+
+        resources: [../common]  # apps/web
+        resources: [../common]  # apps/api: new
+
+    Both deployers apply the objects in `common`, and each overwrites the other's version.
+    """
     for application in cluster.input.applications:
-        before = _map_deployers(application.current_releases)
+        old_deployers = _map_deployers(application.current_releases)
         for identity, deployers in _map_deployers(application.releases).items():
-            item = cluster.after.objects.get(identity)
-            if item and len(before.get(identity, ())) < 2 <= len(deployers) and not item.is_hook:
+            was_shared = len(old_deployers.get(identity, ())) > 1
+            if was_shared or len(deployers) == 1:
+                continue
+            resource = cluster.after.objects.get(identity)
+            if resource and not resource.is_hook:
                 names = " and ".join(sorted(deployers))
-                message = f"{item} is deployed by {names}, which overwrite each other"
-                yield item.report(Severity.NOTE, Check.SEVERAL_OWNERS, (), message)
+                message = f"{resource} is deployed by {names}, which overwrite each other"
+                yield resource.report(Severity.NOTE, Check.SEVERAL_OWNERS, (), message)
+
+
+def _map_deployers(releases: Sequence[ReleaseObjects]) -> Mapping[Identity, set[str]]:
+    """Map each object to the titles of its deployers."""
+    deployers = defaultdict(set)
+    for release in releases:
+        if not release.deployer:  # the directory at which the plan starts, such as `clusters/prod`
+            continue
+        for identity in release.members or ():
+            # Several charts may ship the same CustomResourceDefinition in `crds/`.
+            may_be_shared = release.crds_directory and identity.kind.endswith("Definition")
+            if not may_be_shared:
+                deployers[identity].add(release.deployer)
+    return deployers
 
 
 def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
-    """Find objects that stay, and get another Helm release, which doesn't adopt them.
+    """Find existing objects that move to another Helm release, which doesn't adopt them.
 
-    Source: `checkOwnership` in Helm's pkg/action/validate.go.
+        releases: [{name: shop, chart: ./web}]  # helmfile: the name was `web`
+
+    An object that keeps its name still has `meta.helm.sh/release-name: web`, so installing `shop`
+    fails. Mirrors `checkOwnership` in pkg/action/validate.go (Helm 3.19.0).
     """
     for application in cluster.input.applications:
         refused = defaultdict[tuple[str, str, str], list[ClusterObject]](list)
         for identity, old, new in _list_moves(cluster, application):
-            item = cluster.after.objects.get(identity)
-            if item is None or item.is_hook or new.deployer_rules.takes_ownership:
+            resource = cluster.after.objects.get(identity)
+            if resource is None or resource.is_hook or new.deployer_rules.takes_ownership:
                 continue
-            if _is_in_crds_directory(identity, new) or _is_uninstalled(old, application):
+            if _is_in_crds_directory(identity, new):
+                continue
+            # There is no conflict if the object is gone when the new release is installed.
+            if _is_uninstalled(old, application):
                 continue
             if _is_given_up_first(identity, old, new, application):
                 continue
-            refused[old.name, new.name, new.deployer_rules.ownership_hint].append(item)
-        for (old_name, new_name, hint), items in refused.items():
+            refused[old.name, new.name, new.deployer_rules.ownership_hint].append(resource)
+
+        for (old_name, new_name, hint), objects in refused.items():
             message = (
-                f"Helm refuses to install {join_objects(items)} with the release `{new_name}`, "
+                f"Helm refuses to install {join_objects(objects)} with the release `{new_name}`, "
                 f"because the owner is `{old_name}` (invalid ownership metadata). Uninstall "
                 f"that release first, or {hint}"
             )
-            finding = items[0].report(Severity.FAILS, Check.SEVERAL_OWNERS, (), message)
+            finding = objects[0].report(Severity.FAILS, Check.SEVERAL_OWNERS, (), message)
             yield replace(finding, application=application.name)
 
 
 def _list_moves(
     cluster: Transition, application: ComparedApplication
 ) -> Iterator[tuple[Identity, ReleaseObjects, ReleaseObjects]]:
-    """Like `find_release_moves`. A release without `members` has all objects of its application."""
+    """Yield `(object, old release, new release)` for each object that changes its Helm release."""
 
     def add_members(release: ReleaseObjects, state: ClusterState) -> ReleaseObjects:
+        """Give a named release that lists no members all objects of its application."""
         if release.members is not None or not release.name:
             return release
         members = tuple(
-            item.identity for item in state.objects.values() if item.application is application
+            resource.identity
+            for resource in state.objects.values()
+            if resource.application is application
         )
         return replace(release, members=members)
 
@@ -114,18 +156,5 @@ def _is_uninstalled(release: ReleaseObjects, application: ComparedApplication) -
         for deployer in deployers
         if deployer.current and deployer.current.deployer == release.deployer
     )
-    return deployer.is_reinstalled or (
-        deployer.is_deleted and not release.deployer_rules.no_cascade
-    )
-
-
-def _map_deployers(releases: Sequence[ReleaseObjects]) -> Mapping[Identity, set[str]]:
-    deployers = defaultdict(set)
-    for release in releases:
-        for identity in release.members or ():
-            # The configured path has no name. Several charts may install the same CRD.
-            if release.deployer and not (
-                release.crds_directory and identity.kind.endswith("Definition")
-            ):
-                deployers[identity].add(release.deployer)
-    return deployers
+    deletes_its_objects = deployer.is_deleted and not release.deployer_rules.no_cascade
+    return deployer.is_reinstalled or deletes_its_objects

@@ -6,8 +6,9 @@ distinguish an accident from a deliberate change.
 
 import re
 
-from foretell.kubernetes.findings.cluster import ClusterObject, Transition
+from foretell.kubernetes.findings.cluster import ClusterObject
 from foretell.kubernetes.findings.pods import list_images
+from foretell.kubernetes.findings.transition import Transition
 
 _MIN_TYPO_LENGTH = 5
 _DIGIT_OR_SHORT_WORD = re.compile(r"\d|\b[a-z]{1,2}\b")

@@ -11,12 +11,13 @@ from itertools import zip_longest
 from foretell.kubernetes.diff.immutable import remove_defaults
 from foretell.kubernetes.diff.minor_changes import remove_empty_fields
 from foretell.kubernetes.diff.quantities import normalize_quantities
-from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, Transition
+from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.links import Link, LinkVerb, list_links, list_mounts
 from foretell.kubernetes.findings.pods import (
     ROLLING_KINDS,
     STATEFUL_SET,
 )
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_at, get_field, get_map
 

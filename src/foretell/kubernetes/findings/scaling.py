@@ -18,11 +18,11 @@ from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
     RawFinding,
-    Transition,
     join_objects,
 )
 from foretell.kubernetes.findings.links import list_links
 from foretell.kubernetes.findings.pods import DEPLOYMENT, ROLLING_KINDS, STATEFUL_SET
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field, get_map, get_maps
 

@@ -16,7 +16,6 @@ from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
     RawFinding,
-    Transition,
     join_objects,
 )
 from foretell.kubernetes.findings.links import list_links
@@ -29,6 +28,7 @@ from foretell.kubernetes.findings.pods import (
     matches_selector,
 )
 from foretell.kubernetes.findings.renames import find_successor, is_typo
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import (
     FieldPath,

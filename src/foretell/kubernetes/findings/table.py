@@ -1,6 +1,16 @@
-"""The table of all checks that need no API server, and the masking of their findings."""
+"""The table of built-in checks, which need no API server, and `run_checks`, which runs them.
 
-from collections import defaultdict
+A check yields *findings*: the failures and risks that a change introduces. To add one:
+
+1. Write a `check_*` function that takes a `Transition`, the cluster before and after the change.
+   Or write a `find_*` function that takes one `ClusterState`, and wrap it in `_only_new`.
+2. Wrap it in `_needs_all_related_sources` if it concludes something from an object's absence.
+3. Add it to `CHECKS` with its *lookups* (`lookups.py`). A plan skips most unchanged applications,
+   and the lookups make it render those whose objects the check reads.
+
+No check depends on another, so a new entry can go next to those of its subject.
+"""
+
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -29,15 +39,15 @@ from foretell.kubernetes.findings import (
     units,
     values,
 )
-from foretell.kubernetes.findings.cluster import ClusterInput, ClusterState, RawFinding, Transition
+from foretell.kubernetes.findings.cluster import ClusterInput, ClusterState, RawFinding
 from foretell.kubernetes.findings.lookups import Lookup
+from foretell.kubernetes.findings.publish import publish_findings
+from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.dry_run import Validation
 from foretell.kubernetes.findings.validation.verdicts import list_verdicts
-from foretell.model.finding import Check, Finding, Severity, format_message_ending, sort_findings
-from foretell.secrets.masking import mask_credentials
+from foretell.model.finding import Finding
 
 CheckFunction = Callable[[Transition], Iterable[RawFinding]]
-_ROLLOUT_CHECKS = (Check.RESTART, Check.DOWNTIME)
 
 
 class CheckEntry(NamedTuple):
@@ -52,31 +62,29 @@ def _only_new(find: Callable[[ClusterState], Iterable[RawFinding]]) -> CheckFunc
 
     def check(cluster: Transition) -> Iterator[RawFinding]:
         findings = list(find(cluster.after))
-        before = find(cluster.before) if findings else ()
-        known = {(item.check, item.subject, item.field) for item in before}
-        return (item for item in findings if (item.check, item.subject, item.field) not in known)
+        old_findings = find(cluster.before) if findings else ()
+        preexisting = {(old.check, old.subject, old.field) for old in old_findings}
+        return (new for new in findings if (new.check, new.subject, new.field) not in preexisting)
 
     return check
 
 
 def _needs_all_related_sources(find: CheckFunction) -> CheckFunction:
-    """Return a check that concludes from an absent object, and so can't run without all of them."""
+    """Skip the check if the plan left out a chart that may define a seemingly missing object."""
     return lambda cluster: () if cluster.input.lacks_related_sources else find(cluster)
 
 
-API_SERVER_CHECKS: Sequence[CheckEntry] = (
+CHECKS: Sequence[CheckEntry] = (
+    # Objects that the cluster refuses
     CheckEntry(refusals.check_immutable_fields, lookups.NOTHING),
     CheckEntry(refusals.check_removed_apis, lookups.NOTHING),
     CheckEntry(refusals.check_crd_versions, lookups.CUSTOM_RESOURCES),
     CheckEntry(sizes.check_data_size, lookups.NOTHING),
-)
-"""Checks for what an API server would refuse too."""
-CHECKS: Sequence[CheckEntry] = (
-    *API_SERVER_CHECKS,
     CheckEntry(refusals.check_misspelled_kinds, lookups.NOTHING),
     CheckEntry(refusals.check_default_classes, lookups.DEFAULT_CLASSES),
     CheckEntry(sizes.check_annotation_size, lookups.NOTHING),
     CheckEntry(sizes.check_release_size, lookups.NOTHING),
+    # References, and the order of deployment
     CheckEntry(references.check_deleted_scopes, lookups.NOTHING),
     CheckEntry(references.check_removed_objects, lookups.REFERENCES),
     CheckEntry(_needs_all_related_sources(references.check_changed_references), lookups.REFERENCES),
@@ -88,6 +96,7 @@ CHECKS: Sequence[CheckEntry] = (
     CheckEntry(references.check_dependency_cycles, lookups.REFERENCES),
     CheckEntry(order.check_early_workloads, lookups.REFERENCES),
     CheckEntry(_needs_all_related_sources(order.check_early_custom_resources), lookups.NOTHING),
+    # Permissions: RBAC, pod privileges, Gateways and Argo CD projects
     CheckEntry(_needs_all_related_sources(permissions.check_lost_permissions), lookups.PERMISSIONS),
     CheckEntry(_needs_all_related_sources(permissions.check_renamed_subjects), lookups.PERMISSIONS),
     CheckEntry(_needs_all_related_sources(permissions.check_lost_verbs), lookups.PERMISSIONS),
@@ -97,6 +106,7 @@ CHECKS: Sequence[CheckEntry] = (
     CheckEntry(_only_new(projects.find_unpermitted_applications), lookups.PROJECTS),
     CheckEntry(projects.check_project_sources, lookups.PROJECTS),
     CheckEntry(projects.check_project_objects, lookups.NOTHING),
+    # Selectors and ports
     CheckEntry(selectors.check_service_selectors, lookups.SELECTORS),
     CheckEntry(_needs_all_related_sources(selectors.check_new_services), lookups.NOTHING),
     CheckEntry(ports.check_target_ports, lookups.SELECTORS),
@@ -106,6 +116,7 @@ CHECKS: Sequence[CheckEntry] = (
     CheckEntry(selectors.check_selected_versions, lookups.SELECTORS),
     CheckEntry(selectors.check_added_backends, lookups.SELECTORS),
     CheckEntry(ports.check_monitored_ports, lookups.SELECTORS),
+    # Containers
     CheckEntry(_only_new(containers.find_probes_without_port), lookups.NOTHING),
     CheckEntry(containers.check_probed_numbers, lookups.NOTHING),
     CheckEntry(containers.check_lost_variables, lookups.VARIABLES),
@@ -113,12 +124,14 @@ CHECKS: Sequence[CheckEntry] = (
     CheckEntry(containers.check_image_names, lookups.NOTHING),
     CheckEntry(_only_new(containers.find_shared_ports), lookups.NOTHING),
     CheckEntry(containers.check_trailing_newlines, lookups.REFERENCES),
+    # Scaling
     CheckEntry(scaling.check_dropped_replicas, lookups.SCALING),
     CheckEntry(_only_new(scaling.find_contested_replicas), lookups.SCALING),
     CheckEntry(_needs_all_related_sources(scaling.check_autoscaler_requests), lookups.SCALING),
     CheckEntry(_needs_all_related_sources(scaling.check_lost_autoscalers), lookups.SCALING),
     CheckEntry(_only_new(scaling.find_exceeded_quotas), lookups.SCALING),
     CheckEntry(_needs_all_related_sources(scaling.check_budgets), lookups.SCALING),
+    # Networking
     CheckEntry(
         _needs_all_related_sources(_only_new(network_policies.find_blocked_dns)), lookups.SELECTORS
     ),
@@ -129,21 +142,25 @@ CHECKS: Sequence[CheckEntry] = (
     CheckEntry(network.check_exposed_services, lookups.NOTHING),
     CheckEntry(network.check_host_names, lookups.NOTHING),
     CheckEntry(_only_new(network.find_duplicate_routes), lookups.REFERENCES),
+    # Resources, storage and availability
     CheckEntry(_only_new(units.find_wrong_units), lookups.NOTHING),
     CheckEntry(_only_new(claims.find_shared_claims), lookups.CLAIMS),
     CheckEntry(claims.check_blocked_rollouts, lookups.CLAIMS),
     CheckEntry(rollouts.check_stopped_workloads, lookups.NOTHING),
     CheckEntry(claims.check_renamed_stateful_sets, lookups.NOTHING),
     CheckEntry(claims.check_lost_claims, lookups.NOTHING),
+    # Syntax of embedded text
     CheckEntry(queries.check_queries, lookups.NOTHING),
     CheckEntry(texts.check_embedded_files, lookups.NOTHING),
+    # Releases and Helm values
     CheckEntry(releases.check_recreated_data, lookups.NOTHING),
-    CheckEntry(releases.check_several_owners, lookups.NOTHING),
+    CheckEntry(releases.check_several_deployers, lookups.NOTHING),
     CheckEntry(releases.check_helm_ownership, lookups.NOTHING),
     CheckEntry(values.check_new_charts, lookups.NOTHING),
     CheckEntry(values.check_unread_values, lookups.NOTHING),
     CheckEntry(values.check_repeated_keys, lookups.NOTHING),
     CheckEntry(values.check_large_numbers, lookups.NOTHING),
+    # Restarts
     CheckEntry(rollouts.check_restarts, lookups.NOTHING),
     CheckEntry(rollouts.check_stale_config, lookups.REFERENCES),
 )
@@ -157,48 +174,4 @@ def run_checks(
     findings = [finding for check in CHECKS for finding in check.find(transition)]
     if validation:
         findings = [*list_verdicts(transition, validation, findings), *findings]
-    return _publish(findings, transition)
-
-
-def _publish(findings: Sequence[RawFinding], cluster: Transition) -> dict[str, tuple[Finding, ...]]:
-    if not findings:
-        return {}
-
-    def mask(text: str) -> str:
-        return mask_credentials(cluster.secrets.mask_title(text))
-
-    by_application = defaultdict[str, list[Finding]](list)
-    refused = {item.subject for item in findings if item.severity is Severity.FAILS}
-    findings = [
-        item
-        for item in findings
-        if item.check not in _ROLLOUT_CHECKS or item.subject not in refused
-    ]
-    severities = dict(cluster.input.settings.checks)
-    # One object can have the same problem in several fields.
-    for raw in {(item.subject, item.message): item for item in findings}.values():
-        if (severity := severities.get(raw.check, raw.severity)) is None:
-            continue
-        message = raw.message + format_message_ending(validator=raw.validator)
-        parts = (
-            raw.subject.title if raw.subject else "",
-            raw.field,
-            message,
-            raw.reason,
-            raw.validator,
-        )
-        by_application[_choose_application(raw, cluster)].append(
-            Finding(severity, raw.check.value, *map(mask, parts))
-        )
-    return {name: sort_findings(items) for name, items in by_application.items()}
-
-
-def _choose_application(finding: RawFinding, cluster: Transition) -> str:
-    """Return the application of the cause or the subject, or else the first one that changes."""
-    if finding.application is not None:
-        return finding.application
-    for identity in filter(None, (finding.cause, finding.subject)):
-        item = cluster.after.objects.get(identity) or cluster.before.objects.get(identity)
-        if item and item.application and cluster.is_changed(item):
-            return item.application.name
-    return max(cluster.input.applications, key=lambda application: bool(application.changes)).name
+    return publish_findings(findings, transition)

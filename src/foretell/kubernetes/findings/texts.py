@@ -11,7 +11,8 @@ from enum import StrEnum
 
 import yaml
 
-from foretell.kubernetes.findings.cluster import RawFinding, Transition
+from foretell.kubernetes.findings.cluster import RawFinding
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import find_by_pointer, get_at
 

@@ -1,4 +1,8 @@
-"""Checks for the values of Helm releases."""
+"""Checks for Helm values that render without an error, but don't have the intended effect.
+
+The renderer has already compared each release's values with its chart. The results are in
+`ChartVersion`, which names values by dotted paths such as `image.tag`.
+"""
 
 import re
 from collections.abc import Iterator
@@ -7,13 +11,9 @@ from typing import NamedTuple
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects, UnreadValue
-from foretell.kubernetes.findings.cluster import (
-    ClusterObject,
-    ComparedApplication,
-    RawFinding,
-    Transition,
-)
+from foretell.kubernetes.findings.cluster import ClusterObject, ComparedApplication, RawFinding
 from foretell.kubernetes.findings.pods import list_containers
+from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import FieldPath, find_by_pointer, find_strings, get_at
 from foretell.text.wording import join_names
@@ -21,11 +21,13 @@ from foretell.text.yaml import load_documents
 
 _INLINE_VALUES = ("/spec/source/helm/values", "/spec/sources/*/helm/values")
 _EXPONENT = re.compile(r"(?<![\w.+/])[1-9](?:\.\d++)?e\+(?:0[6-9]|1\d)(?![\w+/])")
-"""How Go prints a whole number from a million on, if it's a float. All of Helm's numbers are."""
+"""Matches `2.097152e+06`. Helm's numbers are floats, and get an exponent from a million on."""
+_PROMQL_KEY = re.compile(r"\bexpr\b")
+_CONFIG_MAP = ("", "ConfigMap")
 
 
 class _Upgrade(NamedTuple):
-    """A release's proposed chart. `old` is None for a new one."""
+    """One chart of a release, before and after the change. `old` is None for a new chart."""
 
     application: ComparedApplication
     release: ReleaseObjects
@@ -34,38 +36,60 @@ class _Upgrade(NamedTuple):
 
     def report(self, check: Check, message: str) -> RawFinding:
         return RawFinding(
-            Severity.NOTE, check, None, "", message, application=self.application.name
+            Severity.NOTE,
+            check,
+            subject=None,
+            field="",
+            message=message,
+            application=self.application.name,
         )
 
 
 def check_new_charts(cluster: Transition) -> Iterator[RawFinding]:
-    """Find Helm values that lose their default, and charts that start to read the cluster."""
+    """Find chart upgrades that drop a value which the release sets, or start to read the cluster.
+
+        installCRDs: true  # the new chart's values.yaml has `crds.enabled` instead
+
+    The value probably has no effect any more, so the release gets the chart's default. And a chart
+    that starts to use `lookup` may deploy other objects than the plan shows.
+    """
     for upgrade in _list_upgrades(cluster):
-        _, release, old, new = upgrade
+        old = upgrade.old
+        new = upgrade.new
+        if old is None:
+            continue
+
         name = f"The chart {new.name} {new.version}"
-        if lost := [f"`{path}`" for path in new.unknown_values if old and path in old.known_values]:
+        lost = [f"`{path}`" for path in new.unknown_values if path in old.known_values]
+        if lost:
             message = f"{name} no longer has the value {join_names(lost)}"
             yield upgrade.report(Check.UNKNOWN_VALUES, message)
-        if old and release.deployer_rules.runs_helm and new.reads_more_than(old):
+        if upgrade.release.deployer_rules.runs_helm and new.reads_more_than(old):
             message = f"{name} starts to ask the cluster what to render"
             yield upgrade.report(Check.ASKS_CLUSTER, message)
 
 
 def check_unread_values(cluster: Transition) -> Iterator[RawFinding]:
-    """Find new Helm values that no template reads."""
+    """Find new Helm values that no template reads.
+
+        replicaCuont: 3  # the templates read `.Values.replicaCount`
+
+    Helm ignores the value, and the workload keeps its number of replicas.
+    """
     upgrades = list(_list_upgrades(cluster))
-    # Charts can share a values file.
-    read = {
-        path
-        for *_, chart in upgrades
-        for path in set(chart.value_paths) - {value.path for value in chart.unread_values}
-    }
+    read_by_any_chart = set[str]()
     for upgrade in upgrades:
-        names = [
-            f"`{value.path}`" + (f" (did you mean `{value.meant}`?)" if value.meant else "")
-            for value in upgrade.new.unread_values
-            if (value.meant or value.path not in read) and _is_new_mistake(cluster, upgrade, value)
-        ]
+        unread = {value.path for value in upgrade.new.unread_values}
+        read_by_any_chart |= set(upgrade.new.value_paths) - unread
+
+    for upgrade in upgrades:
+        names = []
+        for value in upgrade.new.unread_values:
+            # Charts can share a values file. `meant` is a similar path that this chart does read.
+            is_for_other_chart = value.path in read_by_any_chart and not value.meant
+            if not is_for_other_chart and _is_new_mistake(cluster, upgrade, value):
+                hint = f" (did you mean `{value.meant}`?)" if value.meant else ""
+                names.append(f"`{value.path}`{hint}")
         if names:
             message = f"The chart {upgrade.new.name} doesn't read the new value {join_names(names)}"
             yield upgrade.report(Check.UNKNOWN_VALUES, message)
@@ -73,45 +97,56 @@ def check_unread_values(cluster: Transition) -> Iterator[RawFinding]:
 
 def _is_new_mistake(cluster: Transition, upgrade: _Upgrade, value: UnreadValue) -> bool:
     """Return whether the change adds this value, and the chart almost certainly ignores it."""
-    _, release, old, new = upgrade
     is_like_a_typo = bool(value.meant)
-    if old is None:
+    if upgrade.old is None:
         # A new release can get a shared values file, with values for other charts.
         return is_like_a_typo and not value.may_be_read
-    if value.path in old.value_paths:
+    if value.path in upgrade.old.value_paths:
         return False
     if not value.may_be_read:
         return True
-    # A template uses the whole map around the value, so only the render can tell.
-    changes_objects = any(item.release is release for _, item in cluster.list_written())
-    return not changes_objects and (is_like_a_typo or value.path in new.unknown_values)
+
+    # A template uses the whole map around the value, as in `toYaml .Values.resources`. If any
+    # object of the release changes, the value may be the cause.
+    if any(new.release is upgrade.release for _, new in cluster.list_written()):
+        return False
+    has_no_default = value.path in upgrade.new.unknown_values
+    return is_like_a_typo or has_no_default
 
 
 def check_repeated_keys(cluster: Transition) -> Iterator[RawFinding]:
-    """Find keys that a values file now has twice. Helm silently drops the first."""
+    """Find keys that are now repeated in a values file, or in YAML that is embedded in an object.
+
+        resources: {requests: {cpu: 1}}
+        resources: {limits: {cpu: 2}}  # new
+
+    Helm silently drops the first, so the pods lose the request that it sets.
+    """
     advice = "so only the last one counts"
     for upgrade in _list_upgrades(cluster):
+        preexisting = upgrade.old.repeated_keys if upgrade.old else ()
         for file, key in upgrade.new.repeated_keys:
-            if not (upgrade.old and (file, key) in upgrade.old.repeated_keys):
+            if (file, key) not in preexisting:
                 yield upgrade.report(Check.REPEATED_KEY, f"{file} has `{key}` twice, {advice}")
-    for old, item in cluster.list_written():
-        for path in _list_yaml_texts(item):
-            before = get_at(old.value, path) if old else None
-            after = get_at(item.value, path)
-            keys = _list_repeated_keys(after) if before != after else set()
+
+    for old, new in cluster.list_written():
+        for path in _list_yaml_texts(new):
+            old_text = get_at(old.value, path) if old else None
+            new_text = get_at(new.value, path)
+            keys = _list_repeated_keys(new_text) if old_text != new_text else set()
             if not keys:
                 continue
-            for key in sorted(keys - _list_repeated_keys(before)):
-                message = f"{item}: `{path[-1]}` has `{key}` twice, {advice}"
-                yield item.report(Severity.NOTE, Check.REPEATED_KEY, path, message)
+            for key in sorted(keys - _list_repeated_keys(old_text)):
+                message = f"{new}: `{path[-1]}` has `{key}` twice, {advice}"
+                yield new.report(Severity.NOTE, Check.REPEATED_KEY, path, message)
 
 
-def _list_yaml_texts(item: ClusterObject) -> list[FieldPath]:
+def _list_yaml_texts(resource: ClusterObject) -> list[FieldPath]:
     """Return where an object may have values: in an Application, or in a file of a ConfigMap."""
-    if item.identity.group_kind == ("", "ConfigMap"):
-        paths = find_by_pointer(item.value, "/data/*")
+    if resource.identity.group_kind == _CONFIG_MAP:
+        paths = find_by_pointer(resource.value, "/data/*")
         return [path for path in paths if str(path[-1]).endswith((".yaml", ".yml"))]
-    return [path for pointer in _INLINE_VALUES for path in find_by_pointer(item.value, pointer)]
+    return [path for pointer in _INLINE_VALUES for path in find_by_pointer(resource.value, pointer)]
 
 
 def _list_repeated_keys(text: object) -> set[str]:
@@ -122,38 +157,48 @@ def _list_repeated_keys(text: object) -> set[str]:
 
 
 def check_large_numbers(cluster: Transition) -> Iterator[RawFinding]:
-    """Find numbers that a chart prints with an exponent, where a program reads them as text."""
-    for old, item in cluster.list_written():
-        if item.release and not item.release.charts:
+    """Find whole numbers that a chart prints with an exponent, inside a string.
+
+        maxBytes: 2097152                       # values.yaml
+        args: ["--max={{ .Values.maxBytes }}"]  # template
+
+    The container gets `--max=2.097152e+06`, which it probably can't parse as an integer.
+    """
+    for old, new in cluster.list_written():
+        if new.release and not new.release.charts:
             continue
-        known = {number for _, number in _list_exponents(old)} if old else set()
-        for path, number in _list_exponents(item):
-            if number not in known and float(number).is_integer():
+        old_numbers = {number for _, number in _list_exponents(old)} if old else set()
+        for path, number in _list_exponents(new):
+            if number not in old_numbers and float(number).is_integer():
                 message = (
-                    f"{item} has `{number}`, which few programs read as a whole number. "
+                    f"{new} has `{number}`, which few programs read as a whole number. "
                     "Quote the Helm value, or print it with `int64`"
                 )
-                yield item.report(Severity.NOTE, Check.LARGE_NUMBER, path, message)
+                yield new.report(Severity.NOTE, Check.LARGE_NUMBER, path, message)
 
 
-def _list_exponents(item: ClusterObject) -> Iterator[tuple[FieldPath, str]]:
+def _list_exponents(resource: ClusterObject) -> Iterator[tuple[FieldPath, str]]:
+    """Yield each number with an exponent in the fields that applications read as text."""
     paths: list[FieldPath] = [("metadata", "annotations")]
-    if item.identity.group_kind == ("", "ConfigMap"):
-        paths += find_by_pointer(item.value, "/data/*")
-    for container, _ in list_containers(item.pod):
-        paths += ((*item.pod_path, *container, key) for key in ("command", "args", "env"))
+    if resource.identity.group_kind == _CONFIG_MAP:
+        paths += find_by_pointer(resource.value, "/data/*")
+    for container_path, _ in list_containers(resource.pod):
+        paths += ((*resource.pod_path, *container_path, key) for key in ("command", "args", "env"))
+
     for path in paths:
-        for text in find_strings(get_at(item.value, path)):
-            if "e+" in text and not re.search(r"\bexpr\b", text):  # PromQL has such numbers
+        for text in find_strings(get_at(resource.value, path)):
+            if "e+" in text and not _PROMQL_KEY.search(text):  # exponents are valid in PromQL
                 yield from ((path, number) for number in _EXPONENT.findall(text))
 
 
 def _list_upgrades(cluster: Transition) -> Iterator[_Upgrade]:
+    """Pair each proposed chart with the release's current chart of that name, changed or not."""
     for application in cluster.input.applications:
         current = {release.deployer: release.charts for release in application.current_releases}
         for release in application.releases:
-            charts = list(current.get(release.deployer, ()))
-            for chart in release.charts:
-                old = next((other for other in charts if other.name == chart.name), None)
-                charts = [other for other in charts if other is not old]
-                yield _Upgrade(application, release, old, chart)
+            # If a release renders the same chart twice, the two are paired in order.
+            unpaired = list(current.get(release.deployer, ()))
+            for new in release.charts:
+                old = next((chart for chart in unpaired if chart.name == new.name), None)
+                unpaired = [chart for chart in unpaired if chart is not old]
+                yield _Upgrade(application, release, old, new)

@@ -9,10 +9,11 @@ import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings import lookups
-from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding, Transition
+from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.table import CheckEntry
+from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.gitops.walk.word_search import has_any_lookup_key
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.model.finding import Check, Severity

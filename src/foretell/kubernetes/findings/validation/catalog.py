@@ -4,8 +4,9 @@ from collections.abc import Mapping
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff.identity import CRD, KubeObject, read_crd_scopes
-from foretell.kubernetes.findings.cluster import ClusterInput, Transition
+from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.operators import needs_crd
+from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.markers import make_object
 from foretell.text.exact_json import parse_json_container
 from foretell.text.nested import get_map, get_maps

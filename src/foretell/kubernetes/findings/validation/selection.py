@@ -19,11 +19,11 @@ from foretell.kubernetes.findings.cluster import (
     ClusterInput,
     ClusterObject,
     ClusterState,
-    Transition,
     read_related_objects,
 )
 from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.refusals import asks_for_recreation
+from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.dry_run import (
     CLAIM,
     POD_GUARDS,

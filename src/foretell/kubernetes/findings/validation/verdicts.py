@@ -17,7 +17,6 @@ from foretell.kubernetes.findings.cluster import (
     ClusterInput,
     ClusterObject,
     RawFinding,
-    Transition,
     join_objects,
     report_unchecked,
 )
@@ -25,6 +24,7 @@ from foretell.kubernetes.findings.operators import is_deployer
 from foretell.kubernetes.findings.pods import format_field
 from foretell.kubernetes.findings.projects import PROJECT
 from foretell.kubernetes.findings.refusals import ASSIGNED_FIELDS
+from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.dry_run import (
     POLICIES,
     POLICY,

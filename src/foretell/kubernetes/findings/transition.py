@@ -1,0 +1,167 @@
+"""The input of every check: one cluster before and after a change is deployed.
+
+The state afterwards can differ from the proposed manifests, because it depends on the *deployer*:
+the Flux Kustomization, HelmRelease or Argo CD Application that deploys an object. For example, a
+ConfigMap that is removed from a Kustomization with `prune: false` stays in the cluster. It's
+still in `Transition.after`, so no check reports the pods that mount it.
+"""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import cached_property
+
+from foretell.kubernetes.diff.identity import GroupKind
+from foretell.kubernetes.findings.cluster import (
+    ClusterInput,
+    ClusterObject,
+    ClusterState,
+    ComparedApplication,
+    read_related_objects,
+)
+from foretell.model.change import Effect, ResourceChange
+from foretell.secrets.masking import Secrets
+from foretell.secrets.names import get_name_patterns
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectChange:
+    """The change of one object.
+
+    Attributes:
+        before: None for a new object.
+        after: None if the object is deleted, or removed from the manifests.
+        facts: The masked diff and its predicted effect, as the report shows them.
+    """
+
+    before: ClusterObject | None
+    after: ClusterObject | None
+    facts: ResourceChange
+
+    @property
+    def is_made(self) -> bool:
+        """Whether the deployer carries out the change. A suspended one doesn't, for example."""
+        return self.facts.effect not in (Effect.KEPT, Effect.NOT_APPLIED)
+
+
+class Transition:
+    """A cluster before and after the deployment.
+
+    Attributes:
+        before: The objects in the cluster now.
+        declared: The objects in the proposed manifests.
+        after: The objects in the cluster afterwards. Unlike `declared`, it has the old version of
+            each object that the deployer doesn't prune or update.
+        related_objects: Unchanged objects of other applications. The three above include them.
+        changes: Only the changes that the deployers carry out.
+    """
+
+    def __init__(self, cluster: ClusterInput) -> None:
+        self.input = cluster
+        self.related_objects = read_related_objects(cluster.related_objects)
+
+        current = list(self.related_objects)
+        proposed = list(self.related_objects)
+        all_changes: list[ObjectChange] = []
+        for application in cluster.applications:
+            manifests = application.unmasked
+            current += (ClusterObject.read(value, application) for value in manifests.current)
+            proposed += (ClusterObject.read(value, application) for value in manifests.proposed)
+            all_changes += _read_changes(application)
+
+        self.changes = [change for change in all_changes if change.is_made]
+        versions = (version for change in self.changes for version in (change.before, change.after))
+        self._changed = {version.identity for version in versions if version}
+
+        # A fixed order gives the same findings whether an unchanged object is in a compared
+        # application or among the related objects.
+        for objects in (current, proposed):
+            objects.sort(key=lambda resource: (self.is_changed(resource), resource.identity))
+        self.declared = proposed
+        self.before = ClusterState(current)
+        self.after = ClusterState(_apply_effects(proposed, all_changes))
+
+    def is_changed(self, resource: ClusterObject) -> bool:
+        """Return whether the deployer creates, updates or deletes the object."""
+        return resource.identity in self._changed
+
+    def list_lasting(self, *kinds: GroupKind) -> list[tuple[ClusterObject, ClusterObject]]:
+        """Return `(old, new)` for each object of these kinds that stays, changed or not."""
+        old = self.before.objects
+        objects = self.after.list_kind(*kinds)
+        return [(old[new.identity], new) for new in objects if new.identity in old]
+
+    @cached_property
+    def secrets(self) -> Secrets:
+        """The values that no finding may show."""
+        values = (
+            value
+            for application in self.input.applications
+            for value in application.unmasked.secrets
+        )
+        secrets = Secrets(get_name_patterns(self.input.settings), values)
+        for resource in self.related_objects:
+            if resource.identity.kind == "Secret":
+                secrets.collect(resource.value)
+        return secrets
+
+    def list_written(self) -> list[tuple[ClusterObject | None, ClusterObject]]:
+        """Return `(old, new)` for each created or updated object. A created one has no `old`."""
+        return [(change.before, change.after) for change in self.changes if change.after]
+
+    @cached_property
+    def added(self) -> list[ClusterObject]:
+        """The objects that exist only afterwards."""
+        return [new for key, new in self.after.objects.items() if key not in self.before.objects]
+
+    @cached_property
+    def removed(self) -> list[ClusterObject]:
+        """The objects that the change deletes."""
+        return [old for key, old in self.before.objects.items() if key not in self.after.objects]
+
+    @cached_property
+    def successors(self) -> list[tuple[ClusterObject, ClusterObject]]:
+        """`(old, new)` for each object that is updated, or moves to another namespace."""
+        updated = [(old, new) for old, new, _ in self.updates]
+        # A title such as `Deployment/web` doesn't include the namespace.
+        removed_by_title = {str(old): old for old in self.removed}
+        moved = [
+            (removed_by_title[str(new)], new) for new in self.added if str(new) in removed_by_title
+        ]
+        return updated + moved
+
+    @cached_property
+    def updates(self) -> list[tuple[ClusterObject, ClusterObject, ResourceChange]]:
+        """`(old, new, facts)` for each changed object that keeps its identity."""
+        return [
+            (change.before, change.after, change.facts)
+            for change in self.changes
+            if change.before and change.after and change.before.identity == change.after.identity
+        ]
+
+
+def _read_changes(application: ComparedApplication) -> Iterator[ObjectChange]:
+    for facts, values in zip(application.changes, application.unmasked.changes, strict=True):
+        old = ClusterObject.read(values.before[0], application) if values.before else None
+        new = ClusterObject.read(values.after[0], application) if values.after else None
+        yield ObjectChange(old, None if facts.effect is Effect.DELETED else new, facts)
+
+
+def _apply_effects(
+    declared: Iterable[ClusterObject], changes: Iterable[ObjectChange]
+) -> Iterable[ClusterObject]:
+    """Return the objects that the cluster has after the deployment."""
+    objects = {resource.identity: resource for resource in declared}
+    for change in changes:
+        old = change.before
+        new = change.after
+        if old and change.facts.effect is Effect.DELETED:
+            # Deleting a Namespace or CRD also deletes objects that their application still
+            # declares. If another application declares the object, it has moved there, and stays.
+            still_declared = objects.get(old.identity)
+            if still_declared and still_declared.application is old.application:
+                del objects[old.identity]
+        elif old and not change.is_made:  # not pruned, or not updated
+            objects[old.identity] = old
+        elif new and not change.is_made:  # not created
+            objects.pop(new.identity, None)
+    return objects.values()
