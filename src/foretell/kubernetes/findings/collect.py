@@ -1,4 +1,11 @@
-"""The one way to get findings, for `foretell diff` and for all agents that compare manifests."""
+"""Collect the findings (predicted failures and risks) for the change of one cluster.
+
+The built-in checks of `table.py` always run. If a private kube-apiserver could refuse a part of
+the change, it first tries the change in a *dry run* (see `validation/`).
+
+Manifests are untrusted, so they're analyzed in `isolation.run`, which may use a sandboxed process.
+The functions passed to it must be at module level, with picklable arguments and results.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -9,10 +16,10 @@ from foretell.errors import InvalidRequest, Unavailable
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.findings.validation.candidates import needs_server
 from foretell.kubernetes.findings.validation.catalog import list_types_without_crd, make_crds
 from foretell.kubernetes.findings.validation.dry_run import DryRun, Validation
 from foretell.kubernetes.findings.validation.selection import (
-    needs_server,
     plan_baseline,
     plan_dry_run,
 )
@@ -31,27 +38,27 @@ _MAX_SCHEMAS = 50
 
 @dataclass(frozen=True, slots=True)
 class Review:
-    """The masked findings of one cluster, by the name of the application that causes them.
+    """The result of checking one cluster.
 
-    `accepted` has the titles of the objects whose fields only seemed to be immutable.
+    Attributes:
+        findings: The masked findings, by the name of the application that causes them.
+        accepted: The titles of the objects that the API server updated, although the diff
+            predicted a refusal because of an immutable field.
     """
 
     findings: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
     accepted: frozenset[str] = frozenset()
 
     def correct(self, changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
-        """Return the changes, without the immutable fields that the API server has updated."""
-        return tuple(_mark_mutable(x) if x.title in self.accepted else x for x in changes)
+        """Return the changes, with no field marked as immutable in the `accepted` objects."""
+        return tuple(
+            _mark_mutable(change) if change.title in self.accepted else change for change in changes
+        )
 
     def add_to(self, result: KindResult, application: str = "") -> KindResult:
         """Return an application's result with its findings and corrected changes."""
         findings = sort_findings((*result.findings, *self.findings.get(application, ())))
         return replace(result, findings=findings, resources=self.correct(result.resources))
-
-
-def _mark_mutable(change: ResourceChange) -> ResourceChange:
-    fields = tuple(structs.replace(item, is_immutable=False) for item in change.fields)
-    return assess_change(replace(change, fields=fields, immutable_fields=()))
 
 
 async def collect_findings(
@@ -64,30 +71,24 @@ async def collect_findings(
         return Review()
     if servers is None:
         return Review(await isolation.run(run_checks, cluster))
-    dry_run = await isolation.run(_check_or_plan_dry_run, cluster)
-    if isinstance(dry_run, Review):
-        return dry_run
-    cluster, problem = await _add_catalog(cluster, isolation, servers.catalog)
-    if cluster.catalog_crds:
-        dry_run = await isolation.run(plan_dry_run, cluster)
+
+    outcome = await isolation.run(_check_or_plan_dry_run, cluster)
+    if isinstance(outcome, Review):
+        return outcome
+
+    cluster, catalog_problem = await _add_catalog(cluster, isolation, servers.catalog)
+    # The first plan of the dry run lacks the catalog's CRDs.
+    dry_run = await isolation.run(plan_dry_run, cluster) if cluster.catalog_crds else outcome
     with explain_tools("to let an API server validate the change"):
         validation = await _validate(cluster, dry_run, isolation, servers)
-    validation = replace(validation, catalog_problem=problem)
-    review = Review()
-    changes = (change for application in cluster.applications for change in application.changes)
-    if validation.result and any(change.is_refused for change in changes):
-        accepted = await isolation.run(find_accepted_updates, cluster, validation.result)
-        review = Review(accepted=accepted)
-        applications = [
-            replace(application, changes=review.correct(application.changes))
-            for application in cluster.applications
-        ]
-        cluster = replace(cluster, applications=applications)
-    return replace(review, findings=await isolation.run(run_checks, cluster, validation))
+    return await _review(cluster, replace(validation, catalog_problem=catalog_problem), isolation)
 
 
 def _check_or_plan_dry_run(cluster: ClusterInput) -> Review | DryRun:
-    """Return the findings, or else a dry run, if an API server could add one."""
+    """Return a dry run if the change needs one, or else the final review.
+
+    Both are in one function, so that a change without a dry run takes a single sandbox call.
+    """
     if needs_server(Transition(cluster)):
         return plan_dry_run(cluster)
     return Review(run_checks(cluster, Validation()))
@@ -95,14 +96,17 @@ def _check_or_plan_dry_run(cluster: ClusterInput) -> Review | DryRun:
 
 async def _add_catalog(
     cluster: ClusterInput, isolation: Isolation, catalog: SchemaCatalog | None
-) -> tuple[ClusterInput, str]:
-    """Return the cluster with the CRDs that the catalog provides, or else why it can't be read."""
+) -> tuple[ClusterInput, str | None]:
+    """Return the cluster with `catalog_crds`, and the error message if the catalog fails."""
     if catalog is None:
-        return cluster, ""
+        return cluster, None
     try:
         types = await isolation.run(list_types_without_crd, cluster)
-        schemas = {type_: await catalog.read(*type_) for type_ in sorted(types)[:_MAX_SCHEMAS]}
-        return replace(cluster, catalog_crds=await isolation.run(make_crds, schemas)), ""
+        schemas = {
+            object_type: await catalog.read(object_type.api_version, object_type.kind)
+            for object_type in sorted(types)[:_MAX_SCHEMAS]
+        }
+        return replace(cluster, catalog_crds=await isolation.run(make_crds, schemas)), None
     except (InvalidRequest, Unavailable) as error:
         return cluster, error.message
 
@@ -110,13 +114,34 @@ async def _add_catalog(
 async def _validate(
     cluster: ClusterInput, dry_run: DryRun, isolation: Isolation, servers: ApiServers
 ) -> Validation:
+    """Try the change. After a refusal, also try the current objects, to see if it's new."""
     from foretell.kubernetes.findings.validation.session import perform_dry_run  # slow to import
 
     try:
         result = await perform_dry_run(servers, dry_run)
-        if not any(failure.server_side or failure.pod for failure in result.failures.values()):
+        if not any(failure.is_refusal for failure in result.failures.values()):
             return Validation(result)
         baseline = await isolation.run(plan_baseline, cluster, result)
         return Validation(result, await perform_dry_run(servers, baseline))
     except Unavailable as error:
         return Validation(problem=error.message, has_crashed=not isinstance(error, CannotStart))
+
+
+async def _review(cluster: ClusterInput, validation: Validation, isolation: Isolation) -> Review:
+    """Run the checks, after the API server has overruled the diff about immutable fields."""
+    changes = (change for application in cluster.applications for change in application.changes)
+    if not validation.result or not any(change.is_refused for change in changes):
+        return Review(await isolation.run(run_checks, cluster, validation))
+
+    review = Review(accepted=await isolation.run(find_accepted_updates, cluster, validation.result))
+    applications = [
+        replace(application, changes=review.correct(application.changes))
+        for application in cluster.applications
+    ]
+    corrected = replace(cluster, applications=applications)
+    return replace(review, findings=await isolation.run(run_checks, corrected, validation))
+
+
+def _mark_mutable(change: ResourceChange) -> ResourceChange:
+    fields = tuple(structs.replace(changed, is_immutable=False) for changed in change.fields)
+    return assess_change(replace(change, fields=fields, immutable_fields=()))

@@ -1,14 +1,15 @@
-"""The lookups by which a check declares which unchanged objects it needs.
+"""Declare which unchanged objects each check needs when an object is updated (ADR 46).
 
-Without `--all`, a plan renders an unchanged application only if a check may need its objects. A new
-or deleted object always brings in its surroundings. For an updated object, the lookups of the
-checks decide. For example, the check of Service selectors declares:
+Without `--all`, a plan renders an unchanged application only if it matches a `LookupKey`: a
+namespace, a kind, or words in its files. A *lookup* is a function from an updated object to such
+keys. Most return either none, or the object's *surroundings*: the keys of its whole namespace and
+of its references. For example, the check of Service selectors declares:
 
     on_update_of(SERVICE)          an edited Service brings in the workloads of its namespace
     on_workload_change(_labels)    a workload with other labels brings in the Services
 
-So an image update looks up only the workload's claims and version selectors. `ANY_UPDATE` is always
-correct, but makes every plan render more.
+`table.py` gives each check one of the groups at the end of this file. The tests of a check fail if
+its group lacks a lookup. New and deleted objects need none: they always get their surroundings.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -31,7 +32,7 @@ from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
 from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
 from foretell.kubernetes.findings.scaling import AUTOSCALERS, BUDGET
 from foretell.kubernetes.findings.surroundings import LookupKey, find_definition, list_surroundings
-from foretell.kubernetes.findings.validation.dry_run import CLAIM, POD_GUARDS, QUOTA, SERVICE
+from foretell.kubernetes.findings.validation.dry_run import CLAIM, LIMIT_KINDS, QUOTA, SERVICE
 from foretell.text.nested import (
     FieldPath,
     find_differences,
@@ -44,8 +45,7 @@ from foretell.text.nested import (
 _DEFINING_WORDS = {"ClusterSecretStore": "provider", "Gateway": "listeners"}
 """Words that distinguish an object's definition from the many references to its kind."""
 _VERSION_LABELS = frozenset({"app.kubernetes.io/version", "helm.sh/chart", "chart", "version"})
-"""They change with each release, so a selector can use them only if git has their value."""
-_SELECTING_KEYS = (("labels",), ("matchLabels",), ("selector",))
+"""Labels that change with each release. `_look_up_version_selectors` handles them separately."""
 _RBAC_GROUP = "rbac.authorization.k8s.io"
 _GATEWAY_GROUP = "gateway.networking.k8s.io"
 CONFIG_KINDS = (("", "ConfigMap"), ("", "Secret"))
@@ -53,7 +53,7 @@ CONFIG_KINDS = (("", "ConfigMap"), ("", "Secret"))
 
 @dataclass(frozen=True)
 class ObjectUpdate:
-    """Both versions of an object, and all objects of the head that are known so far."""
+    """Both versions of an object. `known` has the proposed objects that are rendered so far."""
 
     old: ClusterObject
     new: ClusterObject
@@ -83,13 +83,16 @@ Lookup = Callable[[ObjectUpdate], Iterable[LookupKey]]
 
 
 def _is_version_field(path: FieldPath) -> bool:
-    parent = path[-2:-1]
+    """Return whether a routine release changes this field: an image, a version or a checksum."""
+    parent = path[-2] if len(path) > 1 else None
     name = str(path[-1])
-    if parent == ("labels",):
+    if parent == "labels":
         return name in _VERSION_LABELS
-    if parent == ("annotations",) and ("checksum" in name or name.endswith("version")):
+    if parent in ("matchLabels", "selector"):  # here, `image` would be the name of a label
+        return False
+    if parent == "annotations" and ("checksum" in name or name.endswith("version")):
         return True
-    return name == "image" and path[0] == "spec" and parent not in _SELECTING_KEYS
+    return name == "image" and path[0] == "spec"
 
 
 # Building blocks
@@ -103,13 +106,13 @@ def on_update_of(*kinds: GroupKind) -> Lookup:
 
 
 def on_workload_change(read: Callable[[ClusterObject], object]) -> Lookup:
-    """Look up the surroundings of a workload, if `read` returns something else for it."""
+    """Look up the surroundings of a workload, if `read(old) != read(new)`."""
     return lambda update: (
         update.surroundings if update.kind in POD_PATHS and update.changes(read) else ()
     )
 
 
-# The parts of a workload that checks compare with other objects
+# Properties of a workload. The results are only compared between its old and new version.
 
 
 def _labels(workload: ClusterObject) -> object:
@@ -129,12 +132,15 @@ def _pod_affinity(workload: ClusterObject) -> object:
     return get_map(workload.pod, "spec", "affinity", "podAffinity")
 
 
-def _links(item: ClusterObject) -> object:
-    return {(link.target, link.part, link.verb, link.is_required) for link in list_links(item)}
+def _links(resource: ClusterObject) -> object:
+    return {(link.target, link.part, link.verb, link.is_required) for link in list_links(resource)}
 
 
 def _expandable_variables(workload: ClusterObject) -> object:
-    """Without a variable of its own, `$(NAME)` may get its value from a ConfigMap or a Secret."""
+    """Return the names under `env`, if the pod uses `$(NAME)` anywhere.
+
+    If a name is removed, a ConfigMap or Secret in `envFrom` may still provide it.
+    """
     if not any("$(" in text for text in list_settings(workload.pod)):
         return []
     containers = (container for _, container in list_containers(workload.pod))
@@ -153,65 +159,72 @@ def _size(workload: ClusterObject) -> object:
 
 
 def _look_up_links(update: ObjectUpdate) -> Iterable[LookupKey]:
-    """Workloads, deployers and CRDs change often, so only their references count."""
+    """Look up the surroundings of an edited object whose kind can refer to other objects."""
     if update.kind not in LINKING_KINDS:
         return ()
+    # Workloads, CRDs, and Flux and Argo CD objects change often, so only their references count.
     if update.kind in POD_PATHS or update.kind == CRD or is_deployer(update.new):
         return update.surroundings if update.changes(_links) else ()
     return update.surroundings if update.edited_fields else ()
 
 
 def _look_up_config_users(update: ObjectUpdate) -> Iterator[LookupKey]:
-    """New values in a ConfigMap or a Secret matter only to the objects that read it."""
+    """Look up the readers of a ConfigMap or Secret, or more if not just its values change."""
     if update.kind not in CONFIG_KINDS or not update.edited_fields:
         return
 
     edits_only_data = all(path[0] in ("data", "binaryData") for path in update.edited_fields)
-    if not (edits_only_data and list_parts(update.old) <= list_parts(update.new)):
+    keeps_all_keys = list_parts(update.old) <= list_parts(update.new)
+    if not (edits_only_data and keeps_all_keys):
         yield from update.surroundings
         return
 
     address = update.new.address
     yield LookupKey((address.name,), address.namespace)
-    links = (link for item in update.known.objects.values() for link in list_links(item))
+    links = (link for resource in update.known.objects.values() for link in list_links(resource))
     if not any(link.target == address for link in links):
         yield LookupKey(namespace=address.namespace)  # a chart may compute the name that it reads
 
 
 def _look_up_claims(update: ObjectUpdate) -> Iterator[LookupKey]:
-    for link in list_links(update.new) if update.kind in POD_PATHS else ():
-        if link.target.kind == CLAIM[1] and not update.known.find(link.target):
+    """Look up a workload's claims on any update, because their access modes can block a rollout."""
+    if update.kind not in POD_PATHS:
+        return
+    for link in list_links(update.new):
+        if link.target.kind == "PersistentVolumeClaim" and not update.known.find(link.target):
             yield find_definition(link.target)
 
 
 def _look_up_pod_counters(update: ObjectUpdate) -> Iterator[LookupKey]:
-    """Replicas and resources matter to autoscalers, disruption budgets and quotas."""
+    """Look up autoscalers, disruption budgets and quotas, if replicas or resources change."""
     if update.kind not in POD_PATHS or not update.changes(_size):
         return
 
     namespace = update.new.address.namespace
     yield LookupKey(("scaleTargetRef", update.new.identity.name), namespace)
-    for _, kind in (BUDGET, *POD_GUARDS):
+    for _, kind in (BUDGET, *LIMIT_KINDS):
         yield LookupKey(namespace=namespace, kind=kind)
 
-    # A quota adds up all workloads, and a budget those that it selects.
-    for item in update.known.list_kind(QUOTA, BUDGET):
-        if item.address.namespace == namespace:
-            labels = find_strings(get_field(item.value, "spec", "selector", "matchLabels"))
+    # A budget also counts the other workloads with its labels. A quota has no such selector, so its
+    # key has no words, and matches the whole namespace.
+    for resource in update.known.list_kind(QUOTA, BUDGET):
+        if resource.address.namespace == namespace:
+            labels = find_strings(get_field(resource.value, "spec", "selector", "matchLabels"))
             yield LookupKey(tuple(labels), namespace)
 
 
 def _look_up_version_selectors(update: ObjectUpdate) -> Iterator[LookupKey]:
-    """A selector may name a version that changes, as that of a blue-green Service does."""
+    """Look up selectors that name a changed version label, as a blue-green Service does."""
     for key in _VERSION_LABELS:
-        versions = [side.selectable_labels.get(key) for side in (update.old, update.new)]
-        if versions[0] != versions[1]:
-            for version in find_strings(versions):
+        old = update.old.selectable_labels.get(key)
+        new = update.new.selectable_labels.get(key)
+        if old != new:
+            for version in find_strings([old, new]):
                 yield LookupKey(("selector", key, version), update.new.address.namespace)
 
 
 def _look_up_role_holders(update: ObjectUpdate) -> Iterable[LookupKey]:
-    """A role that only gains permissions can't break a workload."""
+    """Look up the surroundings of a role that loses permissions, which can break a workload."""
     if update.kind not in ((_RBAC_GROUP, "Role"), (_RBAC_GROUP, "ClusterRole")):
         return ()
     loses_grants = not set(list_grants(update.old)) <= set(list_grants(update.new))
@@ -219,7 +232,7 @@ def _look_up_role_holders(update: ObjectUpdate) -> Iterable[LookupKey]:
 
 
 def _look_up_scoped_repositories(update: ObjectUpdate) -> Iterator[LookupKey]:
-    """A repository's Secret, or a global project, can add a URL to a project."""
+    """Look up the repository Secrets and global projects that may permit a new `repoURL`."""
     if update.kind == APPLICATION and any("repoURL" in path for path in update.edited_fields):
         yield LookupKey(("argocd.argoproj.io/secret-type", "repository", "project"))
         yield LookupKey(("globalProjects",))
@@ -234,29 +247,38 @@ def _look_up_custom_resources(update: ObjectUpdate) -> Iterable[LookupKey]:
 def list_alternatives(
     old: ClusterObject | None, new: ClusterObject, known: ClusterState
 ) -> Iterator[LookupKey]:
-    """Yield lookup keys for the objects that a new, unresolved reference may have meant."""
-    targets = {link.target for link in list_links(new)}
-    targets -= {link.target for link in (list_links(old) if old else ())}
-    for kind, namespace, name in (target for target in targets if not known.find(target)):
-        if kind not in LOCAL_KINDS | PROVIDED_KINDS:
-            words = kind, _DEFINING_WORDS.get(kind, "")
-            yield LookupKey(words, namespace)
-            yield LookupKey((*words, name))
-    if list_middlewares(new) and list_middlewares(new) != (old and list_middlewares(old)):
+    """Yield lookup keys for the objects that a new, unresolved reference may have meant.
+
+    For a route to the unknown Gateway `edge/pubilc`, these are the other Gateways in `edge`, and
+    the Gateways of that name in any namespace.
+    """
+    old_references = {link.target for link in list_links(old)} if old else set()
+    added_references = {link.target for link in list_links(new)} - old_references
+    for address in added_references:
+        # A wider search proves nothing for kinds whose names repeat across namespaces (ConfigMap),
+        # or that a cluster has preinstalled (StorageClass).
+        if known.find(address) or address.kind in LOCAL_KINDS | PROVIDED_KINDS:
+            continue
+        words = address.kind, _DEFINING_WORDS.get(address.kind, "")
+        yield LookupKey(words, address.namespace)
+        yield LookupKey((*words, address.name))
+
+    middlewares = list_middlewares(new)  # Traefik's, named in an annotation
+    if middlewares and (old is None or middlewares != list_middlewares(old)):
         yield LookupKey(kind="Middleware")
 
 
-# What the checks declare
+# The groups of lookups that checks declare
 
 NOTHING: tuple[Lookup, ...] = ()
 """For a check that reads only the changed objects, or reacts only to new and deleted ones."""
 ANY_UPDATE: tuple[Lookup, ...] = (lambda update: update.surroundings,)
+"""Covers every update, even of an image, and so makes every plan render more."""
 
-CONFIG_USERS = (_look_up_config_users,)
 CUSTOM_RESOURCES = (_look_up_custom_resources,)
 DEFAULT_CLASSES = (on_update_of(*DEFAULT_MARKS),)
 REFERENCES = (
-    *CONFIG_USERS,
+    _look_up_config_users,
     _look_up_links,
     lambda update: list_alternatives(update.old, update.new, update.known),
     on_workload_change(_activity),
@@ -285,14 +307,14 @@ SCALING = (
     _look_up_pod_counters,
     on_workload_change(_labels),
     on_workload_change(_activity),
-    on_update_of(*AUTOSCALERS, BUDGET, *POD_GUARDS),
+    on_update_of(*AUTOSCALERS, BUDGET, *LIMIT_KINDS),
 )
 ROUTES = (_look_up_links, on_update_of(NAMESPACE, (_GATEWAY_GROUP, "ReferenceGrant")))
 PROJECTS = (on_update_of(PROJECT), _look_up_scoped_repositories)
-"""The walk itself finds the project of a changed Application, which can be in another cluster."""
+"""A changed Application's own project needs no lookup: `gitops/` finds it, in any cluster."""
 ADMISSION = (
     *CUSTOM_RESOURCES,
     _look_up_pod_counters,
-    on_update_of(NAMESPACE, SERVICE, CLAIM, *POD_GUARDS),
+    on_update_of(NAMESPACE, SERVICE, CLAIM, *LIMIT_KINDS),
 )
 """For the API server, which also validates the unchanged objects that a changed rule may refuse."""

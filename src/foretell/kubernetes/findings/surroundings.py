@@ -1,8 +1,16 @@
 """Describe the objects that may relate to a given one, so that a plan can find their sources.
 
 Objects affect each other within a namespace, through a reference, or by claiming something that
-only one can have, such as a host name. These are an object's *surroundings*. Each is described by a
-*lookup key*: the words that another source must contain to be worth rendering.
+only one can have, such as a host name. These are an object's *surroundings*.
+
+A *source* is a directory, chart or file that renders to objects. Rendering is slow, so a plan first
+searches the text of unchanged sources with *lookup keys*. An Ingress in `shop` has keys such as:
+
+    LookupKey(namespace="shop")            any source that deploys into its namespace
+    LookupKey(("Service", "web"), "shop")  the definition of its backend
+    LookupKey(("shop.example.com",))       another route with its host name
+
+A key that matches too much only costs a render. A missing key can hide a problem.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -22,10 +30,12 @@ _EXCLUSIVE_FIELDS = frozenset({"host", "nodePort", "healthCheckNodePort", "clust
 
 
 class LookupKey(NamedTuple):
-    """What another source must have to matter. An empty lookup key matches every source.
+    """A search for sources. All fields that are set must match, so `LookupKey()` matches all.
 
-    Its files or settings have all of the `names`, it may deploy into the `namespace`, and it may
-    define an object of the `kind`.
+    Attributes:
+        names: Words that must all occur in the source's files or settings.
+        namespace: A namespace that the source may deploy into.
+        kind: A kind of which the source may define an object.
     """
 
     names: tuple[str, ...] = ()
@@ -34,7 +44,7 @@ class LookupKey(NamedTuple):
 
     @property
     def is_specific(self) -> bool:
-        """Whether it asks for more than the namespace."""
+        """Whether it requires more than a namespace."""
         return bool(self.names or self.kind)
 
 
@@ -45,54 +55,70 @@ def find_definition(address: Address) -> LookupKey:
 
 def find_namespace(name: str) -> LookupKey:
     """Return the lookup key of the source that defines a Namespace."""
-    return LookupKey((name,), kind=NAMESPACE[1])
+    return LookupKey((name,), kind="Namespace")
 
 
 def list_surroundings(
     versions: Sequence[ClusterObject], known: ClusterState
 ) -> Iterator[LookupKey]:
-    """Yield the lookup keys of all that the versions of an object may affect, or depend on."""
-    for item in versions:
-        yield from _list_own_surroundings(item)
-    # A binding of a ClusterRole leads on to the namespaces of its subjects.
+    """Yield the lookup keys of everything that one object may affect or depend on.
+
+    Args:
+        versions: The object's old version, its new version, or both.
+        known: The proposed objects that are rendered so far.
+    """
+    for version in versions:
+        yield from _list_direct_surroundings(version)
+
+    # A cluster-scoped object also acts through the objects that refer to it. For example, a
+    # ClusterRole affects the namespaces of the subjects of its bindings.
     address = versions[0].address
-    for other in () if address.namespace else known.objects.values():
-        if any(link.target == address for link in list_links(other)):
-            yield from _list_own_surroundings(other)
+    if not address.namespace:
+        for other in known.objects.values():
+            if any(link.target == address for link in list_links(other)):
+                yield from _list_direct_surroundings(other)
 
 
-def _list_own_surroundings(item: ClusterObject) -> Iterator[LookupKey]:
-    _, namespace, name = item.address
+def _list_direct_surroundings(resource: ClusterObject) -> Iterator[LookupKey]:
+    namespace = resource.address.namespace
     if namespace:
         yield LookupKey(namespace=namespace)
         yield find_namespace(namespace)
-    yield LookupKey((namespace, name))  # a reference from another namespace
-    yield from (find_definition(link.target) for link in list_links(item))
-    if item.pod:
-        yield LookupKey(("subjects", namespace, find_account(item).name))
-    yield from map(LookupKey, read_crd_scopes([item.value]))
-    yield from _list_selecting_lookup_keys(item)
-    if not is_deployer(item):
-        yield from (LookupKey(namespace=value) for value in _list_values(item, _NAMESPACE_FIELDS))
-        yield from (LookupKey((value,)) for value in _list_values(item, _EXCLUSIVE_FIELDS))
+    yield LookupKey((namespace, resource.address.name))  # a reference from another namespace
+    for link in list_links(resource):
+        yield find_definition(link.target)
+    if resource.pod:  # the role bindings of its ServiceAccount
+        yield LookupKey(("subjects", namespace, find_account(resource).name))
+    for group, kind in read_crd_scopes([resource.value]):  # the custom resources of a CRD
+        yield LookupKey((group, kind))
+    yield from _list_kind_specific_keys(resource)
+
+    # In a HelmRelease or Application, these fields describe the objects that it deploys.
+    if not is_deployer(resource):
+        for other_namespace in _list_values(resource, _NAMESPACE_FIELDS):
+            yield LookupKey(namespace=other_namespace)
+        for exclusive_value in _list_values(resource, _EXCLUSIVE_FIELDS):
+            yield LookupKey((exclusive_value,))
 
 
-def _list_selecting_lookup_keys(item: ClusterObject) -> Iterator[LookupKey]:
-    """Yield the lookup keys of the objects that relate to this one without naming it."""
-    kind = item.identity.group_kind
-    if mark := DEFAULT_MARKS.get(kind):
-        yield LookupKey((item.identity.kind, str(mark[-1])))
-    if kind == NAMESPACE:  # a Gateway or a NetworkPolicy may select it
+def _list_kind_specific_keys(resource: ClusterObject) -> Iterator[LookupKey]:
+    kind = resource.identity.group_kind
+    if kind in DEFAULT_MARKS:  # another class that is marked as the default
+        mark_name = str(DEFAULT_MARKS[kind][-1])
+        yield LookupKey((resource.identity.kind, mark_name))
+    elif kind == NAMESPACE:  # a Gateway or a NetworkPolicy may select it by its labels
         yield LookupKey(("allowedRoutes", "Selector"))
-        for key, value in item.selectable_labels.items():
+        for key, value in resource.selectable_labels.items():
             yield LookupKey(("namespaceSelector", str(key), str(value)))
-    elif item.identity.kind == "Gateway" and "Selector" in find_strings(item.value):
-        yield LookupKey(("labels",), kind=NAMESPACE[1])
-    elif kind == PROJECT:
-        yield LookupKey(("project", item.identity.name))
+    elif resource.identity.kind == "Gateway" and "Selector" in find_strings(resource.value):
+        yield LookupKey(("labels",), kind="Namespace")  # for `namespaces: {from: Selector}`
+    elif kind == PROJECT:  # its Argo CD Applications
+        yield LookupKey(("project", resource.identity.name))
 
 
-def _list_values(item: ClusterObject, fields: frozenset[str]) -> Iterable[str]:
-    values = (get_at(item.value, path) for path in find_by_name(item.value, fields))
-    names = find_strings([str(value) if type(value) is int else value for value in values])
-    return [name for name in names if name != "None" and any(map(str.isalnum, name))]
+def _list_values(resource: ClusterObject, fields: frozenset[str]) -> Iterable[str]:
+    """Return the values of the fields with these names, at any depth, as words to search for."""
+    values = (get_at(resource.value, path) for path in find_by_name(resource.value, fields))
+    words = find_strings([str(value) if type(value) is int else value for value in values])
+    # `clusterIP: None` and `host: "*"` identify nothing.
+    return [word for word in words if word != "None" and any(map(str.isalnum, word))]

@@ -1,6 +1,13 @@
-"""Let a real kube-apiserver validate a change. See ADR 34.
+"""Let a real kube-apiserver validate a change (ADR 34).
 
-`selection.py` chooses the objects of a *dry run*, and `stand_ins.py` prepares them. `session.py`
-applies them, and is the only module with I/O. `errors.py` reads the server's responses, and
-`verdicts.py` turns them into findings. Start reading at `session.py`.
+A *dry run* stores the current objects on a private, empty server, applies the proposed ones, and
+removes them all. `findings/collect.py` calls its three stages:
+
+1. `plan_dry_run` in `selection.py` takes the objects to validate (`candidates.py`), adds the CRDs
+   and policies that they need, and replaces their secrets (`stand_ins.py`).
+2. `perform_dry_run` in `session.py` sends them through `client.py`. Only this stage has I/O.
+3. `list_verdicts` in `verdicts.py` parses the responses (`errors.py`) and reports the new refusals.
+   One that the real cluster may not repeat is only a note (`caveats.py`).
+
+Start reading at `dry_run.py`, which has the data that passes between the stages.
 """

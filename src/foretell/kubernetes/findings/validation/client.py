@@ -1,25 +1,35 @@
-"""Send objects to the private API server, and remove them again.
+"""Send objects to the private API server that validates a change, and remove them again.
 
-Source: the Kubernetes docs, "Kubernetes API Concepts" and "Server-Side Apply".
+It differs from an ordinary Kubernetes client in two ways (ADR 34):
+
+- Manifests are untrusted. They must not make the server open a connection, or reach another
+  endpoint through a name such as `web/proxy`. `_write` enforces that.
+- The server has no controllers, so the client sets the status that admission depends on.
 """
 
 import asyncio
 import re
 from dataclasses import dataclass
+from enum import Enum
 from urllib.parse import quote
 
 from foretell.errors import Unavailable
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
-from foretell.kubernetes.findings.validation.dry_run import CLAIM, POLICY_GROUP, QUOTA, DryRunStatus
-from foretell.kubernetes.findings.validation.stand_ins import make_merge_patch
+from foretell.kubernetes.findings.validation.dry_run import (
+    CLAIM,
+    POLICY_GROUP,
+    QUOTA,
+    DryRunStatus,
+    make_object,
+)
 from foretell.system.api_server import ApiServer
 from foretell.system.http import UNAVAILABLE_STATUSES, Response
 from foretell.text.exact_json import dumps
 from foretell.text.nested import get_field, get_map, get_maps
 
 POLL_SECONDS = 0.02
-_APPLY, _MERGE = "application/apply-patch+yaml", "application/merge-patch+json"
 _PATH_SEGMENT = re.compile(r"(?!\.\.?$)[^/%]+")
+"""A name that is safe in a URL: neither `.` nor `..`, and without `/` or `%`."""
 _DRY_RUN = {"dryRun": "All"}
 _ROLES = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
 _PRERELEASE = re.compile(r"v\d++(?:alpha|beta)\d++")
@@ -34,6 +44,14 @@ _NEVER_STORED = {
     ("networking.k8s.io", "ServiceCIDR"),
     ("networking.k8s.io", "IPAddress"),
 }
+
+
+class _Operation(Enum):
+    """A way to write an object. The value is the request's content type."""
+
+    CREATE = "application/json"
+    APPLY = "application/apply-patch+yaml"
+    MERGE = "application/merge-patch+json"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,32 +73,43 @@ def get_namespace(value: KubeObject) -> str:
 
 
 class DryRunClient:
-    """A client for one dry run. Raises Unavailable if the server doesn't respond.
+    """A client for one validation. Its methods raise Unavailable if the server doesn't respond.
 
-    `stored` has the objects that it has written, by their path.
+    Writing a kind that isn't served raises KeyError: test for that with `find_missing_api`.
+
+    Attributes:
+        stored: The objects that it has written, by URL path, in the order of their creation.
     """
 
     def __init__(self, server: ApiServer) -> None:
         self.stored: dict[str, KubeObject] = {}
-        self._http, self._groups = server.http, server.api_versions
-        self._resources: dict[str, dict[str, _Resource]] = {}
+        self._http = server.http
+        self._built_in_groups = server.api_versions
+        self._resources: dict[str, dict[str, _Resource]] = {}  # by API version, then by kind
 
     async def find_missing_api(self, value: KubeObject) -> DryRunStatus | None:
         """Return why the server can't take the object, or None if it serves its kind."""
-        api_version, kind = str(value["apiVersion"]), value["kind"]
+        api_version = str(value["apiVersion"])
+        kind = value["kind"]
         if kind in await self._discover(api_version):
             return None
+
         group = api_version.rpartition("/")[0]
-        if group not in self._groups:
-            is_defined = any(
-                read_group_kind(item) == CRD and _read_defined_kind(item) == (group, kind)
-                for item in self.stored.values()
+        if group not in self._built_in_groups:
+            has_crd = any(
+                read_group_kind(stored) == CRD and _read_defined_kind(stored) == (group, kind)
+                for stored in self.stored.values()
             )
-            return DryRunStatus.UNSERVED if is_defined or "." not in group else DryRunStatus.NO_CRD
-        serving = [item for item in self._groups[group] if kind in await self._discover(item)]
-        is_stable = any(not _PRERELEASE.search(item) for item in serving)
-        is_uncertain = not is_stable and (serving or _PRERELEASE.search(api_version))
-        return DryRunStatus.PRERELEASE if is_uncertain else DryRunStatus.UNSERVED
+            # The group of a CRD must have a dot, so `app/v1` can only be a mistake.
+            return DryRunStatus.UNSERVED if has_crd or "." not in group else DryRunStatus.NO_CRD
+
+        versions = self._built_in_groups[group]
+        served_in = [version for version in versions if kind in await self._discover(version)]
+        if any(not _PRERELEASE.search(version) for version in served_in):
+            return DryRunStatus.UNSERVED  # such as a CronJob in `batch/v1beta1`, now in `batch/v1`
+        if served_in or _PRERELEASE.search(api_version):
+            return DryRunStatus.PRERELEASE
+        return DryRunStatus.UNSERVED
 
     async def is_namespaced(self, value: KubeObject) -> bool:
         """Return whether the object's kind is served, and has namespaces."""
@@ -89,27 +118,27 @@ class DryRunClient:
 
     async def apply(self, value: KubeObject, *, dry_run: bool = False) -> Response:
         """Use server-side apply."""
-        return await self._write("PATCH", value, value, _APPLY, dry_run=dry_run)
+        return await self._write(_Operation.APPLY, value, body=value, dry_run=dry_run)
 
     async def create(self, value: KubeObject, *, dry_run: bool = False) -> Response:
         """Create an object as client-side apply does. Unknown fields only cause a warning."""
-        return await self._write("POST", value, value, "application/json", dry_run=dry_run)
+        return await self._write(_Operation.CREATE, value, body=value, dry_run=dry_run)
 
     async def apply_client_side(self, value: KubeObject) -> Response:
         """Create the object, or patch the version that this client has stored."""
         old = self.stored.get(await self._format_path(value))
         if old is None:
             return await self.create(value)
-        return await self._write("PATCH", value, make_merge_patch(old, value), _MERGE)
+        return await self._write(_Operation.MERGE, value, body=_make_merge_patch(old, value))
 
     async def remove(self, path: str) -> bool:
-        """Delete a stored object, or reset a namespace. Return whether it's gone."""
+        """Delete a stored object, or reset a Namespace. Return whether that succeeded."""
         value = self.stored.pop(path)
         if read_group_kind(value) == NAMESPACE:
-            # Deleting it takes a controller.
-            bare = {"apiVersion": "v1", "kind": "Namespace"}
-            body = bare | {"metadata": {"name": value["metadata"]["name"]}}
-            return value == body or is_accepted(await self._http.request("PUT", path, body=body))
+            # Without a controller, a deleted Namespace would stay in `Terminating` forever.
+            bare = make_object("v1", "Namespace", value["metadata"]["name"])
+            return value == bare or is_accepted(await self._http.request("PUT", path, body=bare))
+
         options = {"propagationPolicy": "Background", "gracePeriodSeconds": "0"}
         response = await self._http.request("DELETE", path, params=options)
         if not is_accepted(response) and response.status != 404:
@@ -119,14 +148,14 @@ class DryRunClient:
         return True
 
     async def _discover(self, api_version: str) -> dict[str, _Resource]:
-        """Return the kinds of an API version. Only what the server lists gets into a path."""
-        is_listed = api_version in self._groups.get(api_version.rpartition("/")[0], ())
+        """Return the served kinds. An untrusted `api_version` is requested only if it's listed."""
+        is_listed = api_version in self._built_in_groups.get(api_version.rpartition("/")[0], ())
         if is_listed and api_version not in self._resources:
             listing = await self._http.request("GET", _format_prefix(api_version))
             self._resources[api_version] = {
-                item["kind"]: _Resource(item["name"], item["namespaced"])
-                for item in listing.json()["resources"]
-                if "/" not in item["name"] and "patch" in item["verbs"]
+                entry["kind"]: _Resource(entry["name"], entry["namespaced"])
+                for entry in listing.json()["resources"]
+                if "/" not in entry["name"] and "patch" in entry["verbs"]
             }
         return self._resources.get(api_version, {})
 
@@ -138,79 +167,116 @@ class DryRunClient:
         return f"{_format_prefix(api_version)}{scope}/{resource.plural}/{name}"
 
     async def _write(
-        self,
-        method: str,
-        value: KubeObject,
-        body: KubeObject,
-        content_type: str,
-        *,
-        dry_run: bool = False,
+        self, operation: _Operation, value: KubeObject, *, body: KubeObject, dry_run: bool = False
     ) -> Response:
-        if not _PATH_SEGMENT.fullmatch(name := str(value["metadata"]["name"])):
-            # No kind allows such a name, and it could select a subresource such as `proxy`.
+        """Write the object `value`, by sending `body`: the object itself, or a patch."""
+        name = str(value["metadata"]["name"])
+        if not _PATH_SEGMENT.fullmatch(name):
+            # No kind allows such a name, and in a URL it could select a subresource. To get the
+            # server's own error for it, send it in the body of an empty ClusterRole instead.
             role = {"metadata": {"name": name}}
             return await self._http.request("POST", _ROLES, body=role, params=_DRY_RUN)
-        kind, path = read_group_kind(value), await self._format_path(value)
+
+        kind = read_group_kind(value)
+        path = await self._format_path(value)
         dry_run = dry_run or kind in _NEVER_STORED
-        if kind == CRD and get_map(body, "spec"):
+        if kind == CRD and get_map(body, "spec"):  # the server would call a conversion webhook
             body = body | {"spec": body["spec"] | {"conversion": {"strategy": "None"}}}
         if not await self.is_namespaced(value):
             body = body | {"metadata": _without(body["metadata"], "namespace")}
+
+        response = await self._send(operation, path, body, dry_run=dry_run)
+        if is_accepted(response) and not dry_run:
+            self.stored[path] = value
+            if kind == CRD:
+                await self._wait_for_crd(path, response.json())
+            else:
+                await self._set_status(path, response.json())
+        return response
+
+    async def _send(
+        self, operation: _Operation, path: str, body: KubeObject, *, dry_run: bool
+    ) -> Response:
         options = {"fieldManager": "foretell"}
-        options |= {"force": "true"} if content_type == _APPLY else {}
+        if operation is _Operation.APPLY:
+            options["force"] = "true"
+        if dry_run:
+            options |= _DRY_RUN
+
+        is_creation = operation is _Operation.CREATE
+        collection_path, _, _ = path.rpartition("/")
         response = await self._http.request(
-            method,
-            path.rpartition("/")[0] if method == "POST" else path,
+            "POST" if is_creation else "PATCH",
+            collection_path if is_creation else path,
             body=dumps(body).encode(errors="replace"),
-            headers={"Content-Type": content_type},
-            params=options | (_DRY_RUN if dry_run else {}),
+            headers={"Content-Type": operation.value},
+            params=options,
         )
         if response.status in UNAVAILABLE_STATUSES:
             raise Unavailable(f"kube-apiserver responded with status {response.status}")
-        if is_accepted(response) and not dry_run:
-            self.stored[path] = value
-            await self._act_as_controller(path, response.json())
         return response
 
-    async def _act_as_controller(self, path: str, value: KubeObject) -> None:
-        """Give a stored object the status that it has in a real cluster."""
-        kind, spec = read_group_kind(value), get_map(value, "spec")
-        if kind == CRD:
-            return await self._wait_for_crd(path, value)
-        if kind == CLAIM:
-            status = {"phase": "Bound", "capacity": get_map(spec, "resources", "requests")}
+    async def _set_status(self, path: str, value: KubeObject) -> None:
+        """Give a stored claim or quota the status that a controller would."""
+        kind = read_group_kind(value)
+        if kind == CLAIM:  # only a bound claim can be resized
+            status = {"phase": "Bound", "capacity": get_map(value, "spec", "resources", "requests")}
         elif kind == QUOTA:
-            # Admission counts the stored objects. The real usage can only be higher.
-            hard, used = get_map(spec, "hard"), get_map(value, "status", "used")
+            # Usage starts at 0, and admission adds each stored object. Real usage can be higher.
+            hard = get_map(value, "spec", "hard")
+            used = get_map(value, "status", "used")
             status = {"hard": hard, "used": {key: used.get(key, "0") for key in hard}}
         else:
-            return None
-        patch = make_merge_patch({"status": get_map(value, "status")}, {"status": status})
-        headers = {"Content-Type": _MERGE}
+            return
+
+        patch = _make_merge_patch({"status": get_map(value, "status")}, {"status": status})
+        headers = {"Content-Type": _Operation.MERGE.value}
         await self._http.request("PATCH", f"{path}/status", body=patch, headers=headers)
-        return None
 
     async def _wait_for_crd(self, path: str, crd: KubeObject) -> None:
-        """Wait until a CRD is served, and remember its kind."""
+        """Wait until a CRD is served, and register its kind. The caller sets the timeout."""
         while True:
-            items = get_maps(crd, "status", "conditions")
-            conditions = {(item["type"], item["status"]) for item in items}
-            if ("NamesAccepted", "False") in conditions:
+            entries = get_maps(crd, "status", "conditions")
+            conditions = {(entry["type"], entry["status"]) for entry in entries}
+            if ("NamesAccepted", "False") in conditions:  # it conflicts with another CRD
                 return
             if ("Established", "True") in conditions:
-                break
+                self._register_crd(crd["spec"])
+                return
             await asyncio.sleep(POLL_SECONDS)
             crd = (await self._http.request("GET", path)).json()
-        spec = crd["spec"]
-        if spec["group"] in self._groups:
+
+    def _register_crd(self, spec: KubeObject) -> None:
+        group = spec["group"]
+        kind = spec["names"]["kind"]
+        if group in self._built_in_groups:  # a manifest must not redefine a built-in kind's URL
             return
+
+        # An updated CRD may have stopped serving a version.
         for api_version, resources in self._resources.items():
-            if api_version.startswith(f"{spec['group']}/"):
-                resources.pop(spec["names"]["kind"], None)
-        resource = _Resource(spec["names"]["plural"], spec["scope"] == "Namespaced")
-        for version in (item["name"] for item in spec["versions"] if item["served"]):
-            resources = self._resources.setdefault(f"{spec['group']}/{version}", {})
-            resources[spec["names"]["kind"]] = resource
+            if api_version.startswith(f"{group}/"):
+                resources.pop(kind, None)
+
+        resource = _Resource(spec["names"]["plural"], is_namespaced=spec["scope"] == "Namespaced")
+        for version in spec["versions"]:
+            if version["served"]:
+                self._resources.setdefault(f"{group}/{version['name']}", {})[kind] = resource
+
+
+def _make_merge_patch(old: KubeObject, new: KubeObject) -> KubeObject:
+    """Return a JSON merge patch (RFC 7386) with the effect of client-side apply.
+
+    >>> _make_merge_patch({"data": {"a": "1"}}, {"data": {"b": "2"}})
+    {'data': {'a': None, 'b': '2'}}
+    """
+    patch: KubeObject = dict.fromkeys(old.keys() - new.keys())
+    for key, value in new.items():
+        are_maps = isinstance(value, dict) and isinstance(old.get(key), dict)
+        patch[key] = _make_merge_patch(old[key], value) if are_maps else value
+    if get_field(patch, "strategy", "type") == "Recreate":
+        # kubectl's strategic merge patch also clears a Deployment's default `rollingUpdate`.
+        patch["strategy"] = {"rollingUpdate": None} | patch["strategy"]
+    return patch
 
 
 def _read_defined_kind(crd: KubeObject) -> tuple[str, str]:
@@ -226,4 +292,4 @@ def _quote(segment: str) -> str:
 
 
 def _without(mapping: KubeObject, key: str) -> KubeObject:
-    return {name: item for name, item in mapping.items() if name != key}
+    return {name: value for name, value in mapping.items() if name != key}

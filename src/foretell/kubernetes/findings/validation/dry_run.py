@@ -1,8 +1,13 @@
-"""What is sent to the API server, and what it answers."""
+"""The input and result of a dry run, and the kinds that it treats specially.
+
+A *dry run* stores the current objects on a private, empty API server, applies the proposed ones,
+and removes them all. Unlike `kubectl --dry-run`, it sees the effect of a changed CRD or Namespace.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from typing import Any
 
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject
 from foretell.text.nested import get_map
@@ -10,13 +15,23 @@ from foretell.text.nested import get_map
 POLICY_GROUP = "admissionregistration.k8s.io"
 POLICY = (POLICY_GROUP, "ValidatingAdmissionPolicy")
 POLICY_BINDING = (POLICY_GROUP, "ValidatingAdmissionPolicyBinding")
-QUOTA, LIMIT_RANGE = ("", "ResourceQuota"), ("", "LimitRange")
-STORAGE_CLASS, CLAIM = ("storage.k8s.io", "StorageClass"), ("", "PersistentVolumeClaim")
+QUOTA = ("", "ResourceQuota")
+LIMIT_RANGE = ("", "LimitRange")
+STORAGE_CLASS = ("storage.k8s.io", "StorageClass")
+CLAIM = ("", "PersistentVolumeClaim")
 SERVICE = ("", "Service")
+DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
+
 DEFINITIONS = (NAMESPACE, CRD, STORAGE_CLASS)
-"""The kinds that other objects need."""
-POD_GUARDS = (LIMIT_RANGE, QUOTA)
+"""The kinds that must exist before the objects that use them."""
+LIMIT_KINDS = (LIMIT_RANGE, QUOTA)
 POLICIES = (POLICY, POLICY_BINDING)
+
+
+def make_object(api_version: str, kind: str, name: str, **fields: Any) -> KubeObject:
+    """Return a manifest with these top-level fields. The name is merged into `metadata`."""
+    metadata = {"name": name, **fields.pop("metadata", {})}
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **fields}
 
 
 def read_parameter_kind(policy: KubeObject) -> GroupKind | None:
@@ -28,9 +43,12 @@ def read_parameter_kind(policy: KubeObject) -> GroupKind | None:
 
 @dataclass(frozen=True, slots=True)
 class DryRunStep:
-    """Store `before`, and then apply `after`. Either may be None.
+    """One object of a dry run.
 
-    With `is_context`, the object is only there because others need it.
+    Attributes:
+        before: The version to store first, or None to validate a creation.
+        after: The version to apply and validate.
+        is_context: Only `before` is sent, because other objects need it. An example is a CRD.
     """
 
     before: KubeObject | None = field(repr=False)
@@ -47,22 +65,27 @@ class DryRun:
 
 
 class DryRunStatus(Enum):
-    """How the server responded to a request."""
+    """Why the server didn't accept an object."""
 
     REFUSED = auto()
+    """The object or its pod failed validation or admission."""
     UNSERVED = auto()
-    """It knows the API group, but not the kind in this version."""
+    """The `apiVersion` is wrong for the kind, such as `v1` for a Deployment."""
     PRERELEASE = auto()
-    """It lacks the API, which another version of Kubernetes or a feature gate may provide."""
+    """An alpha or beta API is involved, so another version or a feature gate may provide it."""
     NO_CRD = auto()
+    """The object is a custom resource whose CRD isn't on the server."""
 
 
 @dataclass(frozen=True, slots=True)
 class StepResult:
-    """Why an object wasn't accepted. The texts are unmasked `Status` documents, or empty.
+    """The failure of one step. Each error is an unmasked `Status` in JSON, or empty.
 
-    Client-side apply is tried only if server-side apply fails, and `warnings` is its `Warning`
-    header. The pod is tried only if one of them succeeds.
+    Attributes:
+        server_side: The error of server-side apply.
+        client_side: The error of client-side apply, which is tried if server-side apply fails.
+        warnings: The `Warning` header of client-side apply, which lists unknown fields.
+        pod: The error of creating the workload's pod, which is tried if either apply succeeds.
     """
 
     status: DryRunStatus = DryRunStatus.REFUSED
@@ -71,12 +94,19 @@ class StepResult:
     warnings: str = field(default="", repr=False)
     pod: str = field(default="", repr=False)
 
+    @property
+    def is_refusal(self) -> bool:
+        """Whether the server returned an error, as opposed to lacking the object's API."""
+        return bool(self.server_side or self.pod)
+
 
 @dataclass(frozen=True, slots=True)
 class DryRunResult:
-    """The steps that weren't accepted, by their index, and the version of the server.
+    """The server's responses. Steps are identified by their index in `DryRun.steps`.
 
-    `stored` are the steps whose `before` was stored as it's written, so that they're updates.
+    Attributes:
+        version: The server's version, such as `1.34.3`.
+        stored: The steps whose `before` passed server-side apply, so that `after` was an update.
     """
 
     version: str
@@ -86,13 +116,17 @@ class DryRunResult:
 
 @dataclass(frozen=True, slots=True)
 class Validation:
-    """The result for a change. `baseline` tries the current versions of the refused objects.
+    """The outcome of validating a change. It's empty if the change needs no server.
 
-    Without a `result`, `problem` says why. `has_crashed` means that the objects may be the reason.
+    Attributes:
+        baseline: After a refusal, a dry run of the current objects. It shows pre-existing problems.
+        problem: Why there is no `result`, although the change needs a server.
+        has_crashed: The `problem` arose after the server started, so a manifest may be the cause.
+        catalog_problem: Why the catalog of CRD schemas couldn't be read.
     """
 
     result: DryRunResult | None = None
     baseline: DryRunResult | None = None
-    problem: str = ""
+    problem: str | None = None
     has_crashed: bool = False
-    catalog_problem: str = ""
+    catalog_problem: str | None = None

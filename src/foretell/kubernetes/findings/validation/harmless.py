@@ -1,6 +1,7 @@
-"""The updates that an API server accepts if it has accepted the old object, and has no policy.
+"""Recognize updates that an API server can't refuse, such as a Deployment's new image tag.
 
-A plan with only such updates doesn't start one. Keep it short: a wrong entry hides a refusal.
+A plan with only such updates doesn't start the private server, which saves seconds. Add a case to
+`_takes_any_word` only if it's certain: a wrong one hides a refusal.
 """
 
 import re
@@ -18,11 +19,14 @@ _WITH_MUTABLE_TEMPLATE = (
 )
 _HELM_RELEASE = ("helm.toolkit.fluxcd.io", "HelmRelease")
 _WORD = re.compile(r"[!-~]{1,1000}")
-"""Of an image, Kubernetes asks only that it isn't empty, and has no space around it."""
+"""Printable ASCII without spaces. The API server accepts any such word as an image."""
 
 
 def is_harmless(old: ClusterObject | None, new: ClusterObject | None, known: ClusterState) -> bool:
-    """Return whether only the images of a workload change, or words in a HelmRelease's values."""
+    """Return whether only a workload's images change, or one-word values of a HelmRelease.
+
+    If the `known` objects include an admission policy, nothing is harmless: it can read any field.
+    """
     if old is None or new is None or known.list_kind(*POLICIES):
         return False
     if new.pod and enforces_pod_security(known, new.identity.namespace):
@@ -44,12 +48,12 @@ def enforces_pod_security(known: ClusterState, namespace: str) -> bool:
     return level not in (None, "privileged")
 
 
-def _takes_any_word(item: ClusterObject, path: FieldPath) -> bool:
-    if item.identity.group_kind == _HELM_RELEASE:  # its values have no schema
+def _takes_any_word(resource: ClusterObject, path: FieldPath) -> bool:
+    if resource.identity.group_kind == _HELM_RELEASE:  # its values have no schema
         return path[:2] == ("spec", "values") and len(path) > 2
     match path:
-        case (*pod, "spec", "containers" | "initContainers", int(), "image"):
-            is_workload = item.identity.group_kind in _WITH_MUTABLE_TEMPLATE
-            return is_workload and tuple(pod) == item.pod_path
+        case (*pod_path, "spec", "containers" | "initContainers", int(), "image"):
+            is_workload = resource.identity.group_kind in _WITH_MUTABLE_TEMPLATE
+            return is_workload and tuple(pod_path) == resource.pod_path
         case _:
             return False

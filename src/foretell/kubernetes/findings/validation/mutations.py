@@ -3,18 +3,21 @@
 The private API server runs no webhooks. So it refuses a pod without a `securityContext`, although
 Kyverno or Gatekeeper may add one in the real cluster.
 
+Policies aren't executed. One counts if its mutation mentions the missing field, and the refusal is
+then reported as a note at most.
+
 Sources: Kyverno's docs, "Mutate Rules" and "Selecting Resources". Gatekeeper's docs, "Mutation".
 """
 
 import json
 import re
 from collections.abc import Iterator, Sequence
-from typing import Any
 
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.validation.dry_run import (
-    POD_GUARDS,
+    LIMIT_KINDS,
     POLICIES,
     POLICY,
     POLICY_GROUP,
@@ -38,29 +41,31 @@ _LACKS_RESOURCES = re.compile(r"must specify|usage per")
 _COMMONLY_ADDED_FIELDS = ("securityContext", "resources", "labels", "annotations")
 
 
-def list_mutation_lookup_keys(item: ClusterObject, known: ClusterState) -> Iterator[LookupKey]:
-    """Yield the lookup keys of mutating policies, if a known rule could refuse the object."""
-    namespace = item.identity.namespace
-    has_guard = any(guard.identity.namespace == namespace for guard in known.list_kind(*POD_GUARDS))
-    restricts_pods = has_guard or enforces_pod_security(known, namespace)
+def list_mutation_lookup_keys(resource: ClusterObject, known: ClusterState) -> Iterator[LookupKey]:
+    """Yield searches for unrendered mutating policies, if admission could refuse the object."""
+    namespace = resource.identity.namespace
+    has_limit = any(
+        limit.identity.namespace == namespace for limit in known.list_kind(*LIMIT_KINDS)
+    )
+    restricts_pods = has_limit or enforces_pod_security(known, namespace)
 
-    if known.list_kind(*POLICIES) or (item.pod and restricts_pods):
+    if known.list_kind(*POLICIES) or (resource.pod and restricts_pods):
         yield LookupKey(("kyverno.io", "mutate"))
-        yield from (LookupKey(kind) for kind in _OTHER_KINDS)
+        yield from (LookupKey(names=(group, kind)) for group, kind in _OTHER_KINDS)
 
 
 def find_mutating_policy(
-    cluster: ClusterState, item: ClusterObject, problem: FieldProblem
+    cluster: ClusterState, resource: ClusterObject, problem: FieldProblem
 ) -> ClusterObject | None:
     """Return a policy that may change the object or its pods, so that the problem disappears."""
     fields = _list_demanded_fields(cluster, problem)
 
     for policy in cluster.list_kind(*_KYVERNO_KINDS):
         is_namespaced = policy.identity.kind == "Policy"
-        if is_namespaced and policy.identity.namespace != item.identity.namespace:
+        if is_namespaced and policy.identity.namespace != resource.identity.namespace:
             continue
         for rule in get_maps(policy.value, "spec", "rules"):
-            if _mentions(rule.get("mutate"), fields) and _may_apply(rule, item):
+            if _mentions(rule.get("mutate"), fields) and _may_apply(rule, resource):
                 return policy
 
     for policy in cluster.list_kind(*_OTHER_KINDS):
@@ -75,36 +80,40 @@ def _list_demanded_fields(cluster: ClusterState, problem: FieldProblem) -> list[
     text = f"{problem.reason} {problem.detail}"
     if "PodSecurity" in text:
         return [] if _HOST_ACCESS.search(text) else ["securityContext"]
-    if POLICY[1] not in text:
+    if "ValidatingAdmissionPolicy" not in text:
         return ["resources"] if _LACKS_RESOURCES.search(text) else []
 
-    policies = [item for item in cluster.list_kind(POLICY) if item.identity.name in text]
+    # The error names the policy but no field, so search the policy's CEL expressions.
+    policies = [policy for policy in cluster.list_kind(POLICY) if policy.identity.name in text]
     specs = [get_map(policy.value, "spec") for policy in policies]
     code = [spec.get(key) for spec in specs for key in ("validations", "variables")]
     return [field for field in _COMMONLY_ADDED_FIELDS if _mentions(code, [field])]
 
 
-def _mentions(value: Any, fields: Sequence[str]) -> bool:
+def _mentions(value: object, fields: Sequence[str]) -> bool:
     text = json.dumps(value, default=str)
     return any(field in text for field in fields)
 
 
-def _may_apply(rule: dict[str, Any], item: ClusterObject) -> bool:
-    """Only kinds and namespaces are evaluated. Any other condition is assumed to let it apply."""
+def _may_apply(rule: KubeObject, resource: ClusterObject) -> bool:
+    """Return whether a Kyverno rule may apply to the object, going by kinds and namespaces only."""
     for entry in find_maps(rule.get("exclude")):
-        resources = get_map(entry, "resources")
-        is_certain = entry.keys() == {"resources"} and resources.keys() <= {"kinds", "namespaces"}
-        if resources and is_certain and _selects(resources, item):
+        selection = get_map(entry, "resources")
+        # An exclusion with another condition, such as `subjects`, may not cover the object.
+        is_certain = entry.keys() == {"resources"} and selection.keys() <= {"kinds", "namespaces"}
+        if selection and is_certain and _selects(selection, resource):
             return False
 
     selections = (get_map(entry, "resources") for entry in find_maps(rule.get("match")))
-    return any(resources and _selects(resources, item) for resources in selections)
+    return any(selection and _selects(selection, resource) for selection in selections)
 
 
-def _selects(resources: dict[str, Any], item: ClusterObject) -> bool:
-    own_kinds = [item.identity.kind, "Pod"] if item.pod else [item.identity.kind]
-    kinds = [kind.rpartition("/")[2] for kind in find_strings(resources.get("kinds"))] or ["*"]
-    namespaces = list(find_strings(resources.get("namespaces"))) or ["*"]
+def _selects(selection: KubeObject, resource: ClusterObject) -> bool:
+    """Match an object or its pods against `{kinds: [v1/Pod], namespaces: [team-*]}`."""
+    identity = resource.identity
+    kinds = [identity.kind, "Pod"] if resource.pod else [identity.kind]
+    kind_globs = [kind.rpartition("/")[2] for kind in find_strings(selection.get("kinds"))] or ["*"]
+    namespace_globs = list(find_strings(selection.get("namespaces"))) or ["*"]
 
-    has_kind = any(matches_glob(own, kind) for own in own_kinds for kind in kinds)
-    return has_kind and any(matches_glob(item.identity.namespace, name) for name in namespaces)
+    has_kind = any(matches_glob(kind, glob) for kind in kinds for glob in kind_globs)
+    return has_kind and any(matches_glob(identity.namespace, glob) for glob in namespace_globs)

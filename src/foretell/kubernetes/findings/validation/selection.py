@@ -1,19 +1,23 @@
-"""Choose the objects that the API server validates, and those that it needs for that."""
+"""Assemble the steps of a dry run, and match its results to the objects again.
+
+A *dry run* deploys a change to a private API server. That server is empty, so the objects to
+validate (the *candidates*) need *context*: their Namespaces, CRDs, quotas and admission policies.
+After a refusal, a second dry run, the *baseline*, shows if the current objects are refused too.
+
+Results are cached and shared between clusters, so they identify a step only by its index. The
+validated objects are always the first steps, and only this module relies on that.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
-from itertools import islice
+from typing import NamedTuple
 
-from foretell.kubernetes.diff.effects import respects_ignored_fields
 from foretell.kubernetes.diff.identity import (
     CRD,
     NAMESPACE,
     KubeObject,
     read_crd_scopes,
-    read_hook_phases,
 )
-from foretell.kubernetes.diff.object_rules import list_ignore_rules, read_object_rules
 from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings.cluster import (
     ClusterInput,
@@ -21,12 +25,17 @@ from foretell.kubernetes.findings.cluster import (
     ClusterState,
     read_related_objects,
 )
-from foretell.kubernetes.findings.pods import POD_PATHS
-from foretell.kubernetes.findings.refusals import asks_for_recreation
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.findings.validation.candidates import (
+    Candidate,
+    is_encrypted,
+    list_candidates,
+    read_restricted_namespace,
+)
 from foretell.kubernetes.findings.validation.dry_run import (
     CLAIM,
-    POD_GUARDS,
+    DEFAULT_CLASS_ANNOTATION,
+    LIMIT_KINDS,
     POLICIES,
     QUOTA,
     SERVICE,
@@ -34,255 +43,232 @@ from foretell.kubernetes.findings.validation.dry_run import (
     DryRun,
     DryRunResult,
     DryRunStep,
+    StepResult,
+    make_object,
     read_parameter_kind,
 )
-from foretell.kubernetes.findings.validation.harmless import is_harmless
 from foretell.kubernetes.findings.validation.stand_ins import StandIns
-from foretell.model.change import Action, ResourceChange
-from foretell.text.nested import find_strings, get_field, get_map, get_maps, is_equal
+from foretell.text.nested import find_strings, get_map, get_maps
 
-NAMESPACE_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
+_NAMESPACE_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
 _MAX_PEERS = 5
+"""How many current objects of a refused object's kind the baseline includes."""
 _COUNTED = (CLAIM, SERVICE, ("", "ConfigMap"), ("", "Secret"))
 """The kinds that quotas commonly count, besides pods."""
-_DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 
 
-@dataclass(frozen=True, slots=True)
-class Candidate:
-    """An object to validate. `facts` is None if it doesn't change, but what admits it does."""
+class CandidateResult(NamedTuple):
+    """The server's response to one candidate. `failure` is None if it was accepted."""
 
-    before: ClusterObject | None
-    after: ClusterObject
-    facts: ResourceChange | None = None
-
-    @property
-    def is_update(self) -> bool:
-        """Whether `before` is in the cluster as it's written, and the deployer updates it."""
-        old, new = self.before, self.after
-        if old is None or old.identity != new.identity or is_encrypted(old):
-            return False
-        is_converted = (
-            "." in new.identity.group
-            and len({old.value["apiVersion"], new.value["apiVersion"]}) > 1
-        )
-        may_be_gone = get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None
-        is_replaced = self.facts is not None and self.facts.action is Action.REPLACE
-        is_forced = asks_for_recreation(new)
-        if release := new.release:
-            deployer_rules = release.deployer_rules
-            is_forced = bool(read_object_rules(deployer_rules, new.value).force)
-            if respects_ignored_fields(deployer_rules) and any(
-                list_ignore_rules(deployer_rules, new.value, {})
-            ):
-                return False
-        return not (is_converted or may_be_gone or is_replaced or is_forced or new.is_hook)
-
-
-def is_encrypted(item: ClusterObject) -> bool:
-    """Return whether SOPS has encrypted the object."""
-    return isinstance(item.value.get("sops"), dict)
-
-
-def depends_on_user(policy: ClusterObject) -> bool:
-    """Return whether an admission policy asks who applies an object, which is unknown."""
-    texts = find_strings(policy.value.get("spec"))
-    return any("userInfo" in text or "authorizer" in text for text in texts)
-
-
-def list_candidates(cluster: Transition) -> list[Candidate]:
-    """Return the objects that are applied, and the others that a changed rule may refuse."""
-    changed = [
-        Candidate(change.before, change.after, change.facts)
-        for change in cluster.changes
-        if change.after
-        and not (change.before and is_equal(change.before.value, change.after.value))
-    ]
-    sides = [item for change in cluster.changes for item in (change.before, change.after) if item]
-    guarded = {_read_guarded_namespace(item) for item in sides} - {None}
-    custom_kinds = read_crd_scopes(item.after.value for item in changed)
-    has_new_policy = any(item.after.identity.group_kind in POLICIES for item in changed)
-    unchanged = []
-    for identity, item in cluster.after.objects.items():
-        old = cluster.before.objects.get(identity)
-        if not old or cluster.is_changed(item):
-            continue
-        has_changed_crd = identity.group_kind in custom_kinds
-        has_guarded_pods = identity.group_kind in POD_PATHS and identity.namespace in guarded
-        if has_new_policy or has_changed_crd or has_guarded_pods:
-            unchanged.append(Candidate(old, item))
-    return [
-        item
-        for item in (*changed, *unchanged)
-        if not is_encrypted(item.after) and not _runs_on_demand(item.after)
-    ]
-
-
-def _read_guarded_namespace(item: ClusterObject) -> str | None:
-    if item.identity.group_kind == NAMESPACE:
-        return item.identity.name
-    return item.identity.namespace if item.identity.group_kind in POD_GUARDS else None
-
-
-def _runs_on_demand(item: ClusterObject) -> bool:
-    phases = [phase.strip() for text in read_hook_phases(item.value) for phase in text.split(",")]
-    return bool(phases) and all(phase.startswith("test") for phase in phases)
-
-
-def list_baseline(cluster: Transition, result: DryRunResult) -> list[ClusterObject]:
-    """Return the current version of each refused object, and some current objects like it."""
-    candidates = list_candidates(cluster)
-    items = []
-    for index, failure in sorted(result.failures.items()):
-        if index < len(candidates) and (failure.server_side or failure.pod):
-            old, new = candidates[index].before, candidates[index].after
-            peers = cluster.before.list_kind(new.identity.group_kind)
-            peers.sort(key=lambda peer: peer.identity.namespace != new.identity.namespace)
-            items += [*filter(None, [old]), *islice(peers, _MAX_PEERS)]
-    return [item for item in dict.fromkeys(items) if not is_encrypted(item)]
-
-
-def needs_server(cluster: Transition) -> bool:
-    """Return whether an API server could refuse a part of the change."""
-    candidates = list_candidates(cluster)
-    return not all(is_harmless(item.before, item.after, cluster.after) for item in candidates)
+    candidate: Candidate
+    failure: StepResult | None
+    was_old_stored: bool
 
 
 def plan_dry_run(cluster_input: ClusterInput) -> DryRun:
-    """Return the dry run of the change. Its first steps are those of `list_candidates`."""
+    """Return the dry run of the change. Read its result with `match_results`."""
     cluster = Transition(cluster_input)
     pairs = [
-        (item.before if item.is_update else None, item.after) for item in list_candidates(cluster)
+        (candidate.old if candidate.is_update else None, candidate.new)
+        for candidate in list_candidates(cluster)
     ]
-    return _make_dry_run(pairs, cluster, cluster.after)
+    services = [new for _, new in pairs if new.identity.group_kind == SERVICE]
+    conflicting = _list_conflicting_services(services, cluster)
+    return _make_dry_run(pairs, cluster_input, cluster.after, conflicting_services=conflicting)
+
+
+def match_results(cluster: Transition, result: DryRunResult) -> Iterator[CandidateResult]:
+    """Pair each candidate with the result of its step."""
+    for index, candidate in enumerate(list_candidates(cluster)):
+        yield CandidateResult(candidate, result.failures.get(index), index in result.stored)
 
 
 def plan_baseline(cluster_input: ClusterInput, result: DryRunResult) -> DryRun:
-    """Return a dry run that changes nothing. Its first steps are those of `list_baseline`."""
+    """Return the baseline for the refusals in `result`. Read it with `match_baseline_failures`."""
     cluster = Transition(cluster_input)
-    pairs = [(item, item) for item in list_baseline(cluster, result)]
-    return _make_dry_run(pairs, cluster, cluster.before)
+    pairs = [(old, old) for old in _list_baseline(cluster, result)]
+    return _make_dry_run(pairs, cluster_input, cluster.before)
+
+
+def match_baseline_failures(
+    cluster: Transition, result: DryRunResult, baseline: DryRunResult
+) -> list[tuple[ClusterObject, StepResult]]:
+    """Return the current objects that the server didn't accept, each with its failure."""
+    objects = _list_baseline(cluster, result)
+    return [(objects[index], failure) for index, failure in baseline.failures.items()]
+
+
+def _list_baseline(cluster: Transition, result: DryRunResult) -> list[ClusterObject]:
+    """Return the current version of each refused object, and some peers of the same kind.
+
+    If a deployed peer has the same problem, the real cluster probably allows it.
+    """
+    objects = []
+    for candidate, failure, _ in match_results(cluster, result):
+        if not failure or not failure.is_refusal:
+            continue
+        if candidate.old:
+            objects.append(candidate.old)
+        identity = candidate.new.identity
+        peers = cluster.before.list_kind(identity.group_kind)
+        peers.sort(key=lambda peer: peer.identity.namespace != identity.namespace)  # nearest first
+        objects += peers[:_MAX_PEERS]
+    return [old for old in dict.fromkeys(objects) if not is_encrypted(old)]
 
 
 def _make_dry_run(
     pairs: Sequence[tuple[ClusterObject | None, ClusterObject]],
-    cluster: Transition,
+    cluster: ClusterInput,
     state: ClusterState,
+    conflicting_services: Sequence[ClusterObject] = (),
 ) -> DryRun:
-    """Return the dry run for pairs of old and new objects. `state` is the validated side."""
-    validated = [item for _, item in pairs]
-    known = set(validated)
-    context = [item for item in dict.fromkeys(_list_context(validated, state)) if item not in known]
-    context += read_related_objects(cluster.input.catalog_crds) if validated else ()
-    is_proposed_side = state is cluster.after
-    rivals = _list_rival_services(validated, cluster) if is_proposed_side else []
-    # Unless a rule can read the names of namespaces, they're replaced. Targets that differ only in
-    # these names then have equal dry runs, which run once.
-    stand_ins = StandIns(
-        cluster.input.placeholders,
-        renames_namespaces=all(
-            item.identity.group_kind not in (NAMESPACE, *POLICIES)
-            and NAMESPACE_NAME.fullmatch(item.identity.namespace or "default")
-            for item in (*validated, *context)
-        ),
-    )
+    """Return a step for each `(old, new)` pair, followed by their context from `state`."""
+    if not pairs:
+        return DryRun((), cluster.kube_version)
 
-    def prepare(item: ClusterObject | None) -> KubeObject | None:
-        return stand_ins.prepare(item.value) if item else None
+    validated = {new for _, new in pairs}
+    needed = dict.fromkeys(_list_context(validated, state))
+    context = [resource for resource in needed if resource not in validated]
+    context += read_related_objects(cluster.catalog_crds)
+    renames_namespaces = all(map(_allows_renaming_namespaces, (*validated, *context)))
+    prepare = StandIns(cluster.placeholders, renames_namespaces=renames_namespaces).prepare
 
-    steps = [DryRunStep(prepare(old), prepare(new)) for old, new in pairs]
-    steps += (DryRunStep(value, value, is_context=True) for value in map(prepare, context))
-    steps += (DryRunStep(prepare(item), None, is_context=True) for item in rivals)
-    for index, (old, new) in enumerate(pairs):
-        if old and new.identity.group_kind == CLAIM:
-            steps[index], name = _assign_class(steps[index], state)
-            if not any(item.identity.name == name for item in state.list_kind(STORAGE_CLASS)):
-                steps.append(DryRunStep(_make_class(name), _make_class(name), is_context=True))
-    return DryRun(tuple(steps), cluster.input.kube_version)
+    steps = []
+    missing_classes = []
+    known_classes = {known.identity.name for known in state.list_kind(STORAGE_CLASS)}
+    for old, new in pairs:
+        old_value = prepare(old.value) if old else None
+        new_value = prepare(new.value)
+        step = DryRunStep(old_value, new_value)
+        if old_value and new.identity.group_kind == CLAIM:
+            step, class_name = _make_claim_update(old_value, new_value, state)
+            if class_name not in known_classes:
+                missing_classes.append(_make_expandable_class(class_name))
+        steps.append(step)
+
+    for resource in context:
+        value = prepare(resource.value)
+        steps.append(DryRunStep(value, value, is_context=True))
+    for service in conflicting_services:
+        steps.append(DryRunStep(prepare(service.value), None, is_context=True))
+    steps += (DryRunStep(value, value, is_context=True) for value in missing_classes)
+    return DryRun(tuple(steps), cluster.kube_version)
 
 
-def _list_context(
-    validated: Sequence[ClusterObject], cluster: ClusterState
-) -> Iterator[ClusterObject]:
+def _allows_renaming_namespaces(resource: ClusterObject) -> bool:
+    """Return whether numbered namespaces would give the same result as the real names.
+
+    With numbers, the same edit in `web-staging` and `web-prod` is one dry run. But a Namespace or
+    policy depends on the real names, and an invalid name must reach the server to be refused.
+    """
+    if resource.identity.group_kind in (NAMESPACE, *POLICIES):
+        return False
+    return bool(_NAMESPACE_NAME.fullmatch(resource.identity.namespace or "default"))
+
+
+def _list_context(validated: set[ClusterObject], state: ClusterState) -> Iterator[ClusterObject]:
     """Yield the objects that decide whether the validated ones are admitted."""
-    if not validated:
-        return
-    policies = [item for item in cluster.list_kind(*POLICIES) if not depends_on_user(item)]
-    parameter_kinds = {read_parameter_kind(item.value) for item in policies}
-    names = [get_field(item.value, "spec", "paramRef", "name") for item in policies]
-    has_selector = any(get_map(item.value, "spec", "paramRef").get("selector") for item in policies)
-    parameters = [
-        item
-        for item in cluster.list_kind(*sorted(filter(None, parameter_kinds)))
-        if has_selector or item.identity.name in names
-    ]
-    yield from (*policies, *parameters)
-    kinds = {item.identity.group_kind for item in (*validated, *parameters)}
-    namespaces = {item.identity.namespace for item in validated}
-    for item in cluster.list_kind(NAMESPACE, *POD_GUARDS):
-        if _read_guarded_namespace(item) in namespaces:
-            yield item
-    yield from (
-        crd for crd in cluster.list_kind(CRD) if kinds & read_crd_scopes([crd.value]).keys()
-    )
-    limited = {quota.identity.namespace for quota in cluster.list_kind(QUOTA)}
-    scopes = {item.identity.scope for item in validated if item.identity.namespace in limited}
-    yield from (item for item in cluster.list_kind(*_COUNTED) if item.identity.scope in scopes)
+    policies = [policy for policy in state.list_kind(*POLICIES) if not depends_on_user(policy)]
+    parameters = _list_policy_parameters(policies, state)
+    yield from policies
+    yield from parameters
+
+    namespaces = {resource.identity.namespace for resource in validated}
+    for restriction in state.list_kind(NAMESPACE, *LIMIT_KINDS):
+        if read_restricted_namespace(restriction) in namespaces:
+            yield restriction
+
+    kinds = {resource.identity.group_kind for resource in (*validated, *parameters)}
+    for crd in state.list_kind(CRD):
+        if not kinds.isdisjoint(read_crd_scopes([crd.value])):
+            yield crd
+
+    # A quota also counts the other objects in the same scope: of that kind, in that namespace.
+    with_quota = {quota.identity.namespace for quota in state.list_kind(QUOTA)}
+    scopes = {new.identity.scope for new in validated if new.identity.namespace in with_quota}
+    yield from (other for other in state.list_kind(*_COUNTED) if other.identity.scope in scopes)
+
     if CLAIM in kinds:
-        yield from cluster.list_kind(STORAGE_CLASS)
+        yield from state.list_kind(STORAGE_CLASS)
 
 
-def list_allocations(service: ClusterObject) -> set[str]:
-    """Return the node ports and the address that a Service asks for."""
-    spec = get_map(service.value, "spec")
-    ports = (port.get("nodePort") for port in get_maps(spec, "ports"))
-    values = (*ports, spec.get("healthCheckNodePort"), spec.get("clusterIP"))
-    return {str(value) for value in values if value and value != "None"}
+def depends_on_user(policy: ClusterObject) -> bool:
+    """Return whether an admission policy depends on who applies an object, which is unknown."""
+    texts = find_strings(policy.value.get("spec"))
+    return any("userInfo" in text or "authorizer" in text for text in texts)
 
 
-def _list_rival_services(
-    validated: Sequence[ClusterObject], cluster: Transition
+def _list_policy_parameters(
+    policies: Sequence[ClusterObject], state: ClusterState
 ) -> list[ClusterObject]:
-    """Return the other Services that hold a port or an address which a validated one asks for."""
-    services = [item for item in validated if item.identity.group_kind == SERVICE]
-    rivals = []
+    """Return the objects that any policy's `paramKind` and any binding's `paramRef` may select."""
+    kinds = {read_parameter_kind(policy.value) for policy in policies}
+    objects = state.list_kind(*sorted(filter(None, kinds)))
+    references = [get_map(binding.value, "spec", "paramRef") for binding in policies]
+    if any(reference.get("selector") for reference in references):
+        return objects
+    names = [reference.get("name") for reference in references]
+    return [resource for resource in objects if resource.identity.name in names]
+
+
+def _make_claim_update(
+    old: KubeObject, new: KubeObject, state: ClusterState
+) -> tuple[DryRunStep, str]:
+    """Return the step that updates a PersistentVolumeClaim, and the name of its StorageClass.
+
+    A claim can grow only if it has a class that allows it. If the old manifest names none, the
+    real cluster has assigned one, so both versions get the most likely name.
+    """
+    old_spec = get_map(old, "spec")
+    new_spec = get_map(new, "spec")
+    if "storageClassName" in old_spec:
+        return DryRunStep(old, new), str(old_spec["storageClassName"])
+
+    default_names = (
+        storage_class.identity.name
+        for storage_class in state.list_kind(STORAGE_CLASS)
+        if storage_class.annotations.get(DEFAULT_CLASS_ANNOTATION) == "true"
+    )
+    name = new_spec.get("storageClassName") or next(default_names, "default")
+    old = old | {"spec": old_spec | {"storageClassName": name}}
+    new = new | {"spec": new_spec | {"storageClassName": name}}
+    return DryRunStep(old, new), str(name)
+
+
+def _make_expandable_class(name: str) -> KubeObject:
+    return make_object(
+        "storage.k8s.io/v1",
+        "StorageClass",
+        name,
+        provisioner="example.com/unknown",
+        allowVolumeExpansion=True,
+    )
+
+
+def _list_conflicting_services(
+    services: Sequence[ClusterObject], cluster: Transition
+) -> list[ClusterObject]:
+    """Return the other current Services that hold a node port or address which these request."""
+    conflicting = []
     for other in cluster.before.list_kind(SERVICE):
         if other in services:
             continue
         for service in services:
-            # A removed Service is in the way only if the same deployer prunes it after applying
-            # this one. Argo CD prunes first, and a different deployer prunes while this one
-            # retries.
-            prunes_first = (
-                service.release and service.release.deployer_rules.tool is DeployTool.ARGO_CD
-            )
+            # A removed Service is in the way only if its own application prunes it after applying
+            # the new one. Argo CD prunes first. Another application prunes while this one retries.
+            release = service.release
+            prunes_first = release and release.deployer_rules.tool is DeployTool.ARGO_CD
             is_pruned_later = other.application is service.application and not prunes_first
             remains = other.identity in cluster.after.objects or is_pruned_later
             if remains and list_allocations(other) & list_allocations(service):
-                rivals.append(other)
-    return list(dict.fromkeys(rivals))
+                conflicting.append(other)
+                break
+    return conflicting
 
 
-def _assign_class(step: DryRunStep, cluster: ClusterState) -> tuple[DryRunStep, str]:
-    """Give a claim the class that the cluster has assigned to it, and return its name."""
-    assert step.before is not None
-    assert step.after is not None
-    old, new = (get_map(side, "spec") for side in (step.before, step.after))
-    if "storageClassName" in old:
-        return step, str(old["storageClassName"])
-    classes = cluster.list_kind(STORAGE_CLASS)
-    defaults = (item for item in classes if item.annotations.get(_DEFAULT_CLASS) == "true")
-    name = new.get("storageClassName") or next((item.identity.name for item in defaults), "default")
-    before = step.before | {"spec": old | {"storageClassName": name}}
-    after = step.after | {"spec": new | {"storageClassName": name}}
-    return replace(step, before=before, after=after), str(name)
-
-
-def _make_class(name: str) -> KubeObject:
-    return {
-        "apiVersion": "storage.k8s.io/v1",
-        "kind": "StorageClass",
-        "metadata": {"name": name},
-        "provisioner": "example.com/unknown",
-        "allowVolumeExpansion": True,
-    }
+def list_allocations(service: ClusterObject) -> set[str]:
+    """Return the node ports and the cluster IP that a Service's manifest sets."""
+    spec = get_map(service.value, "spec")
+    ports = (port.get("nodePort") for port in get_maps(spec, "ports"))
+    values = (*ports, spec.get("healthCheckNodePort"), spec.get("clusterIP"))
+    return {str(value) for value in values if value and value != "None"}

@@ -1,4 +1,12 @@
-"""Perform a dry run: store the current objects, apply the proposed ones, and remove them."""
+"""Perform a dry run: deploy a change to a private, empty API server, and record its refusals.
+
+Each step of a dry run is one object. The session *stores* the current version, ignoring errors,
+then *applies* the proposed version, and finally removes it so that the server can be reused.
+
+Objects are sent kind by kind, because some decide whether others are admitted: a new LimitRange
+must be in force before a Deployment's pod is tried. Admission reads such kinds from caches, so the
+session also waits for these to catch up, with the marker objects of `markers.py`.
+"""
 
 import asyncio
 from collections.abc import Collection, Sequence
@@ -15,8 +23,8 @@ from foretell.kubernetes.findings.validation.client import (
 )
 from foretell.kubernetes.findings.validation.dry_run import (
     DEFINITIONS,
+    LIMIT_KINDS,
     LIMIT_RANGE,
-    POD_GUARDS,
     POLICIES,
     POLICY,
     QUOTA,
@@ -26,9 +34,10 @@ from foretell.kubernetes.findings.validation.dry_run import (
     DryRunResult,
     DryRunStep,
     StepResult,
+    make_object,
     read_parameter_kind,
 )
-from foretell.kubernetes.findings.validation.markers import make_marker, make_object
+from foretell.kubernetes.findings.validation.markers import make_marker
 from foretell.kubernetes.findings.validation.stand_ins import make_pod
 from foretell.model.digest import digest
 from foretell.system.api_server import ApiServer, ApiServers, CannotStart
@@ -37,14 +46,16 @@ from foretell.text.exact_json import dumps
 
 _TIMEOUT_SECONDS = 240
 _MARKER_SECONDS = (2, 6, 18)
-"""How long to wait for a marker, before the next one is written. A newer default class wins."""
-_GUARDS = (*POD_GUARDS, *POLICIES)
+"""The wait for each attempt. A marker StorageClass can lose to a manifest's default class from the
+same second, so each attempt writes a newer marker."""
 
 
 async def perform_dry_run(servers: ApiServers, dry_run: DryRun) -> DryRunResult:
-    """Return the result of a dry run, or of an equal one.
+    """Return the result of a dry run. Equal dry runs share a cached result.
 
-    Raises CannotStart, or Unavailable if two servers in a row fail during the dry run.
+    Raises:
+        CannotStart: No server could be started.
+        Unavailable: The server failed during the dry run, and the one retry failed too.
     """
 
     async def run_once() -> DryRunResult:
@@ -57,7 +68,7 @@ async def perform_dry_run(servers: ApiServers, dry_run: DryRun) -> DryRunResult:
             except ForetellError as error:
                 raise Unavailable("it stopped responding") from error
 
-    async def run_twice() -> DryRunResult:
+    async def run_with_retry() -> DryRunResult:
         try:
             return await run_once()
         except CannotStart:
@@ -66,72 +77,100 @@ async def perform_dry_run(servers: ApiServers, dry_run: DryRun) -> DryRunResult:
             try:
                 return await run_once()
             except CannotStart:
+                # A crash blocks the change, and must not pass for a missing server, which doesn't.
                 raise crash from None
 
     content = dumps([[step.before, step.after, step.is_context] for step in dry_run.steps])
     key = digest("trial", dry_run.kube_version, content)
-    return await servers.results.get_or_create(key, run_twice)
+    return await servers.results.get_or_create(key, run_with_retry)
 
 
 class _Session:
     """One dry run on a server that no one else uses."""
 
     def __init__(self, server: ApiServer, steps: Sequence[DryRunStep]) -> None:
-        self._server, self._steps = server, steps
+        self._server = server
+        self._steps = steps
         self._client = DryRunClient(server)
-        self._namespaces: dict[str, Response] = {}
+        self._namespace_responses: dict[str, Response] = {}
         self._failures: dict[int, StepResult] = {}
         self._stored: set[int] = set()
 
     async def run(self) -> DryRunResult:
-        """Return the result, and leave the server empty."""
-        kinds = {read_group_kind(step.after or step.before or {}) for step in self._steps}
-        others = kinds - {*DEFINITIONS, *_GUARDS}
+        """Return the result, and leave the server either empty or marked as not reusable."""
+        manifests = [step.after or step.before or {} for step in self._steps]
+        kinds = set(map(read_group_kind, manifests))
+        ordinary_kinds = kinds - {*DEFINITIONS, *LIMIT_KINDS, *POLICIES}
+
+        # 1. Rebuild the current cluster. Quotas come early, to count the objects. LimitRanges and
+        # policies come late, because a current object may predate them, and violate them.
         await self._store(DEFINITIONS)
-        await self._store([QUOTA])  # to count the current objects
+        await self._store([QUOTA])
         await self._wait_for_caches(kinds & {CRD, QUOTA})
-        await self._store(others)
-        await self._store([LIMIT_RANGE])  # the current objects may be older than other guards
+        await self._store(ordinary_kinds)
+        await self._store([LIMIT_RANGE])
+
+        # 2. Put the proposed Namespaces, CRDs, classes, limits and policies in force.
         await self._apply(DEFINITIONS)
-        await self._apply(POD_GUARDS)
-        for step in self._steps:
-            await self._create_namespace(step.after or step.before or {})
-        await self._wait_for_caches({NAMESPACE} | (kinds & {*DEFINITIONS, *POD_GUARDS}))
-        sides = (side for step in self._steps for side in (step.before, step.after) if side)
-        if parameter_kinds := set(filter(None, map(read_parameter_kind, sides))):
-            # The server never refreshes its cache of a kind after the last policy for it is gone.
-            self._server.is_reusable = False
-            await self._apply(parameter_kinds & others)
+        await self._apply(LIMIT_KINDS)
+        for manifest in manifests:
+            await self._create_namespace(manifest)
+        await self._wait_for_caches({NAMESPACE} | (kinds & {*DEFINITIONS, *LIMIT_KINDS}))
+        await self._apply_policy_parameters(ordinary_kinds)
         await self._store(POLICIES)
         await self._apply(POLICIES)
-        await self._wait_for_caches({POLICY} if kinds.issuperset(POLICIES) else ())
-        await self._apply(others)
-        # A Service may need a port that a later one gives up. Deployers try again too.
-        await self._apply([SERVICE], only=set(self._failures))
+        if kinds.issuperset(POLICIES):  # a policy has no effect without a binding
+            await self._wait_for_caches([POLICY])
+
+        # 3. Validate all other objects against them.
+        await self._apply(ordinary_kinds)
+        await self._retry_services()
+
         if self._server.is_reusable:
             await self._remove_all(kinds)
         return DryRunResult(self._server.version, self._failures, frozenset(self._stored))
 
     async def _store(self, kinds: Collection[GroupKind]) -> None:
-        """Store the current versions. One that is refused makes the proposed one a new object."""
-        for index, value in enumerate(step.before for step in self._steps):
-            if not value or read_group_kind(value) not in kinds or await self._prepare(value):
+        """Store the current versions. If that fails, the proposed one is tried as a creation."""
+        for index, step in enumerate(self._steps):
+            old = step.before
+            if not old or read_group_kind(old) not in kinds:
                 continue
-            if is_accepted(await self._client.apply(value)):
+            failure = await self._prepare(old)
+            if failure:
+                continue
+            if is_accepted(await self._client.apply(old)):
                 self._stored.add(index)
             else:
-                await self._client.apply_client_side(value)
+                await self._client.apply_client_side(old)  # tolerates unknown fields
 
-    async def _apply(
-        self, kinds: Collection[GroupKind], only: Collection[int] | None = None
-    ) -> None:
+    async def _apply(self, kinds: Collection[GroupKind]) -> None:
         for index, step in enumerate(self._steps):
-            is_due = not step.is_context and (only is None or index in only)
-            if is_due and step.after and read_group_kind(step.after) in kinds:
-                self._failures.pop(index, None)
-                result = await self._prepare(step.after) or await self._validate(step.after)
-                if result != StepResult():
-                    self._failures[index] = result
+            if not step.is_context and step.after and read_group_kind(step.after) in kinds:
+                await self._apply_step(index, step.after)
+
+    async def _apply_policy_parameters(self, ordinary_kinds: set[GroupKind]) -> None:
+        """Apply the kinds that policies name in `paramKind`, so that they read the new values."""
+        versions = (value for step in self._steps for value in (step.before, step.after) if value)
+        parameter_kinds = set(filter(None, map(read_parameter_kind, versions)))
+        if parameter_kinds:
+            # The server never refreshes its cache of a kind after the last policy for it is gone.
+            self._server.is_reusable = False
+            await self._apply(parameter_kinds & ordinary_kinds)
+
+    async def _retry_services(self) -> None:
+        """Retry refused Services, as a later one may have given up the node port that they need."""
+        for index in sorted(self._failures):
+            new = self._steps[index].after
+            if new and read_group_kind(new) == SERVICE:
+                await self._apply_step(index, new)
+
+    async def _apply_step(self, index: int, value: KubeObject) -> None:
+        """Apply a proposed version. The outcome replaces that of an earlier attempt."""
+        self._failures.pop(index, None)
+        failure = await self._prepare(value) or await self._validate(value)
+        if failure:
+            self._failures[index] = failure
 
     async def _prepare(self, value: KubeObject) -> StepResult | None:
         """Create the object's namespace. Return why the object can't be sent, or None."""
@@ -140,34 +179,46 @@ class _Session:
         response = await self._create_namespace(value)
         if response is None or is_accepted(response):
             return None
+        # An invalid name of the Namespace is a mistake in this object's `metadata.namespace`.
         error = _read_body(response).replace("metadata.name", "metadata.namespace")
         return StepResult(server_side=error, client_side=error)
 
     async def _create_namespace(self, value: KubeObject) -> Response | None:
+        """Create the object's namespace once. Return that response, or None if none was needed."""
         name = get_namespace(value)
         if not await self._client.is_namespaced(value):
             return None
-        if name not in self._namespaces and f"/api/v1/namespaces/{name}" not in self._client.stored:
-            self._namespaces[name] = await self._client.apply(make_object("v1", "Namespace", name))
-        return self._namespaces.get(name)
+        exists = f"/api/v1/namespaces/{name}" in self._client.stored
+        if not exists and name not in self._namespace_responses:
+            namespace = make_object("v1", "Namespace", name)
+            self._namespace_responses[name] = await self._client.apply(namespace)
+        return self._namespace_responses.get(name)
 
-    async def _validate(self, value: KubeObject) -> StepResult:
-        result = StepResult()
-        if not is_accepted(response := await self._client.apply(value)):
+    async def _validate(self, value: KubeObject) -> StepResult | None:
+        """Apply an object and try its pod. Return the errors, or None if there are none."""
+        errors = StepResult()
+        response = await self._client.apply(value)
+        if not is_accepted(response):
+            # The real deployment may use client-side apply, which is more lenient.
             fallback = await self._client.apply_client_side(value)
             warnings = fallback.headers.get("warning", "")
-            result = StepResult(server_side=_read_body(response), warnings=warnings)
+            errors = StepResult(server_side=_read_body(response), warnings=warnings)
             if not is_accepted(fallback):
-                return replace(result, client_side=_read_body(fallback))
-        pod = make_pod(value)
-        if pod and not is_accepted(response := await self._client.create(pod, dry_run=True)):
-            return replace(result, pod=_read_body(response))
-        return result
+                return replace(errors, client_side=_read_body(fallback))
+
+        # Pod Security, quotas and LimitRanges refuse the pods, and not their workload.
+        if pod := make_pod(value):
+            response = await self._client.create(pod, dry_run=True)
+            if not is_accepted(response):
+                errors = replace(errors, pod=_read_body(response))
+        return None if errors == StepResult() else errors
 
     async def _wait_for_caches(self, kinds: Collection[GroupKind]) -> None:
-        """Wait until admission has seen all changes of these kinds."""
-        # While its cache is empty, admission reads the first quota or range from the storage.
-        for kind in (*kinds, *(kind for kind in kinds if kind in POD_GUARDS)):
+        """Wait until admission has seen all changes of these kinds, or raise TimeoutError."""
+        # Quotas and LimitRanges need two markers. While its cache is empty, admission reads them
+        # directly from the storage, so the first marker may prove nothing about the cache.
+        repeated_kinds = [kind for kind in kinds if kind in LIMIT_KINDS]
+        for kind in (*kinds, *repeated_kinds):
             for seconds in _MARKER_SECONDS:
                 if await self._wait_for_marker(kind, seconds):
                     break
@@ -176,12 +227,13 @@ class _Session:
 
     async def _wait_for_marker(self, kind: GroupKind, seconds: float) -> bool:
         """Write a new marker, and return whether admission sees it in time."""
-        client = DryRunClient(self._server)  # markers stay on the server
+        client = DryRunClient(self._server)  # a separate client, so `_remove_all` keeps markers
         marker = make_marker(kind, self._server.marker_name, next(self._server.numbers))
         for value in marker.objects:
             if await client.find_missing_api(value):
                 return True  # an old server has no admission policies
             await client.apply(value)
+
         deadline = monotonic() + seconds
         while True:
             response = await client.apply(marker.probe, dry_run=True)
@@ -189,19 +241,24 @@ class _Session:
             if is_seen or monotonic() > deadline:
                 break
             await asyncio.sleep(POLL_SECONDS)
-        if kind == STORAGE_CLASS:
-            await client.remove(next(reversed(client.stored)))
+
+        if kind == STORAGE_CLASS:  # the marker is a default class, which real claims must not get
+            class_path = next(reversed(client.stored))
+            await client.remove(class_path)
         return is_seen
 
     async def _remove_all(self, kinds: set[GroupKind]) -> None:
-        """Remove the policies first, because they can deny the removal of other objects."""
+        # Policies go first, because they can deny the removal of other objects.
         for path, value in list(self._client.stored.items()):
             if read_group_kind(value) in POLICIES:
                 await self._client.remove(path)
-        await self._wait_for_caches({POLICY} if kinds & {*POLICIES} else ())
-        for path in reversed(list(self._client.stored)):
-            self._server.is_reusable &= await self._client.remove(path)
-        await self._wait_for_caches(kinds & {*POD_GUARDS})
+        if not kinds.isdisjoint(POLICIES):
+            await self._wait_for_caches([POLICY])
+
+        for path in reversed(list(self._client.stored)):  # custom resources before their CRDs
+            if not await self._client.remove(path):
+                self._server.is_reusable = False
+        await self._wait_for_caches(kinds & {*LIMIT_KINDS})
 
 
 def _read_body(response: Response) -> str:

@@ -1,15 +1,21 @@
-"""Prepare objects for an API server that isn't the real cluster's, and must not get secrets."""
+"""Prepare manifests for the private API server that validates a change.
+
+That server must not get the values of Secrets, and has another address range than the real cluster.
+So such values are replaced with numbered *stand-ins* that pass or fail validation in the same way:
+
+    clusterIP: 172.20.0.10          ->  clusterIP: 10.0.0.2
+    data: {password: aHVudGVyMg==}  ->  data: {password: Mw==}
+"""
 
 import json
 from base64 import b64encode
 from collections.abc import Collection, Iterator
 from ipaddress import ip_address
-from typing import Any
 
 from foretell.kubernetes.diff.identity import CRD, KubeObject, read_group_kind
 from foretell.kubernetes.diff.secret_values import decode_secret_value
 from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved
-from foretell.kubernetes.findings.validation.dry_run import POLICY, SERVICE
+from foretell.kubernetes.findings.validation.dry_run import POLICY, SERVICE, make_object
 from foretell.text.nested import FieldPath, get_at, get_field, get_map, get_maps, map_strings
 
 _SECRET = ("", "Secret")
@@ -17,25 +23,39 @@ _CLUSTER_METADATA = {
     *("uid", "resourceVersion", "generation", "managedFields", "selfLink", "ownerReferences"),
     *("creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "finalizers"),
 }
+"""Metadata that refers to the real cluster's state, or needs its controllers."""
 _SCHEMA_VALUES = ("default", "enum", "example")
+"""Schema keywords that hold data, in which `description` is an ordinary key."""
+_MAX_NAME_PREFIX = 58
+"""Kubernetes cuts `generateName` to this length, and adds five random characters."""
+_FIXED_NAME_SUFFIX = "x7k2p"
+_FIRST_NUMBER = 2
+"""Numbers also become addresses, and 10.0.0.1 belongs to the `kubernetes` Service."""
 
 
 class StandIns:
     """Replaces values of one dry run. Equal values get equal stand-ins."""
 
     def __init__(self, placeholders: Collection[str], *, renames_namespaces: bool) -> None:
-        self._placeholders, self._renames_namespaces = placeholders, renames_namespaces
+        self._placeholders = placeholders
+        self._renames_namespaces = renames_namespaces
         self._numbers: dict[object, int] = {}
 
     def prepare(self, value: KubeObject) -> KubeObject:
-        """Return the object as it's sent."""
-        metadata = {k: v for k, v in value["metadata"].items() if k not in _CLUSTER_METADATA}
-        metadata.setdefault("name", f"{metadata.get('generateName')}"[:58] + "x7k2p")
+        """Return a copy of a manifest to send to the server."""
+        metadata = {
+            key: child for key, child in value["metadata"].items() if key not in _CLUSTER_METADATA
+        }
+        if "name" not in metadata:  # server-side apply needs one
+            prefix = str(metadata.get("generateName"))[:_MAX_NAME_PREFIX]
+            metadata["name"] = prefix + _FIXED_NAME_SUFFIX
         if self._renames_namespaces:
             metadata["namespace"] = f"namespace-{self._number(metadata.get('namespace'))}"
-        value = {key: item for key, item in value.items() if key != "status"}
-        value["metadata"] = metadata
-        kind, spec = read_group_kind(value), get_map(value, "spec")
+        value = value | {"metadata": metadata}
+        value.pop("status", None)
+
+        kind = read_group_kind(value)
+        spec = get_map(value, "spec")
         if kind == _SECRET:
             for key in value.keys() & {"data", "stringData"}:
                 value[key] = self._replace_secret(value[key])
@@ -47,24 +67,31 @@ class StandIns:
         return value
 
     def _number(self, value: object) -> int:
-        return self._numbers.setdefault(value, len(self._numbers) + 2)
+        return self._numbers.setdefault(value, len(self._numbers) + _FIRST_NUMBER)
 
-    def _replace_secret(self, value: Any) -> Any:
+    def _replace_secret(self, value: object) -> object:
         """Keep only what Kubernetes validates: whether a value is base64, JSON or empty."""
         if isinstance(value, dict):
-            return {key: self._replace_secret(item) for key, item in value.items()}
-        if not value or not isinstance(value, str):
-            return value and (1 if isinstance(value, int | float) else [1])
+            return {key: self._replace_secret(child) for key, child in value.items()}
+        if not value:
+            return value
+        if not isinstance(value, str):  # a wrong type must stay wrong
+            return 1 if isinstance(value, int | float) else [1]
+
         content = decode_secret_value(value)
+        is_base64 = isinstance(content, bytes)
         is_unknown = _is_unknown(value, self._placeholders)
-        if isinstance(content, str) and not is_unknown:
+        if not is_base64 and not is_unknown:
             return "not base64"
+
         text = str(self._number(value))
-        is_json = is_unknown or _is_json_object(content)
-        return b64encode((json.dumps({"value": text}) if is_json else text).encode()).decode()
+        # `.dockerconfigjson` must be JSON. An unknown value is assumed to be valid.
+        if is_unknown or _is_json_object(content):
+            text = json.dumps({"value": text})
+        return b64encode(text.encode()).decode()
 
     def _replace_address(self, text: str) -> str:
-        """Move an IP address into the server's range for Services."""
+        """Move an IP address into the `--service-cluster-ip-range` of `system/api_server.py`."""
         try:
             first = ip_address("10.0.0.0" if ip_address(text).version == 4 else "fd00::")
         except ValueError:
@@ -79,75 +106,68 @@ def _is_json_object(content: bytes) -> bool:
         return False
 
 
-def _remove_texts(value: Any) -> Any:
+def _remove_texts(value: object) -> object:
     """Remove descriptions, which are slow, and message expressions, which could encode a secret."""
     if isinstance(value, list):
         return list(map(_remove_texts, value))
     if not isinstance(value, dict):
         return value
     return {
-        key: item if key in _SCHEMA_VALUES else _remove_texts(item)
-        for key, item in value.items()
-        if not (key in ("description", "messageExpression") and isinstance(item, str))
+        key: child if key in _SCHEMA_VALUES else _remove_texts(child)
+        for key, child in value.items()
+        if not (key in ("description", "messageExpression") and isinstance(child, str))
     }
 
 
 def _is_unknown(text: str, placeholders: Collection[str]) -> bool:
-    """Return whether a text, or its content in base64, stands for another one."""
+    """Return whether a string has a variable or a placeholder, directly or encoded in base64."""
     content = decode_secret_value(text)
-    texts = [text, content.decode(errors="replace")] if isinstance(content, bytes) else [text]
-    return is_unresolved(texts) or any(word in item for word in placeholders for item in texts)
+    forms = [text, content.decode(errors="replace")] if isinstance(content, bytes) else [text]
+    return is_unresolved(forms) or any(word in form for word in placeholders for form in forms)
 
 
 def find_unknown_values(
-    value: Any, placeholders: Collection[str], path: FieldPath = ()
+    value: object, placeholders: Collection[str], path: FieldPath = ()
 ) -> Iterator[FieldPath]:
-    """Yield the paths of the keys and values whose real text is unknown."""
+    """Yield the paths of the keys and values whose real text is unknown.
+
+    `placeholders` are the strings that the render used in place of secret values.
+
+    >>> list(find_unknown_values({"replicas": "${COUNT}", "args": ["-p", "dummy"]}, ["dummy"]))
+    [('replicas',), ('args', 1)]
+    """
     if isinstance(value, str) and _is_unknown(value, placeholders):
         yield path
     elif isinstance(value, dict | list):
-        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+        children = value.items() if isinstance(value, dict) else enumerate(value)
+        for key, child in children:
             if is_unresolved(key):
                 yield (*path, key)
-            yield from find_unknown_values(item, placeholders, (*path, key))
+            yield from find_unknown_values(child, placeholders, (*path, key))
 
 
 def make_pod(workload: KubeObject) -> KubeObject | None:
     """Return a pod as the workload's controller creates it, or None if it creates none."""
     path = POD_PATHS.get(read_group_kind(workload))
     template = get_at(workload, path) if path else None
+    spec = get_map(template, "spec")
     is_idle = get_field(workload, "spec", "replicas") == 0 or get_field(workload, "spec", "suspend")
-    if is_idle or not (spec := get_map(template, "spec")):
+    if is_idle or not spec:
         return None
-    names = [
-        get_field(claim, "metadata", "name")
-        for claim in get_maps(workload, "spec", "volumeClaimTemplates")
-    ]
+
+    # Each claim template of a StatefulSet becomes a volume, and replaces one of the same name.
+    # Mirrors `updateStorage` in pkg/controller/statefulset (Kubernetes 1.34.3).
+    claims = get_maps(workload, "spec", "volumeClaimTemplates")
+    claim_names = [get_field(claim, "metadata", "name") for claim in claims]
     volumes = [
-        *({"name": name, "persistentVolumeClaim": {"claimName": "claim"}} for name in names),
-        *(volume for volume in get_maps(spec, "volumes") if volume.get("name") not in names),
+        *({"name": name, "persistentVolumeClaim": {"claimName": "claim"}} for name in claim_names),
+        *(volume for volume in get_maps(spec, "volumes") if volume.get("name") not in claim_names),
     ]
-    metadata: KubeObject = {
-        key: get_map(template, "metadata", key) for key in ("labels", "annotations")
-    }
-    metadata["name"] = str(workload["metadata"]["name"])[:58].rstrip(".-") + "-pod"
-    metadata["namespace"] = workload["metadata"].get("namespace")
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": metadata,
-        "spec": spec | {"volumes": volumes},
-    }
 
-
-def make_merge_patch(before: KubeObject, after: KubeObject) -> KubeObject:
-    """Return a JSON merge patch (RFC 7386) with the effect of client-side apply."""
-    patch: KubeObject = dict.fromkeys(before.keys() - after.keys())
-    for key, item in after.items():
-        old = before.get(key)
-        is_map = isinstance(item, dict) and isinstance(old, dict)
-        patch[key] = make_merge_patch(before[key], item) if is_map else item
-    if get_field(patch, "strategy", "type") == "Recreate":
-        # A strategic merge patch also clears the defaults of the other strategy.
-        patch["strategy"] = {"rollingUpdate": None} | patch["strategy"]
-    return patch
+    name = str(workload["metadata"]["name"])[:_MAX_NAME_PREFIX].rstrip(".-") + "-pod"
+    metadata = {
+        "namespace": workload["metadata"].get("namespace"),
+        "labels": get_map(template, "metadata", "labels"),
+        "annotations": get_map(template, "metadata", "annotations"),
+    }
+    return make_object("v1", "Pod", name, metadata=metadata, spec=spec | {"volumes": volumes})

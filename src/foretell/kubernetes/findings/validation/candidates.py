@@ -1,0 +1,126 @@
+"""Choose the *candidates*: the objects that the private API server validates.
+
+These are the created and updated objects, and the unchanged ones that the change may invalidate.
+For example, if a Namespace gets a stricter Pod Security level, all its workloads are candidates.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from foretell.kubernetes.diff.effects import respects_ignored_fields
+from foretell.kubernetes.diff.identity import NAMESPACE, read_crd_scopes, read_hook_phases
+from foretell.kubernetes.diff.object_rules import list_ignore_rules, read_object_rules
+from foretell.kubernetes.findings.cluster import ClusterObject
+from foretell.kubernetes.findings.pods import POD_PATHS
+from foretell.kubernetes.findings.refusals import asks_for_recreation
+from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.findings.validation.dry_run import LIMIT_KINDS, POLICIES
+from foretell.kubernetes.findings.validation.harmless import is_harmless
+from foretell.model.change import Action, ResourceChange
+from foretell.text.nested import get_field, is_equal
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """An object to validate.
+
+    Attributes:
+        old: None for a new object.
+        change: Its diff, or None if the object itself is unchanged.
+    """
+
+    old: ClusterObject | None
+    new: ClusterObject
+    change: ResourceChange | None = None
+
+    @property
+    def versions(self) -> list[ClusterObject]:
+        return [self.old, self.new] if self.old else [self.new]
+
+    @property
+    def is_update(self) -> bool:
+        """Whether to validate `new` as an update of `old`, and not as a creation.
+
+        An update can also fail on an immutable field. That is a false alarm unless the cluster
+        has `old` as it's written, and the deploying tool updates it in place.
+        """
+        old = self.old
+        new = self.new
+        if old is None or old.identity != new.identity or is_encrypted(old):
+            return False
+        # Another version of a custom resource may need a conversion webhook, which doesn't run.
+        if "." in new.identity.group and old.value["apiVersion"] != new.value["apiVersion"]:
+            return False
+        if get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None:
+            return False  # the finished Job may be gone
+        if new.is_hook or (self.change and self.change.action is Action.REPLACE):
+            return False
+        if new.release is None:
+            return not asks_for_recreation(new)
+
+        rules = new.release.deployer_rules
+        if respects_ignored_fields(rules) and any(list_ignore_rules(rules, new.value, {})):
+            return False  # the ignored fields keep their live values, which are unknown
+        return not read_object_rules(rules, new.value).force
+
+
+def list_candidates(cluster: Transition) -> list[Candidate]:
+    """Return the objects to validate, always in the same order for the same input."""
+    changed = []
+    for change in cluster.changes:
+        old = change.before
+        new = change.after
+        if new and (old is None or not is_equal(old.value, new.value)):
+            changed.append(Candidate(old, new, change.facts))
+
+    return [
+        candidate
+        for candidate in (*changed, *_list_affected(cluster, changed))
+        if not is_encrypted(candidate.new) and not _is_helm_test(candidate.new)
+    ]
+
+
+def needs_server(cluster: Transition) -> bool:
+    """Return whether an API server could refuse a part of the change."""
+    return not all(
+        is_harmless(candidate.old, candidate.new, cluster.after)
+        for candidate in list_candidates(cluster)
+    )
+
+
+def _list_affected(cluster: Transition, changed: Sequence[Candidate]) -> Iterator[Candidate]:
+    """Yield the unchanged objects that a changed policy, CRD, Namespace or limit may refuse."""
+    has_changed_policy = any(candidate.new.identity.group_kind in POLICIES for candidate in changed)
+    redefined_kinds = read_crd_scopes(candidate.new.value for candidate in changed)
+    versions = (version for change in cluster.changes for version in (change.before, change.after))
+    namespaces = {read_restricted_namespace(version) for version in versions if version}
+
+    for identity, new in cluster.after.objects.items():
+        old = cluster.before.objects.get(identity)
+        if not old or cluster.is_changed(new):
+            continue
+        has_changed_crd = identity.group_kind in redefined_kinds
+        has_changed_pod_rules = (
+            identity.group_kind in POD_PATHS and identity.namespace in namespaces
+        )
+        if has_changed_policy or has_changed_crd or has_changed_pod_rules:
+            yield Candidate(old, new)
+
+
+def read_restricted_namespace(resource: ClusterObject) -> str | None:
+    """Return the namespace that a Namespace, LimitRange or quota restricts, or else None."""
+    if resource.identity.group_kind == NAMESPACE:
+        return resource.identity.name
+    return resource.identity.namespace if resource.identity.group_kind in LIMIT_KINDS else None
+
+
+def is_encrypted(resource: ClusterObject) -> bool:
+    """Return whether SOPS has encrypted the object."""
+    return isinstance(resource.value.get("sops"), dict)
+
+
+def _is_helm_test(resource: ClusterObject) -> bool:
+    phases = [
+        phase.strip() for text in read_hook_phases(resource.value) for phase in text.split(",")
+    ]
+    return bool(phases) and all(phase.startswith("test") for phase in phases)

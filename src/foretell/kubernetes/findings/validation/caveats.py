@@ -1,0 +1,123 @@
+"""Find reasons why the real cluster may accept an object that the private API server refused.
+
+The private server has no webhooks or live objects, and its version and settings can differ. For
+example, it refuses `nodePort: 81`. If a deployed Service has `nodePort: 80`, the real cluster
+probably allows more ports. Such a *caveat* turns a blocking failure into a note.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from foretell.kubernetes.diff.identity import NAMESPACE, read_crd_scopes
+from foretell.kubernetes.diff.releases import DeployTool
+from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
+from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.findings.validation.candidates import Candidate
+from foretell.kubernetes.findings.validation.dry_run import POLICIES
+from foretell.kubernetes.findings.validation.errors import UNKNOWN_FIELD
+from foretell.kubernetes.findings.validation.mutations import find_mutating_policy
+from foretell.kubernetes.findings.validation.refusal import ObjectRefusal
+from foretell.text.nested import find_maps, get_map, get_maps
+
+_NAME_LABEL = "kubernetes.io/metadata.name"
+"""Kubernetes sets this label on every namespace, so its value is known without a manifest."""
+
+
+def list_caveats(
+    refusal: ObjectRefusal,
+    candidate: Candidate,
+    cluster: Transition,
+    *,
+    current_refusals: Sequence[ObjectRefusal],
+    is_cluster_newer: bool,
+) -> Iterator[str]:
+    """Yield the caveats of a refusal. Their order only decides which one is shown: the first.
+
+    Args:
+        current_refusals: The private server's refusals of objects that are already deployed.
+    """
+    resource = refusal.resource
+    problem = refusal.problem
+    if mutator := find_mutating_policy(cluster.after, resource, problem):
+        yield f"{mutator} may add what is missing"
+    if resource.identity.group_kind in read_crd_scopes(cluster.input.catalog_crds):
+        yield "The catalog's schema may describe another version"
+    if problem.is_server_side_only and not _is_sent_server_side(refusal):
+        yield "Its deployer may accept that"
+
+    peer = next((old.resource for old in current_refusals if old.is_like(refusal)), None)
+    if peer and peer != candidate.old:
+        yield f"The current {peer} has this problem too"
+    if is_cluster_newer and problem.reason in (UNKNOWN_FIELD, "unsupported value"):
+        yield "Your cluster is newer, and may accept it"
+    if _needs_feature_gate(refusal):
+        yield "A feature gate of your cluster may allow it"
+
+    yield from _list_missing_input(refusal, candidate, cluster.after)
+
+
+def _list_missing_input(
+    refusal: ObjectRefusal, candidate: Candidate, state: ClusterState
+) -> Iterator[str]:
+    """Yield the caveats about fields that the real cluster has, and the private server lacked."""
+    annotations = refusal.resource.annotations
+    skips_validation = "Validate=false" in str(annotations.get("argocd.argoproj.io/sync-options"))
+    is_merged = str(annotations.get("kustomize.toolkit.fluxcd.io/ssa")).lower() == "merge"
+    if skips_validation or is_merged:
+        yield "The manifest may be a patch for an existing object"
+    if candidate.change and candidate.change.is_suppressed:
+        yield "An ignore rule hides fields"
+    if "image.openshift.io/triggers" in annotations and refusal.field.endswith(".image"):
+        yield "OpenShift may set the image"
+
+    is_denied_by_policy = "ValidatingAdmissionPolicy" in refusal.problem.reason
+    if is_denied_by_policy and _lacks_namespace_labels(refusal.resource, state):
+        yield "The labels of its namespace are unknown"
+
+
+def _lacks_namespace_labels(resource: ClusterObject, state: ClusterState) -> bool:
+    """Return whether the object's Namespace has no manifest, and a policy may read its labels."""
+    namespaces = {namespace.identity.name for namespace in state.list_kind(NAMESPACE)}
+    if resource.identity.namespace in namespaces:
+        return False
+
+    specs = [get_map(policy.value, "spec") for policy in state.list_kind(*POLICIES)]
+    for section in find_maps(specs):
+        if "namespaceObject" in str(section.get("expression")):
+            return True
+        requirements = find_maps(section.get("namespaceSelector"))
+        if any("key" in entry and entry["key"] != _NAME_LABEL for entry in requirements):
+            return True
+    return False
+
+
+def _is_sent_server_side(refusal: ObjectRefusal) -> bool:
+    """Return whether the refused field is sent with server-side apply. If unknown, assume so."""
+    resource = refusal.resource
+    if resource.release is None:
+        return True
+    deployer_rules = resource.release.deployer_rules
+    match deployer_rules.tool:
+        case DeployTool.HELM:
+            return deployer_rules.is_server_side
+        case DeployTool.ARGO_CD | DeployTool.APPLICATION_SET:
+            options = resource.sync_options
+            is_off = "ServerSideApply=false" in options or "Replace=true" in options
+            return "ServerSideApply=true" in options and not is_off
+        case DeployTool.FLUX | DeployTool.FLUX_OPERATOR:
+            # Flux decodes built-in kinds into Go's types first, which drops unknown fields.
+            group = resource.identity.group
+            is_built_in = "." not in group or group.endswith(".k8s.io")
+            return not (is_built_in and refusal.problem.reason == UNKNOWN_FIELD)
+        case _:
+            return True
+
+
+def _needs_feature_gate(refusal: ObjectRefusal) -> bool:
+    """Return whether the server refuses the field only because a feature is turned off."""
+    resource = refusal.resource
+    problem = refusal.problem
+    if resource.identity.kind == "HorizontalPodAutoscaler" and refusal.field == "spec.minReplicas":
+        # The message doesn't name HPAScaleToZero, which needs a metric that exists without pods.
+        types = [metric.get("type") for metric in get_maps(resource.value, "spec", "metrics")]
+        return problem.value == "0" and ("External" in types or "Object" in types)
+    return "feature gate" in f"{problem.reason} {problem.detail}".replace("-", " ")
