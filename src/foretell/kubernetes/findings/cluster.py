@@ -176,8 +176,11 @@ class ClusterObject:
             return None
         if tool is not DeployTool.ARGO_CD:
             return False
-        options = self.sync_options
-        return "ServerSideApply=true" not in options and "Replace=true" not in options
+        if "Replace=true" in self.sync_options:
+            return False
+        # An object's annotation overrides its Application's `ServerSideApply=true`.
+        opts_out = "ServerSideApply=false" in str(self.annotations.get(_SYNC_OPTIONS))
+        return opts_out or "ServerSideApply=true" not in self.sync_options
 
     @property
     def sync_options(self) -> str:

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
+from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.table import run_checks
 from foretell.model.change import Action, ResourceChange
 from foretell.model.finding import Finding, Severity
 from foretell.model.result import ChangeValues, Unmasked
-from tests.support.kubernetes.findings import find, make, service, summarize
+from tests.support.kubernetes.findings import compare_application, find, make, service, summarize
 
 
 def test_update_of_an_immutable_field_fails() -> None:
@@ -110,3 +110,20 @@ def test_what_a_job_may_change(is_suspended: bool, pod: Any, expected: list[str]
         for spec in (volumes, volumes | pod)
     )
     assert summarize(find([before], [after])) == expected
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ("Prune=false", []),
+        ("ServerSideApply=false", ["fails too-large"]),
+        ("ServerSideApply=false,Replace=true", []),
+    ],
+)
+def test_a_large_object_can_opt_out_of_server_side_apply(options: str, expected: list[str]) -> None:
+    metadata = {"annotations": {"argocd.argoproj.io/sync-options": options}}
+    large = make("v1/ConfigMap", "large", metadata, data={"text": "word " * 56_000})
+    rules = DeployerRules(DeployTool.ARGO_CD, sync_options=("ServerSideApply=true",))
+    application = compare_application([], [large], releases=[ReleaseObjects(rules)])
+
+    assert summarize(run_checks(ClusterInput([application])).get("", ())) == expected
