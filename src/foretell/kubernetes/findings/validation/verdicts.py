@@ -100,7 +100,8 @@ def find_accepted_updates(cluster: ClusterInput, result: DryRunResult) -> frozen
         change = candidate.change
         if not (change and change.is_refused and was_old_stored):
             continue
-        if failure and failure.server_side:
+        # The update must have been sent and accepted. A refusal of only its pod doesn't matter.
+        if failure and (failure.status is not DryRunStatus.REFUSED or failure.server_side):
             continue
         # Success proves nothing for a field that the real cluster assigns, such as `clusterIP`.
         if not any(path.startswith(ASSIGNED_FIELDS) for path in change.immutable_fields):
