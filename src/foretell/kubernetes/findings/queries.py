@@ -69,8 +69,9 @@ def check_queries(cluster: Transition) -> Iterator[RawFinding]:
             # The rules in a ConfigMap may be for another tool than Prometheus.
             may_be_valid = new.identity.kind == "ConfigMap" or _VALID_IN_DIALECTS.search(error)
             severity = Severity.NOTE if may_be_valid else Severity.BREAKS
-            # Mask first: a secret that is cut in half would no longer be recognized.
-            reason = shorten(cluster.secrets.mask_text(error), _MAX_ERROR_LENGTH)
+            # An error can quote a secret in an altered form, so report that of the masked query.
+            masked_error = _find_error(cluster.secrets.mask_text(rule.query)) or "syntax error"
+            reason = shorten(cluster.secrets.mask_text(masked_error), _MAX_ERROR_LENGTH)
             message = f"{new}: the query of `{rule.name}` isn't valid PromQL: {reason}"
             yield new.report(severity, Check.INVALID_QUERY, rule.path, message)
 

@@ -95,3 +95,13 @@ def test_repeated_key_in_inline_values() -> None:
 )
 def test_large_number(before: str, after: str, expected: list[str]) -> None:
     assert summarize(find([config("flags", before)], [config("flags", after)])) == expected
+
+
+def test_a_query_error_has_no_altered_copy_of_a_secret() -> None:
+    secret = make("v1/Secret", "db", stringData={"password": "hunter12_34SecretXy"})
+    rule = {"alert": "Down", "expr": 'up{a=~"(hunter12_34SecretXy"}'}
+    rules = make(
+        "monitoring.coreos.com/v1/PrometheusRule", "a", spec={"groups": [{"rules": [rule]}]}
+    )
+    (finding,) = find([secret], [secret, rules])
+    assert "SecretXy" not in finding.message
