@@ -116,6 +116,9 @@ def check_new_services(cluster: Transition) -> Iterator[RawFinding]:
         for workload in cluster.after.select(service.identity.namespace, {}, SERVING_KINDS):
             labels = workload.selectable_labels
             wrong_keys = [key for key, value in selector.items() if labels.get(key) != value]
+            if not wrong_keys:  # the selector has a null, as a missing Helm value leaves it
+                continue
+
             has_typo = all(
                 is_typo(str(selector[key]), str(labels.get(key, ""))) for key in wrong_keys
             )

@@ -310,3 +310,8 @@ def test_a_change_of_images_alone_has_no_related_sources(
     assert (
         LookupKey(namespace="app") in list_lookup_keys(*sides, validates=False)
     ) == has_related_sources
+
+
+def test_a_null_in_the_selector_of_a_new_service_is_tolerated() -> None:
+    api = workload(labels={"name": "api"})
+    assert not summarize(find([api], [api, service(selector={"app": None})]))
