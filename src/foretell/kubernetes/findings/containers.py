@@ -53,11 +53,13 @@ def find_probes_without_port(state: ClusterState) -> Iterator[RawFinding]:
     """Find probes that name a port which their container doesn't have.
 
         ports: [{name: web, containerPort: 3000}]
-        livenessProbe: {httpGet: {port: http}}
+        readinessProbe: {httpGet: {port: http}}
 
-    The kubelet can't resolve `http`, so the probe never succeeds.
+    The kubelet can't resolve `http`, so the pods never get ready.
     """
     for workload in state.list_kind(*POD_PATHS):
+        if workload.is_idle:
+            continue
         for path, container in list_containers(workload.pod):
             port_names = [port.get("name") for port in get_maps(container, "ports")]
             for probe, port, port_path in _list_probes(container):

@@ -315,3 +315,8 @@ def test_a_change_of_images_alone_has_no_related_sources(
 def test_a_null_in_the_selector_of_a_new_service_is_tolerated() -> None:
     api = workload(labels={"name": "api"})
     assert not summarize(find([api], [api, service(selector={"app": None})]))
+
+
+def test_the_probe_of_a_workload_without_pods_breaks_nothing() -> None:
+    probe = {"readinessProbe": {"httpGet": {"port": "http"}}}
+    assert not summarize(find([workload(replicas=0)], [workload(container=probe, replicas=0)]))
