@@ -44,7 +44,7 @@ def check_blocked_rollouts(cluster: Transition) -> Iterator[RawFinding]:
         if workload.identity.group_kind != DEPLOYMENT or not rolls_gradually(workload):
             continue
         if workload.replicas not in (None, 1):
-            continue  # left to `find_shared_claims`
+            continue  # `find_shared_claims` reports this if it's new
 
         for link, mode in _list_exclusive_claims(cluster.after, workload):
             message = f"The rolling update of {workload} can hang: {link.target} is `{mode}`"

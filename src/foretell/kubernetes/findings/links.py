@@ -84,7 +84,7 @@ class _Field(NamedTuple):
 
 
 _DEFAULT_WEBHOOK_PORT = "443"
-MIDDLEWARES = ("metadata", "annotations", "traefik.ingress.kubernetes.io/router.middlewares")
+MIDDLEWARES_PATH = ("metadata", "annotations", "traefik.ingress.kubernetes.io/router.middlewares")
 CRD_PROVIDER = "@kubernetescrd"
 _ITEMS = ("/items/*/key",)
 _POD_FIELDS = (
@@ -244,7 +244,7 @@ def list_checkable_links(referrer: ClusterObject) -> Iterator[Link]:
 
 def list_middlewares(ingress: ClusterObject) -> list[str]:
     """Return the Traefik middlewares of an Ingress, except those of providers such as `@file`."""
-    entries = map(str.strip, _get_text(ingress.annotations, MIDDLEWARES[-1]).split(","))
+    entries = map(str.strip, _get_text(ingress.annotations, MIDDLEWARES_PATH[-1]).split(","))
     return [name for name in entries if name and "@" not in name.removesuffix(CRD_PROVIDER)]
 
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
-from foretell.kubernetes.findings.operators import is_created_again
+from foretell.kubernetes.findings.operators import may_be_generated
 from foretell.kubernetes.findings.pods import POD_PATHS, list_settings
 from foretell.kubernetes.findings.renames import find_renamed
 from foretell.kubernetes.findings.selectors import SERVICE
@@ -100,7 +100,7 @@ def check_host_names(cluster: Transition) -> Iterator[RawFinding]:
     The name no longer resolves. A match in free text gets a note, and one in `externalName` breaks.
     """
     for service in cluster.removed:
-        if service.identity.group_kind != SERVICE or is_created_again(cluster, service.address):
+        if service.identity.group_kind != SERVICE or may_be_generated(cluster, service.address):
             continue
 
         for client in cluster.after.list_kind(SERVICE, ("", "ConfigMap"), *POD_PATHS):

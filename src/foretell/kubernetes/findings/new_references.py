@@ -13,7 +13,7 @@ from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import (
     CRD_PROVIDER,
-    MIDDLEWARES,
+    MIDDLEWARES_PATH,
     Link,
     LinkVerb,
     list_checkable_links,
@@ -102,7 +102,7 @@ def _list_dangling_links(cluster: Transition) -> Iterator[tuple[ClusterObject, L
 def _may_be_created_elsewhere(
     cluster: Transition, referrer: ClusterObject, target: Address
 ) -> bool:
-    if operators.is_created_again(cluster, target):
+    if operators.may_be_generated(cluster, target):
         return True
     # The repositories, dependencies and projects of Flux and Argo CD objects are expected in git.
     if operators.is_deployer(referrer) and target.kind not in LOCAL_KINDS:
@@ -220,7 +220,7 @@ def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
             if full_name:
                 message += f". Did you mean `{full_name}`?"
             yield ingress.report(
-                severity, Check.MISSING_OBJECT, MIDDLEWARES, message, cause=removed
+                severity, Check.MISSING_OBJECT, MIDDLEWARES_PATH, message, cause=removed
             )
 
 

@@ -3,7 +3,7 @@
 For example, a CloudNativePG Cluster named `api` makes its operator create Service/api-rw, so a
 reference to that Service isn't broken.
 
-`is_created_again`, `may_exist_elsewhere` and `may_get_more_keys` guess generously from names. Use
+`may_be_generated`, `may_exist_elsewhere` and `may_get_more_keys` guess generously from names. Use
 them only to drop a finding or lower its severity. The Secrets of ExternalSecrets and SealedSecrets
 follow documented rules, so checks may also base a finding on those.
 
@@ -31,7 +31,7 @@ _CHART_NAMES = {"coreos": "prometheus", "cnpg": "cloudnative", "bitnami": "seale
 """Maps a word in an API group to the word in its chart's name, where the two differ."""
 
 
-def is_created_again(cluster: Transition, address: Address) -> bool:
+def may_be_generated(cluster: Transition, address: Address) -> bool:
     """Return whether an object that the new manifests lack is probably created in another way."""
     if address.name == "default" and address.kind in ("ServiceAccount", "AppProject"):
         return True

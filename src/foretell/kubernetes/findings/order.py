@@ -3,8 +3,8 @@
 A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. An
 object's `release` describes its deployer, and is shared by the objects that are deployed together.
 
-Sources: Helm's docs, "Chart Hooks" and "Custom Resource Definitions". Argo CD's docs, "Sync Phases
-and Waves" and "Sync Options". Flux's FAQ on the order of CRDs.
+The order is that of pkg/action/install.go and hooks.go (Helm 4.2.0), and of sync-waves.md and
+sync-options.md in docs/user-guide (Argo CD 3.5.13).
 """
 
 import re
@@ -66,6 +66,7 @@ def check_early_workloads(cluster: Transition) -> Iterator[RawFinding]:
         return
 
     for workload in cluster.after.objects.values():
+        # A CronJob's pods start later. An object without an application isn't part of the change.
         starts_pods = workload.pod and not workload.is_idle and workload.identity.kind != "CronJob"
         if not starts_pods or workload.application is None:
             continue
@@ -230,8 +231,10 @@ def _find_installer(
         if not crd.is_hook and crd.identity.name not in crds_text:
             return crd
 
-    title = crd.release.deployer
-    return next((deployer for deployer in deployers if deployer.identity.title == title), None)
+    deployer_title = crd.release.deployer
+    return next(
+        (deployer for deployer in deployers if deployer.identity.title == deployer_title), None
+    )
 
 
 def _guess_installer(

@@ -8,6 +8,7 @@ Source: the Kubernetes docs, "Using RBAC Authorization".
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
 from itertools import islice, product
 from typing import NamedTuple
 
@@ -62,27 +63,31 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
 
         for old_binding in old_bindings.get(old_account, ()):
             binding = cluster.after.objects.get(old_binding.identity)
-            if binding in new_bindings.get(old_account, ()):
+            if binding and binding in new_bindings.get(old_account, ()):
+                # The workload has switched to another account, and the binding hasn't.
                 cause = new
-                is_renamed = cluster.before.find(old_account) and not cluster.after.find(
-                    old_account
-                )
-                severity = Severity.BREAKS if is_renamed else Severity.NOTE
+                is_accident = _is_removed(cluster, old_account)
                 message = (
                     f"{new} now runs as {new_account}, "
                     f"but {binding} still grants its role to {old_account}"
                 )
             else:
+                # The binding is removed, or has other subjects.
                 cause = old_binding
                 added = _list_subjects(binding) - _list_subjects(old_binding) if binding else set()
-                is_misnamed = _misnames_account(cluster.after, added, new_account)
-                severity = Severity.BREAKS if is_misnamed else Severity.NOTE
+                is_accident = _misnames_account(cluster.after, added, new_account)
                 message = (
                     f"{old_binding} no longer grants its role to {old_account}, which {new} used"
                 )
+
+            severity = Severity.BREAKS if is_accident else Severity.NOTE
             yield old_binding.report(
                 severity, Check.LOST_PERMISSIONS, _SUBJECTS, message, cause=cause
             )
+
+
+def _is_removed(cluster: Transition, address: Address) -> bool:
+    return cluster.before.find(address) is not None and cluster.after.find(address) is None
 
 
 def _misnames_account(state: ClusterState, subjects: set[Address], account: Address) -> bool:
@@ -135,28 +140,35 @@ def check_lost_verbs(cluster: Transition) -> Iterator[RawFinding]:
         return
 
     bindings = _index_bindings(cluster.after)
+
+    @cache
+    def list_losses(account: Address) -> list[tuple[ClusterObject, list[str]]]:
+        held_roles = list(_list_roles(cluster.after, bindings.get(account, ())))
+        return [
+            (role, _list_lost_grants(old_role, held_roles))
+            for old_role, role in changed_roles
+            # A controller fills in the rules of an aggregated role.
+            if role in held_roles and "aggregationRule" not in role.value
+        ]
+
     for old, workload in cluster.list_lasting(*POD_PATHS):
         if workload.is_idle or list_images(old.pod) != list_images(workload.pod):
             continue
-
-        held_roles = list(_list_roles(cluster.after, bindings.get(find_account(workload), ())))
-        # Names are ignored, so restricting a rule to `resourceNames` doesn't count as a loss.
-        held_grants = {
-            grant._replace(resource_name="*") for role in held_roles for grant in list_grants(role)
-        }
-        for old_role, role in changed_roles:
-            # A controller fills in the rules of an aggregated role.
-            if role not in held_roles or "aggregationRule" in role.value:
-                continue
-
-            lost = [
-                f"`{grant.verb} {grant.resource}`"
-                for grant in list_grants(old_role)
-                if not grant.is_covered_by(held_grants) and not grant.resource.startswith("/")
-            ]
+        for role, lost in list_losses(find_account(workload)):
             if lost:
                 message = f"{role} no longer allows {workload} to {join_names(lost)}"
                 yield role.report(Severity.NOTE, Check.LOST_PERMISSIONS, ("rules",), message)
+
+
+def _list_lost_grants(old_role: ClusterObject, held_roles: Iterable[ClusterObject]) -> list[str]:
+    """Describe the old permissions that no held role has, except for URLs such as `/metrics`."""
+    # Names are ignored, so restricting a rule to `resourceNames` doesn't count as a loss.
+    held = {grant._replace(resource_name="*") for role in held_roles for grant in list_grants(role)}
+    return [
+        f"`{grant.verb} {grant.resource}`"
+        for grant in list_grants(old_role)
+        if not grant.is_covered_by(held) and not grant.resource.startswith("/")
+    ]
 
 
 def _list_roles(state: ClusterState, bindings: Iterable[ClusterObject]) -> Iterator[ClusterObject]:

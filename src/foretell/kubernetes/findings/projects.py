@@ -1,9 +1,12 @@
 """Check that Argo CD's AppProjects permit the namespaces, repositories and kinds of Applications.
 
 Mirrors `IsSourcePermitted`, `isDestinationMatched` and `IsGroupKindNamePermitted` in
-pkg/apis/application/v1alpha1/app_project_types.go (Argo CD 3.5.13). These checks are more lenient:
-an unknown project or an unresolved variable permits everything, an empty
-`namespaceResourceWhitelist` counts as unset, and `!server` doesn't veto other destinations.
+pkg/apis/application/v1alpha1/app_project_types.go (Argo CD 3.5.13). The differences are:
+
+- An unknown project or an unresolved variable permits everything.
+- An empty `namespaceResourceWhitelist` counts as unset, and `!server` vetoes no other destination.
+- A destination must match by server and by name. For Argo CD, either is enough.
+- Global projects count only for sources.
 """
 
 from collections import defaultdict

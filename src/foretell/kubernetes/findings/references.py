@@ -43,7 +43,7 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
     Running pods continue, but new ones don't start.
     """
     cause_by_address = {old.address: old for old in cluster.removed}
-    # Editing or deleting an ExternalSecret can remove its Secret. `is_created_again` below rules
+    # Editing or deleting an ExternalSecret can remove its Secret. `may_be_generated` below rules
     # out the Secrets that are still generated.
     old_versions = (change.before for change in cluster.changes if change.before)
     cause_by_address |= operators.map_secret_generators(old_versions)
@@ -52,7 +52,7 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
         return
 
     for referrer, link in _list_needed_links(cluster):
-        if link.part or link.target not in gone or operators.is_created_again(cluster, link.target):
+        if link.part or link.target not in gone or operators.may_be_generated(cluster, link.target):
             continue
 
         cause = cause_by_address[link.target]
@@ -109,7 +109,7 @@ def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
             if target in old_targets.values():
                 continue  # unchanged, or only moved within the object
             is_known = cluster.after.find(target) or cluster.before.find(target)
-            if is_known or operators.is_created_again(cluster, target):
+            if is_known or operators.may_be_generated(cluster, target):
                 continue
 
             message = f"{new} now {link.verb} {target}, which the manifests don't have"
@@ -215,7 +215,7 @@ def check_missing_parts(cluster: Transition) -> Iterator[RawFinding]:
             cause = referrer
             message = f"{referrer} {link.verb} {part}, which doesn't exist"
 
-        if link.target.kind == "Secret" and operators.is_created_again(cluster, link.target):
+        if link.target.kind == "Secret" and operators.may_be_generated(cluster, link.target):
             continue  # an operator also writes this Secret, and may add the key
         yield referrer.report(
             Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause=cause

@@ -66,7 +66,7 @@ def find_contested_replicas(state: ClusterState) -> Iterator[RawFinding]:
         replicas: 2                                    # Deployment/api
         scaleTargetRef: {kind: Deployment, name: api}  # HorizontalPodAutoscaler
 
-    Each apply resets the Deployment to two pods. With a second autoscaler, neither one works.
+    An apply can reset the Deployment to two pods. With a second autoscaler, neither one works.
     """
     for workload, (scaler, *others) in _map_autoscalers(state).items():
         if workload.replicas:
@@ -257,7 +257,7 @@ def _count_min_pods(
     for workload in workloads:
         if workload in scalers:
             scaler = scalers[workload][0]
-            default = 1 if scaler.identity.group_kind == _HPA else None  # KEDA can scale to zero
+            default = 1 if scaler.identity.group_kind == _HPA else None  # KEDA's minimum isn't read
             count = get_map(scaler.value, "spec").get("minReplicas", default)
         else:
             default = None if workload.identity.kind == "DaemonSet" else 1

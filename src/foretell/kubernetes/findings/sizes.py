@@ -119,7 +119,7 @@ def _group_by_helm_release(
 def _measure_release(objects: Iterable[ClusterObject]) -> int:
     """Estimate the stored size of manifests: compressed JSON, in base64. A small one counts as 0.
 
-    Mirrors `encodeRelease` in pkg/storage/driver/util.go (Helm 3.19.0 and 4.2.0).
+    Approximates `encodeRelease` in pkg/storage/driver/util.go (Helm 3.19.0 and 4.2.0).
     """
     content = b"".join(_encode(resource.value) for resource in objects)
     if len(content) <= _SMALL_RELEASE_BYTES:
