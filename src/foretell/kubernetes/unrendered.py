@@ -39,8 +39,10 @@ _KEY_FILE = re.compile(
     re.VERBOSE,
 )
 """Matches `.env`, `.env.prod` and `tls.key`, but not `env.yaml`."""
-_SECRETS_PATH = re.compile(r"(?:^|(?<!external)(?<!sealed)[./_-])(?:secrets?|credentials)[./]")
-"""Matches `secrets.yaml` and `secrets/db`, but not `external-secrets/` or `sealed-secrets/`."""
+_SECRETS_PATH = re.compile(
+    r"(?i)(?:^|(?<!external)(?<!sealed)[./_-])(?:secrets?|credentials)(?:[./]|[-_][^/]{1,200}+\Z)"
+)
+"""Matches `secrets.yaml`, `secrets-prod.yaml` and `secrets/db`, but not `external-secrets/`."""
 _GENERATED_SECRETS: SensitiveFlags = {"secretGenerator": {"*": {"literals": {"*": True}}}}
 
 
@@ -172,7 +174,9 @@ def _read_file(root: Path, path: str, inputs: ChangedInputs) -> _File:
     parsed = _parse_yaml(text) if path.endswith((".yaml", ".yml", ".json")) else _ParsedYaml([])
     if parsed.maps:
         # In a manifest or a kustomization, the structure shows which fields to mask.
-        are_manifests = all("metadata" in doc or "secretGenerator" in doc for doc in parsed.maps)
+        are_manifests = all(
+            {"kind", "metadata"} <= doc.keys() or "secretGenerator" in doc for doc in parsed.maps
+        )
         return _File(parsed.maps, is_shown=are_manifests or not any_value_may_be_secret)
 
     # In plain text, masking finds only the values that have a secret's name or format. So any sign
