@@ -93,3 +93,11 @@ async def test_an_application_does_not_parse_the_objects_of_others(
     edits = {f"{name}/a.yaml": manifest("Secret", name, stringData={"a": CANARY}) for name in names}
     done = await plan(planner, {ROOT: ""}, {ROOT: root, **edits})
     assert (list(done.applications), "".join(related).count(CANARY) <= len(names)) == (names, True)
+
+
+async def test_a_switch_between_conflicting_definitions_is_unknown(planner: Planner) -> None:
+    one, two = (manifest("ConfigMap", "shared", data={"a": value}) for value in ("one", "two"))
+    root = "".join(application(name, path=name) for name in "abc")
+    files = {"cluster/apps.yaml": root, "a/a.yaml": one, "b/a.yaml": two, "c/a.yaml": two}
+    done = await planner.commit(files, {"b/a.yaml": one})
+    assert done.results[0].has_changes is None

@@ -42,10 +42,14 @@ def diagnose_duplicate_objects(pairs: SourcePairs) -> Iterator[Diagnostic]:
             if len(texts) == 1:
                 continue
 
-            other_texts = {obj.text for obj in other_revision.get(key, ())}
+            others = other_revision.get(key, [])
+            other_texts = {obj.text for obj in others}
             if _have_separate_deployers(definitions):
                 # `find_overwritten_objects` keeps one changed definition in the diff.
                 hides_change = len(texts - other_texts) > 1
+                if texts == other_texts:
+                    # It finds none if a deployer switches to the text that another one has.
+                    hides_change = _has_edited_definition(definitions, others)
                 detail = "several applications change it, and only one of these changes is shown"
             else:
                 hides_change = texts != other_texts
@@ -57,6 +61,13 @@ def diagnose_duplicate_objects(pairs: SourcePairs) -> Iterator[Diagnostic]:
 def join_unique(objects: Iterable[RenderedObject]) -> str:
     """Return one YAML stream in which identical definitions occur only once."""
     return join_documents({obj.text: obj for obj in objects}.values())
+
+
+def _has_edited_definition(
+    definitions: Iterable[RenderedObject], others: Iterable[RenderedObject]
+) -> bool:
+    other_texts = {obj.deployers[-1]: obj.text for obj in others}
+    return any(other_texts.get(obj.deployers[-1], obj.text) != obj.text for obj in definitions)
 
 
 def _have_separate_deployers(definitions: Sequence[RenderedObject]) -> bool:
