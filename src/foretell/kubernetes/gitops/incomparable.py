@@ -103,7 +103,7 @@ def diagnose_left_out_objects(
         if not objects:
             continue
         other_keys = {obj.key for obj in list_objects(other_revision)}
-        for obj in objects:
+        for obj in sorted(objects, key=lambda obj: obj.key):
             action = "modified" if obj.key in other_keys else action_if_missing
             detail = f"may be {action}, but one side isn't fully rendered"
             yield Diagnostic(Reason.ONE_SIDE, detail, obj.title)

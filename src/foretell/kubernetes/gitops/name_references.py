@@ -9,6 +9,8 @@ change:
 
 The Secret itself is left out of the diff (see `incomparable.py`). This module restores the old name
 in the Deployment. The edit could also be real, so the Deployment gets a diagnostic.
+
+The renaming is done by `nameReferenceTransformer` in api/internal/accumulator (Kustomize 5.8.1).
 """
 
 from collections.abc import Sequence

@@ -83,6 +83,7 @@ class ClusterComparer:
             target.subject,
             has_findings=False,  # all applications are checked together later
             outside_git=target.outside_git,
+            # The values of a failed source may be secrets that no render has revealed.
             without_context=self.failed_sources.failed_input_titles,
             unrendered_inputs=self.failed_sources.unrendered_input_titles & application.titles,
             unknown_current_hint=target.unknown_current_hint,
@@ -136,6 +137,7 @@ class ClusterComparer:
         name = self.target.name
         is_partial = self._is_partial(application, cluster)
 
+        # The other revision decides which duplicate to show. Without one, the last is shown.
         old = new = None
         if base:
             old = _select_objects(base, cluster, self.left_out.current, other_revision=head or base)

@@ -83,18 +83,9 @@ class ApplicationComparer:
         all_diffs: list[ClusterDiff] = []
         for application in affected:
             secrets = common_secrets.union(shared_secrets.get(application.name, ()))
-            diffs = []
-            try:
-                with mask_errors(secrets):
-                    for cluster in list_clusters(application):
-                        diff = await comparer.compare(application, cluster, secrets)
-                        diffs.append(diff)
-                    outcome = await combine_cluster_diffs(comparer, application, diffs, secrets)
-            except AgentRejected as error:
-                if len(applications) == 1:
-                    raise
-                # One invalid application must not hide the diffs of the others.
-                outcome = Done((UNKNOWN_RESULT,), failure=error.message)
+            outcome, diffs = await _compare_application(
+                comparer, application, secrets, is_only_one=len(applications) == 1
+            )
             all_diffs += diffs
             outcomes[application.name] = self._add_masked_evidence(outcome, application, secrets)
 
@@ -153,6 +144,28 @@ class ApplicationComparer:
             uses=tuple(list_uses(self.target, self.pairs, application, mask)),
             lacks_only_deployers=lacks_only_deployers(application, outcome),
         )
+
+
+async def _compare_application(
+    comparer: ClusterComparer,
+    application: ApplicationObjects,
+    secrets: frozenset[str],
+    *,
+    is_only_one: bool,
+) -> tuple[Done, list[ClusterDiff]]:
+    """Return the outcome, and for the checks, the diff of each cluster up to the first failure."""
+    diffs = []
+    try:
+        with mask_errors(secrets):
+            for cluster in list_clusters(application):
+                diff = await comparer.compare(application, cluster, secrets)
+                diffs.append(diff)
+            return await combine_cluster_diffs(comparer, application, diffs, secrets), diffs
+    except AgentRejected as error:
+        if is_only_one:
+            raise
+        # One invalid application must not hide the diffs of the others.
+        return Done((UNKNOWN_RESULT,), failure=error.message), diffs
 
 
 def _list_masked_remote_changes(

@@ -90,6 +90,7 @@ def _uses_guessed_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
 
     The local cluster is called `in-cluster` by default, but a cluster Secret can rename it. If the
     clusters are unknown, a missing `values-in-cluster.yaml` therefore doesn't prove an error.
+    See `KubernetesInClusterName` (Argo CD 3.5.13).
     """
     deployer = pair.source.deployer
     if change.knows_clusters or not (deployer and "ApplicationSet/" in deployer.deployers[-1]):

@@ -1,0 +1,168 @@
+"""Predict what happens to single objects of a target, for `cascade.py`.
+
+That depends on each object's *deployer*, the Flux or Argo CD object that applies it. For example, a
+removed Namespace is deleted only if its Kustomization prunes. This module gathers the facts, and
+`diff/effects.py` has the rules. A *claim* is one deployer's definition of an object, and a *scope*
+is a Namespace or a CRD, whose deletion takes its objects with it.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from foretell.kubernetes.diff.deployers import remove_ignored_fields
+from foretell.kubernetes.diff.effects import (
+    Claim,
+    DeletedScope,
+    DeployerChange,
+    ObjectCase,
+    Prediction,
+    decide_effect,
+    find_scope,
+)
+from foretell.kubernetes.diff.identity import CRD, NAMESPACE
+from foretell.kubernetes.diff.pairing import Pair
+from foretell.kubernetes.gitops.incomparable import find_left_out_objects
+from foretell.kubernetes.gitops.pairs import (
+    DeployerKey,
+    ObjectSource,
+    Render,
+    SourcePairs,
+    list_objects,
+)
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.model.change import Effect
+from foretell.text.nested import is_equal
+
+_ObjectKey = tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class CascadeState:
+    """The predictions so far. `deleted_scopes` is by cluster."""
+
+    deployers: Mapping[DeployerKey, DeployerChange]
+    deleted_scopes: Mapping[str, tuple[DeletedScope, ...]]
+
+    def snapshot(self) -> object:
+        """Return a form that compares by value. A `DeployerChange` compares by identity."""
+        rules = [(deployer.current, deployer.proposed) for deployer in self.deployers.values()]
+        return rules, self.deleted_scopes
+
+
+class ChangedObjects:
+    """The objects of both revisions. An object that several deployers define occurs repeatedly.
+
+    Attributes:
+        changed_inputs: The changed objects that a deployer could refer to: ConfigMaps, Secrets and
+            Flux sources such as a GitRepository.
+    """
+
+    def __init__(self, pairs: SourcePairs) -> None:
+        left_out = find_left_out_objects(pairs)
+        self._old = _index_objects(pairs.current, left_out.current)
+        self._new = _index_objects(pairs.proposed, left_out.proposed)
+
+        self._changed: dict[_ObjectKey, list[RenderedObject]] = {}
+        self.changed_inputs: list[RenderedObject] = []
+        for key in sorted(self._old.keys() | self._new.keys()):
+            old = self._old.get(key, [])
+            new = self._new.get(key, [])
+            if _fingerprint(old) != _fingerprint(new):
+                self._changed[key] = old + new
+                self.changed_inputs += filter(_may_be_deployer_input, old + new)
+
+    def find_changes_compared_elsewhere(self, sources: Iterable[ObjectSource]) -> set[DeployerKey]:
+        """Return the deployers that have a changed object which another application's diff shows.
+
+        A child Application's manifest is in the child's diff, and a moved object is in the diff of
+        its new deployer.
+        """
+        manifests = {source.deployer.key for source in sources if source.deployer}
+        result = set[DeployerKey]()
+        for key, definitions in self._changed.items():
+            deployers = set(map(get_deployer_key, definitions))
+            if key in manifests or len(deployers) > 1:
+                result |= deployers
+        return result
+
+    def find_deleted_scopes(self, state: CascadeState) -> dict[str, tuple[DeletedScope, ...]]:
+        """Return, by cluster, the Namespaces and CRDs that are deleted or recreated."""
+        scopes = defaultdict[str, tuple[DeletedScope, ...]](tuple)
+        for key, definitions in self._old.items():
+            obj = definitions[-1]
+            if obj.identity.group_kind not in (NAMESPACE, CRD):
+                continue
+            if scope := DeletedScope.find(obj.value, self.predict(key, state).effect):
+                scopes[obj.cluster] += (scope,)
+        return dict(scopes)
+
+    def predict(self, key: _ObjectKey, state: CascadeState) -> Prediction:
+        """Return what happens to an object in the cluster. Its last definition counts."""
+        old = self._old.get(key, [])
+        new = self._new.get(key, [])
+        if not (old or new):
+            return Prediction(Effect.NONE)
+        latest = (new or old)[-1]
+
+        # A CRD that moves from `templates/` to `crds/` leaves its Helm release, as if removed.
+        templated_by = {obj.deployers for obj in old if not obj.is_in_crds}
+        new = [obj for obj in new if not (obj.is_in_crds and obj.deployers in templated_by)]
+
+        old_claims = [Claim(state.deployers[get_deployer_key(obj)], obj.is_in_crds) for obj in old]
+        new_claims = [Claim(state.deployers[get_deployer_key(obj)], obj.is_in_crds) for obj in new]
+        deleted_scope = find_scope(state.deleted_scopes.get(latest.cluster, ()), latest.identity)
+        is_uninstalled = any(
+            claim.deployer.is_deleted or claim.deployer.is_reinstalled for claim in old_claims
+        )
+        if not (key in self._changed or deleted_scope or is_uninstalled):
+            return Prediction(Effect.NONE)
+
+        old_value = old[-1].value if old else None
+        new_value = new[-1].value if new else None
+        is_changed = not is_equal(old_value, new_value)
+        is_ignored = False
+        if old_value and new_value and is_changed:
+            rules = new_claims[-1].deployer.latest.deployer_rules
+            pair = remove_ignored_fields(Pair(latest.identity, old_value, new_value), rules, {})
+            is_ignored = is_equal(pair.before, pair.after)
+
+        case = ObjectCase(
+            old_value,
+            new_value,
+            old_claims,
+            new_claims,
+            is_changed=is_changed,
+            is_ignored=is_ignored,
+            scope=deleted_scope,
+        )
+        return decide_effect(case)
+
+
+def _index_objects(
+    renders: Iterable[Render], left_out: Collection[RenderedObject]
+) -> dict[_ObjectKey, list[RenderedObject]]:
+    """Return the definitions of each object, except those that an incomplete render leaves out."""
+    definitions = defaultdict[_ObjectKey, list[RenderedObject]](list)
+    for obj in list_objects(renders):
+        if obj not in left_out:
+            definitions[obj.key].append(obj)
+    return dict(definitions)
+
+
+def _fingerprint(definitions: Sequence[RenderedObject]) -> set[tuple[str, str, bool]]:
+    return {(obj.text, obj.deployers[-1], obj.is_in_crds) for obj in definitions}
+
+
+def get_deployer_key(obj: RenderedObject) -> DeployerKey:
+    """Return the cluster and the title of the deployer that applies an object."""
+    return obj.cluster, obj.deployers[-1]
+
+
+def _may_be_deployer_input(obj: RenderedObject) -> bool:
+    return (obj.group, obj.kind) in (("", "ConfigMap"), ("", "Secret")) or is_flux_source(obj)
+
+
+def is_flux_source(obj: RenderedObject) -> bool:
+    """Return whether an object is in an API group such as source.toolkit.fluxcd.io."""
+    return obj.group.startswith("source.")
