@@ -1,19 +1,26 @@
-"""Read the ConfigMaps and Secrets of `substituteFrom` and `valuesFrom`, as far as git has them."""
+"""Read the ConfigMaps and Secrets of `substituteFrom` and `valuesFrom`, as far as git has them.
+
+Git often has only the keys: the values are encrypted, or an ExternalSecret fetches them. And a
+Secret's values must stay out of a render even if they're readable. Callers therefore render with a
+*placeholder*: harmless text, plus a version that changes whenever the real value may have changed.
+"""
 
 import re
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.flux.references import SECRET_KINDS, ReferenceResolver
+from foretell.kubernetes.flux.references import SECRET_KINDS
+from foretell.kubernetes.flux.resolver import ReferenceResolver
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import Placeholder, find_placeholders
 from foretell.model.digest import digest
 
 ENCRYPTED = "ENC[AES256_GCM,"
-"""The start of a value that SOPS has encrypted."""
+"""The start of a value that SOPS has encrypted. Other unreadable values get this prefix too."""
 _ENCRYPTED_VALUE = re.compile(r"ENC\[AES256_GCM,[\w:,+/=]*+\]")
 _VARIABLE = re.compile(r"\$\{[^{}\n]{1,200}+\}")
 _COPY_ANNOTATION = "fluxcd.controlplane.io/copyFrom"
@@ -21,11 +28,15 @@ _COPY_ANNOTATION = "fluxcd.controlplane.io/copyFrom"
 
 @dataclass(frozen=True, slots=True)
 class ObjectData:
-    """The entries of a ConfigMap or Secret. `source` is the title of the object that defines them.
+    """The entries of a ConfigMap or Secret.
 
-    A value of `entries` only stands for the real one if it starts with `ENCRYPTED`. No value of a
-    Secret may reach a render. Unless `is_complete`, the cluster has entries with other keys, and
-    `version` changes if they may. `placeholders` are those in the values.
+    Attributes:
+        source: The object that defines them, as `KIND/NAMESPACE/NAME`.
+        entries: The decoded values. One that starts with `ENCRYPTED` isn't the real value, and
+            only serves to detect changes.
+        is_complete: The cluster has no keys besides those in `entries`.
+        version: For an incomplete object in git, a digest of its manifest.
+        placeholders: Those that an earlier variable substitution has left in the values.
     """
 
     source: str
@@ -38,7 +49,7 @@ class ObjectData:
 
     def hide(self, text: str, value: object) -> Placeholder:
         """Return the placeholder `text` for one of the values."""
-        inherited = [item.version for item in find_placeholders(self.placeholders, str(value))]
+        inherited = [inner.version for inner in find_placeholders(self.placeholders, str(value))]
         return Placeholder(text, self.source, digest("value", value, inherited), is_defined=True)
 
     def hide_other(self, text: str = "") -> Placeholder:
@@ -50,80 +61,104 @@ class ObjectData:
         return f"the optional {self.source} isn't in the planned files, so its values aren't used"
 
 
+class _Entries(NamedTuple):
+    values: dict[str, str]
+    is_complete: bool
+
+
 def list_own_placeholders(deployer: RenderedObject) -> Iterator[Placeholder]:
-    """Yield the placeholders of a Flux object, and its other values that only the cluster knows."""
+    """Yield a placeholder for each text in a Flux object whose real value isn't in git."""
     yield from deployer.placeholders
-    texts = {deployer.title: _ENCRYPTED_VALUE.findall(deployer.text)}
-    if deployer.deployers == ("",):
-        texts["the Kustomization that applies this path"] = _VARIABLE.findall(deployer.text)
-    for source, values in texts.items():
-        yield from (Placeholder(text, source, is_defined=True) for text in sorted(set(values)))
+    for text in sorted(set(_ENCRYPTED_VALUE.findall(deployer.text))):
+        yield Placeholder(text, deployer.title, is_defined=True)
+
+    # A Kustomization outside the plan may substitute `${NAME}` in the directory where it starts.
+    is_in_start_directory = deployer.deployers == ("",)
+    if is_in_start_directory:
+        for text in sorted(set(_VARIABLE.findall(deployer.text))):
+            yield Placeholder(text, "the Kustomization that applies this path", is_defined=True)
 
 
 def read_data(reference: Fields, resolver: ReferenceResolver) -> ObjectData:
     """Return the entries of the ConfigMap or Secret that a reference names."""
-    kind, name = reference.get_str("kind"), reference.get_str("name")
+    kind = reference.get_str("kind")
+    name = reference.get_str("name")
     if kind not in ("ConfigMap", "Secret"):
         raise AgentRejected(f"{reference.prefix}kind: expected ConfigMap or Secret")
-    item = resolver.find(kind, name)
-    if item is None and kind == "Secret":
-        item = _find_secret_creator(name, resolver)
-    if item is None:
+
+    definition = resolver.find(kind, name)
+    if definition is None and kind == "Secret":
+        definition = _find_secret_creator(name, resolver)
+    if definition is None:
         return ObjectData(f"{kind}/{resolver.namespace}/{name}", is_in_git=False, is_complete=False)
-    manifest = Fields(item.value, f"{item.title}: ")
-    read_entries = {"SealedSecret": _read_sealed, "ExternalSecret": _read_external}
-    entries, is_complete = read_entries.get(item.kind, _read_plain)(manifest)
+
+    manifest = Fields(definition.value, f"{definition.title}: ")
+    entries, is_complete = _read_entries(definition.kind, manifest)
     return ObjectData(
-        item.title,
+        definition.title,
         entries,
         is_secret=kind == "Secret",
         is_complete=is_complete,
-        version="" if is_complete else digest("object", item.text),
-        placeholders=item.placeholders,
+        version="" if is_complete else digest("object", definition.text),
+        placeholders=definition.placeholders,
     )
 
 
 def _find_secret_creator(name: str, resolver: ReferenceResolver) -> RenderedObject | None:
-    for item in reversed(resolver.objects):
-        if item.kind in SECRET_KINDS and item.namespace == resolver.namespace and name in item.text:
-            target = item.fields.get_map("spec").get_map("target")
-            if name == (target.get_str("name") or item.name):
-                return item
+    """Find the SealedSecret or ExternalSecret from which a controller creates a Secret."""
+    for definition in reversed(resolver.objects):
+        may_create = definition.kind in SECRET_KINDS and definition.namespace == resolver.namespace
+        if may_create and name in definition.text:
+            target = definition.fields.get_map("spec").get_map("target")
+            if name == (target.get_str("name") or definition.name):
+                return definition
     return None
 
 
-def _read_plain(manifest: Fields) -> tuple[dict[str, str], bool]:
+def _read_entries(kind: str, manifest: Fields) -> _Entries:
+    if kind == "SealedSecret":
+        return _read_sealed_secret(manifest.get_map("spec"))
+    if kind == "ExternalSecret":
+        return _read_external_secret(manifest.get_map("spec"))
+
     entries = manifest.get_str_map("data")
-    if manifest.get_str("kind") == "ConfigMap":
-        return entries, _COPY_ANNOTATION not in manifest.get_map("metadata").get_map("annotations")
+    if kind == "ConfigMap":
+        # The Flux Operator fills a ConfigMap that has this annotation from another one.
+        is_copy = _COPY_ANNOTATION in manifest.get_map("metadata").get_map("annotations")
+        return _Entries(entries, is_complete=not is_copy)
+
     entries = {key: _decode(text) for key, text in entries.items()}
     entries |= manifest.get_str_map("stringData")
-    return entries, bool(entries)  # a controller fills an empty Secret
+    return _Entries(entries, is_complete=bool(entries))  # a controller fills an empty Secret
 
 
 def _decode(text: str) -> str:
     try:
         return b64decode(text.replace("\n", ""), validate=True).decode()
-    except ValueError:
+    except ValueError:  # encrypted, or binary
         return ENCRYPTED + text
 
 
-def _read_sealed(manifest: Fields) -> tuple[dict[str, str], bool]:
-    """Source: the README of Sealed Secrets."""
-    spec = manifest.get_map("spec")
+def _read_sealed_secret(spec: Fields) -> _Entries:
+    """Read the encrypted and the templated keys. See the README of Sealed Secrets."""
     templates = spec.get_map("template").get_map("data").value
     entries = spec.get_str_map("encryptedData")
+    # A template can use any encrypted value, so its result may change with the whole spec.
     entries |= dict.fromkeys(templates, digest("sealed", spec.value))
-    return {key: ENCRYPTED + text for key, text in entries.items()}, True
+    return _Entries({key: ENCRYPTED + text for key, text in entries.items()}, is_complete=True)
 
 
-def _read_external(manifest: Fields) -> tuple[dict[str, str], bool]:
-    """Source: the docs of the External Secrets Operator, "Advanced Templating v2"."""
-    spec = manifest.get_map("spec")
+def _read_external_secret(spec: Fields) -> _Entries:
+    """Read the keys. See "Advanced Templating v2" in the External Secrets Operator's docs."""
     template = spec.get_map("target").get_map("template")
-    keys, is_complete = list(template.get_map("data").value), not template.pick("templateFrom")
-    if template.get_str("mergePolicy") == "Merge" or not template.pick("data", "templateFrom"):
+    keys = list(template.get_map("data").value)
+    is_complete = not template.pick("templateFrom")
+
+    # A template replaces the fetched keys, unless it's merged with them.
+    has_template = bool(template.pick("data", "templateFrom"))
+    if template.get_str("mergePolicy") == "Merge" or not has_template:
         keys += (entry.get_str("secretKey") for entry in spec.get_maps("data"))
         is_complete = is_complete and not spec.pick("dataFrom")
+
     version = digest("external", spec.pick("data", "dataFrom", "secretStoreRef"), template.value)
-    return dict.fromkeys(keys, ENCRYPTED + version), is_complete
+    return _Entries(dict.fromkeys(keys, ENCRYPTED + version), is_complete)

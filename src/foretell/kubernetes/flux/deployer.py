@@ -1,7 +1,11 @@
-"""Read the rules by which Flux applies and deletes the objects of a deployer.
+"""Read the options that decide how Flux applies and deletes objects, such as `prune`.
 
-Source: the API references at https://fluxcd.io/flux/components/, and the controllers' code. A field
-of the wrong type counts as unset here, because reading the spec reports it.
+A *deployer* is a Kustomization, HelmRelease or ResourceSet. Most of its rules hold the reason that
+a report shows, such as "its Kustomization is suspended", or "" if the rule doesn't apply. The
+readers return a `ReleaseObjects` without objects yet. A field of the wrong type counts as unset
+here, because translating the spec reports it.
+
+Upstream names refer to kustomize-controller 1.9.6, helm-controller 1.7.3 and Flux Operator 0.59.0.
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,6 +25,7 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
 
 _MAX_RELEASE_NAME = 53
+_NAME_HASH_LENGTH = 12
 _SELECTOR_FIELDS = ("group", "version", "kind", "namespace", "name")
 
 Spec = Mapping[str, Any]
@@ -33,16 +38,24 @@ def read_kustomization_rules(
     spec = get_map(deployer.value, "spec")
     suspension = "its Kustomization is suspended" if spec.get("suspend") is True else ""
     no_prune = "its Kustomization has prune: false" if spec.get("prune") is False else ""
+
+    # Do the objects outlive the Kustomization? Mirrors `finalizerShouldDeleteResources`.
     policy = spec.get("deletionPolicy")
-    no_cascade = "" if policy in ("Delete", "WaitForTermination") else no_prune
-    if policy == "Orphan":
+    if suspension:
+        no_cascade = suspension
+    elif policy == "Orphan":
         no_cascade = "its Kustomization has deletionPolicy: Orphan"
+    elif policy in ("Delete", "WaitForTermination"):
+        no_cascade = ""
+    else:  # MirrorPrune, the default
+        no_cascade = no_prune
+
     deployer_rules = DeployerRules(
         DeployTool.FLUX,
         suspension=suspension,
         source_suspension=_find_suspended_source(spec, deployer.namespace, objects),
         no_prune=no_prune,
-        no_cascade=suspension or no_cascade,
+        no_cascade=no_cascade,
         force="its Kustomization has force: true" if spec.get("force") is True else "",
         ignored=tuple(map(_read_ignore_rule, get_maps(spec, "ignore"))),
     )
@@ -62,7 +75,7 @@ def _read_ignore_rule(rule: Spec) -> IgnoredFields:
 def read_resource_set_rules(
     deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
-    """Return the rules of a ResourceSet (Flux Operator's docs, "Reconciliation configuration")."""
+    """Return the rules of a ResourceSet. Mirrors `IsDisabled` in api/v1/resourceset_types.go."""
     annotations = get_map(deployer.value, "metadata", "annotations")
     is_disabled = (
         str(annotations.get(f"{DeployTool.FLUX_OPERATOR}/reconcile")).lower() == "disabled"
@@ -79,16 +92,23 @@ def read_helm_release_rules(
 ) -> ReleaseObjects:
     """Return the rules of a HelmRelease. Raises AgentRejected for an unknown CRD policy.
 
-    `upgrade.force` replaces objects in place, and no setting under `uninstall` keeps an object.
+    Two settings give no rule: `upgrade.force` replaces objects in place instead of recreating them,
+    and nothing under `uninstall` keeps an object.
     """
     spec = get_map(deployer.value, "spec")
-    install, upgrade = get_map(spec, "install"), get_map(spec, "upgrade")
+    install = get_map(spec, "install")
+    upgrade = get_map(spec, "upgrade")
     suspension = "its HelmRelease is suspended" if spec.get("suspend") is True else ""
+
+    # By default, Flux ignores edits to a chart in git until its version changes.
     chart = get_map(spec, "chart", "spec") or _find_source(spec, deployer.namespace, objects)
     is_from_git = get_field(chart, "sourceRef", "kind") == "GitRepository"
-    # See `ReleaseTargetChanged` in helm-controller's internal/action/verify.go.
-    keeps_release = upgrade.get("chartNameChangeStrategy") == "InPlaceUpdate"
-    identity = ("namespace", "name", "storage namespace", *(() if keeps_release else ("chart",)))
+
+    # Changing one of these uninstalls the old release. Mirrors `ReleaseTargetChanged`.
+    identity = ["namespace", "name", "storage namespace"]
+    if upgrade.get("chartNameChangeStrategy") != "InPlaceUpdate":
+        identity.append("chart")
+
     deployer_rules = replace(
         read_crd_policies(spec),
         suspension=suspension,
@@ -98,7 +118,7 @@ def read_helm_release_rules(
         runs_upgrade_hooks=upgrade.get("disableHooks") is not True,
         takes_ownership=upgrade.get("disableTakeOwnership") is not True,
         ownership_hint="remove spec.upgrade.disableTakeOwnership",
-        reinstalls_for=identity,
+        reinstalls_for=tuple(identity),
         needs_new_chart_version=is_from_git and chart.get("reconcileStrategy") != "Revision",
     )
     namespace = spec.get("targetNamespace") or deployer.namespace
@@ -111,21 +131,23 @@ def read_helm_release_rules(
 
 
 def read_release_name(deployer: RenderedObject, spec: Spec) -> str:
-    """Return the name of a HelmRelease's release, shortened as helm-controller does."""
+    """Return the name of the Helm release. Mirrors `ShortenName` in internal/release/name.go."""
     namespace = spec.get("targetNamespace")
-    name = str(
-        spec.get("releaseName") or (f"{namespace}-{deployer.name}" if namespace else deployer.name)
-    )
-    if len(name) > _MAX_RELEASE_NAME:
-        return f"{name[:40]}-{sha256(name.encode()).hexdigest()[:12]}"
-    return name
+    default = f"{namespace}-{deployer.name}" if namespace else deployer.name
+    name = str(spec.get("releaseName") or default)
+    if len(name) <= _MAX_RELEASE_NAME:
+        return name
+
+    suffix = "-" + sha256(name.encode()).hexdigest()[:_NAME_HASH_LENGTH]
+    return name[: _MAX_RELEASE_NAME - len(suffix)] + suffix
 
 
 def read_crd_policies(spec: Spec) -> DeployerRules:
-    """Return the rules of a HelmRelease that its render depends on. Raises AgentRejected."""
+    """Return rules with only the CRD policies set. Raises AgentRejected for an unknown policy."""
 
     def read(action: str) -> CrdPolicy:
         # Flux's docs say that upgrades default to Skip, but its `crdPolicyOrDefault` uses Create.
+        # The deprecated `skipCRDs` follows the CRD's description. The controller never reads it.
         default = CrdPolicy.SKIP if get_field(spec, action, "skipCRDs") else CrdPolicy.CREATE
         try:
             return CrdPolicy(get_field(spec, action, "crds") or default)
@@ -148,13 +170,15 @@ def _find_source(spec: Spec, namespace: str, objects: Sequence[RenderedObject]) 
     """Return the spec of the source that `spec` refers to, or {}."""
     reference = _get_source_reference(spec)
     key = reference.get("kind"), reference.get("namespace") or namespace, reference.get("name")
-    sources = (item for item in objects if (item.kind, item.namespace, item.name) == key)
-    return next((get_map(item.value, "spec") for item in sources), {})
+    for source in objects:
+        if (source.kind, source.namespace, source.name) == key:
+            return get_map(source.value, "spec")
+    return {}
 
 
 def _find_suspended_source(spec: Spec, namespace: str, objects: Sequence[RenderedObject]) -> str:
-    """Return the reason if the source is suspended, or a HelmChart's own source."""
-    for _ in range(2):
+    """Return a reason such as "its GitRepository is suspended", or ""."""
+    for _ in range(2):  # the longest chain is HelmRelease -> HelmChart -> repository
         reference = _get_source_reference(spec)
         spec = _find_source(spec, namespace, objects)
         # Flux reads an OCI registry without reconciling its HelmRepository.

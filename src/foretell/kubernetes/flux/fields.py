@@ -1,4 +1,10 @@
-"""The allow-lists of Flux 2.9 and the Flux Operator 0.58."""
+"""List every `spec` field of Flux 2.9 and the Flux Operator 0.58, and how Foretell treats it.
+
+Silently ignoring a new field could hide a change, so an unlisted field is refused (ADR 28). In an
+`AllowList`, the first string has the implemented fields, `irrelevant` ones can't change the
+deployed objects, `unsupported` ones make the result Unknown, and other keywords are nested maps.
+tests/real/kubernetes/test_flux_crds.py compares these lists with the real CRDs.
+"""
 
 from dataclasses import replace
 
@@ -117,21 +123,27 @@ _RETIRED_FIELDS = ("validation", "gitImplementation", "accessFrom")
 """Older API versions have these fields. None of them changes what Flux deploys."""
 
 
-def read_spec(item: RenderedObject, prefix: str = "") -> Fields:
+def read_spec(flux_object: RenderedObject, prefix: str = "") -> Fields:
     """Return the `spec` of a Flux object. Errors show `prefix` before a field's path.
 
     Raises UndeclaredField for a field that the CRD lacks, and NotRenderable for an unsupported one.
     """
-    manifest = Fields(item.value, prefix)
-    spec, (version, allow_list) = manifest.get_map("spec"), ALLOW_LISTS[item.kind]
+    manifest = Fields(flux_object.value, prefix)
+    spec = manifest.get_map("spec")
+    version, allow_list = ALLOW_LISTS[flux_object.kind]
     is_current = manifest.get_str("apiVersion").endswith(f"/{version}")
     if not is_current:
         fields = {key: value for key, value in spec.value.items() if key not in _RETIRED_FIELDS}
         spec = replace(spec, value=fields)
-    if not (undeclared := allow_list.check(spec)):
+
+    undeclared = allow_list.check(spec)
+    if not undeclared:
         return spec
-    # An older version may have the field. And Argo CD or Helm 3 would only drop it.
-    is_applied_strictly = not item.deployers[-1].startswith(("Application", "HelmRelease"))
+
+    # Predict a failure only if it's certain. An older API version may have the field, and if
+    # Argo CD or Helm 3 applies this object, the field is only dropped.
+    applied_by = flux_object.deployers[-1]
+    is_applied_strictly = not applied_by.startswith(("Application", "HelmRelease"))
     if is_current and is_applied_strictly:
         raise UndeclaredField(
             f"{undeclared[0]}: field not declared in schema of Flux 2.9. Check its name and place"

@@ -18,18 +18,27 @@ class ResourceSetRenderer(Renderer[ResourceSet]):
     source_type = ResourceSet
 
     async def find_inputs(self, inspector: SourceInspector, source: ResourceSet) -> Inputs:
-        return Inputs()
+        return Inputs()  # the templates are in the object itself, so it reads no file
 
     async def render(self, context: RenderContext, source: ResourceSet) -> RenderResult:
-        run_isolated, timeout = context.tools.isolation.run, context.config.timeout
+        run_isolated = context.tools.isolation.run
         chart = await context.open_chart("resourceSet", resource_sets.TEMPLATE_CHART)
         values = await run_isolated(resource_sets.make_template_values, source)
+        inputs = HelmInputs(
+            chart,
+            release_name="set",
+            namespace="default",
+            kube_version=None,
+            api_versions=(),
+            values=values,
+            timeout=context.config.timeout,
+        )
         try:
-            output = await context.run_helm(
-                HelmInputs(chart, "set", "default", None, (), values, timeout)
-            )
+            output = await context.run_helm(inputs)
         except RendererError as error:
             raise resource_sets.translate_error(error.message) from None
+
+        # Two renders differ only with functions such as `now`, which the operator leaves out.
         if output.second_render not in (None, output.text):
             raise AgentRejected(
                 "the Flux Operator has no functions for the time or for random values"

@@ -1,6 +1,12 @@
-"""Translate and render a ResourceSet. Source: the Flux Operator's docs, "ResourceSet CRD".
+"""Translate a ResourceSet of the Flux Operator, so that helm can evaluate its templates.
 
-Its templates are Go templates between `<<` and `>>`. Helm evaluates them with a helper chart.
+A ResourceSet renders each of its Go templates with each of its inputs. Helm has nearly the same
+template functions, so each action is rewritten for it and passed to the chart in `template_chart/`:
+
+    << inputs | toYaml >>   becomes   {{ $inputs | include "toYaml" }}
+
+Mirrors `BuildResourceSet` and `newTemplate` in internal/builder/resourceset.go, and `Combine` in
+internal/inputs/combine.go (Flux Operator 0.59.0).
 """
 
 import json
@@ -33,15 +39,18 @@ _GROUP = "fluxcd.controlplane.io"
 _CLUSTER_DATA_ANNOTATIONS = ("checksumFrom", "convertKubeConfigFrom", "copyFrom")
 _MAX_RENDERS = 5000
 _STRING = r'"(?>\\.|[^"\\\n])*+"?|`[^`]*+`?'
-_BRACE_OR_ACTION = re.compile(rf"\{{|<<((?>{_STRING}|(?!>>).)*+)(>>)?", re.DOTALL)
+_BRACE_OR_ACTION = re.compile(rf"\{{|<<(?P<body>(?>{_STRING}|(?!>>).)*+)(?P<end>>>)?", re.DOTALL)
+"""Matches a `{` in plain text, or a whole `<< action >>`, whose strings may contain `>>`."""
 _STRING_OR_NAME = re.compile(rf"{_STRING}|(?<![\w$.)])(?P<name>\$?\w*+)(?P<keys>(?>\.\w++)*+)")
-_NAMES = {
+"""Matches a string, or a name with its keys, such as `inputs` with `.app.name`."""
+_HELM_EQUIVALENTS = {
     "inputs": "$inputs",
     "slugify": 'include "slugify"',
     "toYaml": 'include "toYaml"',
     "mustToYaml": 'include "toYaml"',
 }
 _OPERATOR_ERROR = re.compile(r'map has no entry for key "\w+"|function "\w+" not defined')
+"""Matches errors that the operator would have too, and that are safe to show."""
 
 
 def read_resource_set(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
@@ -51,11 +60,12 @@ def read_resource_set(deployer: RenderedObject, objects: Sequence[RenderedObject
     for step in (spec, *spec.get_maps("steps")):
         templates += [dump(resource.value) for resource in step.get_maps("resources")]
         templates += filter(None, [step.get_str("resourcesTemplate")])
+
     inputs = _read_inputs(deployer, spec)
     if len(templates) * len(inputs) > _MAX_RENDERS:
         raise NotRenderable(f"it has more than {_MAX_RENDERS:,} resources. Split it", Reason.LIMIT)
     source = ResourceSet(tuple(templates), tuple(inputs or [{}]))
-    return replace(make_deploy_spec(source, spec, ""), is_applied_by_flux=True)
+    return replace(make_deploy_spec(source, spec, namespace=""), is_applied_by_flux=True)
 
 
 def _read_inputs(deployer: RenderedObject, spec: Fields) -> list[Mapping[str, Any]]:
@@ -64,6 +74,9 @@ def _read_inputs(deployer: RenderedObject, spec: Fields) -> list[Mapping[str, An
     inputs = [{**entry.value, "provider": provider} for entry in spec.get_maps("inputs")]
     if spec.get_map("inputStrategy").get_choice("name", "Flatten", "Permute") != "Permute":
         return list(inputs)
+
+    # Permute nests each input under the ResourceSet's name: `my-apps` gives `inputs.my_apps`.
+    # Mirrors `NormalizeKeyForTemplate` and `collectPermutation`.
     key = "_".join(re.findall("[a-z0-9]+", deployer.name))
     return [
         {key: entry, "id": str(zlib.adler32(f"{key}={index}".encode()))}
@@ -81,20 +94,26 @@ def make_template_values(source: ResourceSet) -> dict[str, str]:
 
 
 def _translate_action(match: re.Match[str]) -> str:
-    if match[0] == "{":
+    if match[0] == "{":  # escape it, because `{{` is plain text for the operator
         return '{{"{"}}'
-    if not match[2]:
+    if not match["end"]:
         raise AgentRejected("failed to parse template: a `<<` has no `>>`")
-    return "{{" + _STRING_OR_NAME.sub(_translate_name, match[1]) + "}}"
+    return "{{" + _STRING_OR_NAME.sub(_translate_name, match["body"]) + "}}"
 
 
 def _translate_name(match: re.Match[str]) -> str:
-    """Rename what Helm lacks, and make a missing key an error."""
-    if match["name"] is None:
+    """Replace a name that Helm lacks, and mimic the operator's `missingkey=error`."""
+    if match["name"] is None:  # a string
         return match[0]
-    name, keys = _NAMES.get(match["name"], match["name"]), match["keys"]
-    if not keys or keys[1].isdigit() or name[:1] not in ("", "$"):
+
+    name = _HELM_EQUIVALENTS.get(match["name"], match["name"])
+    keys = match["keys"]
+    is_variable_or_dot = not name or name.startswith("$")
+    is_number = keys[1:2].isdigit()  # such as `.5`
+    if not keys or is_number or not is_variable_or_dot:
         return name + keys
+
+    # The chart's `require` fails if a key is missing. Otherwise, `and` returns its last argument.
     path = " ".join(map(json.dumps, keys[1:].split(".")))
     return f'(and (include "require" (list {name or "."} {path})) {name}{keys})'
 
@@ -111,7 +130,7 @@ def translate_error(message: str) -> AgentRejected:
 def parse_template_output(output: str) -> RenderResult:
     """Return the objects in the helper chart's output. The first definition of an object wins."""
     objects: dict[str, YamlDocument] = {}
-    problems = set()
+    used_annotations = set[str]()
     for text in Fields.parse(output, "the rendered templates").get_strs("texts"):
         for value in parse_objects(text, "a rendered template"):
             metadata = value["metadata"]
@@ -119,14 +138,14 @@ def parse_template_output(output: str) -> RenderResult:
             if annotations.get(f"{_GROUP}/reconcile") == "disabled":
                 continue
             key = read_group_kind(value), get_field(metadata, "namespace"), metadata.get("name")
-            objects.setdefault(repr(key), YamlDocument.from_object(value, ""))
-            problems |= {
-                name for name in _CLUSTER_DATA_ANNOTATIONS if f"{_GROUP}/{name}" in annotations
-            }
-    reasons = (f"{_GROUP}/{name} needs data from the cluster" for name in sorted(problems))
-    return RenderResult(
-        tuple(objects.values()),
-        problems=tuple(
-            RenderProblem(text, Reason.CLUSTER_DATA, lacks_objects=False) for text in reasons
-        ),
+            objects.setdefault(repr(key), YamlDocument.from_object(value, file=""))
+            used_annotations.update(annotations)
+
+    problems = tuple(
+        RenderProblem(
+            f"{_GROUP}/{name} needs data from the cluster", Reason.CLUSTER_DATA, lacks_objects=False
+        )
+        for name in _CLUSTER_DATA_ANNOTATIONS
+        if f"{_GROUP}/{name}" in used_annotations
     )
+    return RenderResult(tuple(objects.values()), problems=problems)

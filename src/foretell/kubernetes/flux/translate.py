@@ -1,4 +1,10 @@
-"""Translate a Flux Kustomization. Source: Flux's docs, "Kustomization"."""
+"""Translate a Flux Kustomization into a directory to render, and the variables to substitute.
+
+A variable from a Secret never gets its real value. `${PASSWORD}` stays in the output as a
+*placeholder*, with a digest of the value that shows whether a pull request changes it.
+
+Mirrors `GenerateManifest`, `LoadVariables` and `SubstituteVariables` (fluxcd/pkg/kustomize 1.35.7).
+"""
 
 import re
 from collections.abc import Sequence
@@ -12,7 +18,7 @@ from foretell.kubernetes.flux.data import (
     read_data,
 )
 from foretell.kubernetes.flux.fields import read_spec
-from foretell.kubernetes.flux.references import ReferenceResolver
+from foretell.kubernetes.flux.resolver import ReferenceResolver
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.remotes import parse_remote
@@ -31,37 +37,52 @@ _VARIABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 def read_kustomization(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return what a Kustomization deploys. `objects` are those that it may refer to."""
-    spec, resolver = read_spec(deployer), ReferenceResolver(objects, deployer.namespace)
-    overrides = spec.pick(
-        "buildMetadata", "components", "images", "namePrefix", "nameSuffix", "patches"
-    )
-    if namespace := spec.get_str("targetNamespace"):
-        overrides["namespace"] = namespace
-    reject_unknown_paths(deployer, spec.get_str("path"), *spec.get_strs("components"))
-    for component in spec.get_strs("components"):
-        if component.startswith("/") or parse_remote(component):
-            raise AgentRejected("spec.components: a component path must be local and relative")
-    directory = Directory(
-        resolver.resolve_path(spec.get_map("sourceRef"), spec.get_str("path")),
-        overrides,
-        ignores_missing_components=spec.get_bool("ignoreMissingComponents"),
-    )
+    spec = read_spec(deployer)
+    resolver = ReferenceResolver(objects, deployer.namespace)
+    directory = _read_directory(deployer, spec, resolver)
+
     post_build = spec.get_map("postBuild")
-    references = post_build.get_maps("substituteFrom")
-    sources = [(read_data(item, resolver), item.get_bool("optional")) for item in references]
-    absent = [data for data, is_optional in sources if is_optional and not data.is_in_git]
+    sources = []
+    absent = []
+    for reference in post_build.get_maps("substituteFrom"):
+        data = read_data(reference, resolver)
+        sources.append(data)
+        if reference.get_bool("optional") and not data.is_in_git:
+            absent.append(data)
+
     return replace(
-        make_deploy_spec(directory, spec, namespace),
-        variables=_read_variables(deployer, post_build, [data for data, _ in sources], absent),
-        lacks_references=not all(data.is_in_git for data, _ in sources),
+        make_deploy_spec(directory, spec, spec.get_str("targetNamespace")),
+        variables=_read_variables(deployer, post_build, sources, absent),
+        lacks_references=not all(data.is_in_git for data in sources),
         notes=tuple(data.describe_absence() for data in absent),
         is_applied_by_flux=True,
         decrypts=bool(spec.get_map("decryption").get_choice("provider", "sops")),
     )
 
 
+def _read_directory(
+    deployer: RenderedObject, spec: Fields, resolver: ReferenceResolver
+) -> Directory:
+    overrides = spec.pick(
+        "buildMetadata", "components", "images", "namePrefix", "nameSuffix", "patches"
+    )
+    if namespace := spec.get_str("targetNamespace"):
+        overrides["namespace"] = namespace
+
+    reject_unknown_paths(deployer, spec.get_str("path"), *spec.get_strs("components"))
+    for component in spec.get_strs("components"):
+        if component.startswith("/") or parse_remote(component):
+            raise AgentRejected("spec.components: a component path must be local and relative")
+
+    return Directory(
+        resolver.resolve_path(spec.get_map("sourceRef"), spec.get_str("path")),
+        overrides,
+        ignores_missing_components=spec.get_bool("ignoreMissingComponents"),
+    )
+
+
 def reject_unknown_paths(deployer: RenderedObject, *paths: str) -> None:
-    """Raise NotRenderable if only the cluster knows a part of one of the deployer's paths."""
+    """Raise NotRenderable for a path with an unknown value in it, such as `./apps/${CLUSTER}`."""
     placeholders = list(list_own_placeholders(deployer))
     for path in paths:
         if find_placeholders(placeholders, path):
@@ -76,12 +97,19 @@ def _read_variables(
     sources: Sequence[ObjectData],
     absent: Sequence[ObjectData],
 ) -> Variables | None:
-    """Return the variables of a `postBuild`, or None if Flux substitutes nothing."""
+    """Return the variables of a `postBuild`, or None if Flux substitutes nothing.
+
+    Args:
+        sources: The objects of `substituteFrom`. Later ones win, and `substitute` wins over all.
+        absent: Those of them that are optional and aren't in git.
+    """
     entries = post_build.get_str_map("substitute")
-    own = ObjectData(deployer.title, entries, placeholders=tuple(list_own_placeholders(deployer)))
+    inline = ObjectData(
+        deployer.title, entries, placeholders=tuple(list_own_placeholders(deployer))
+    )
     values: dict[str, str] = {}
     placeholders: dict[str, tuple[Placeholder, ...]] = {}
-    for data in (*sources, own):
+    for data in (*sources, inline):
         for name, text in data.entries.items():
             if not _VARIABLE_NAME.fullmatch(name):
                 raise AgentRejected(
@@ -93,23 +121,30 @@ def _read_variables(
             else:
                 values[name] = text.replace("\n", "")
                 placeholders[name] = find_placeholders(data.placeholders, text)
+
     strategy = post_build.get_choice("substituteStrategy", "WithVariables", "Always")
-    if not (values or strategy == "Always"):
-        absent = ()  # whether Flux even inserts defaults depends on the cluster
-    unreadable = [data for data in sources if not data.is_complete and data not in absent]
-    if not (values or strategy == "Always" or unreadable):
+    unreadable = [data for data in sources if not data.is_complete]
+    if values or strategy == "Always":
+        assumed_missing = absent
+    elif unreadable:
+        # Without any variable, Flux leaves even `${NAME:=default}` as it is. Whether it substitutes
+        # at all now depends on the cluster, so don't assume that an optional object is missing.
+        assumed_missing = ()
+    else:
         return None
+
     return Variables(
         values,
         is_complete=True,
         placeholders={name: items for name, items in placeholders.items() if items},
-        unreadable=tuple(data.hide_other() for data in unreadable),
-        optional=tuple(data.hide_other() for data in absent),
+        unreadable=tuple(data.hide_other() for data in unreadable if data not in assumed_missing),
+        optional=tuple(data.hide_other() for data in assumed_missing),
     )
 
 
 def make_deploy_spec(source: SourceSpec, spec: Fields, namespace: str) -> DeploySpec:
     """Return a spec with the cluster and the common metadata of a Flux object."""
+    # A remote cluster is named after the Secret or ConfigMap with its kubeconfig.
     kubeconfig = spec.get_map("kubeConfig")
     cluster = "".join(
         kubeconfig.get_map(key).get_str("name") for key in ("secretRef", "configMapRef")

@@ -13,7 +13,8 @@ from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 
-from foretell.kubernetes.flux.references import BOOTSTRAP_REPOSITORY, FluxReference, list_paths
+from foretell.kubernetes.flux.references import FluxReference, list_paths
+from foretell.kubernetes.flux.resolver import BOOTSTRAP_REPOSITORY
 from foretell.kubernetes.gitops.walk.deploying_charts import RepositoryNames
 from foretell.kubernetes.gitops.walk.side import WalkedSide
 from foretell.kubernetes.sources.objects import RenderedObject
