@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.kustomize.kustomization import prepare_directory
+from foretell.kubernetes.kustomize.prepare import prepare_directory
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.specs import Artifact, Directory, GitPath
 from foretell.system.reads import Reads

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.kustomize import renderer
+from foretell.kubernetes.kustomize.build import ROOT_FILE
 from foretell.kubernetes.kustomize.cli import run_kustomize
-from foretell.kubernetes.kustomize.kustomization import ROOT_FILE
 from foretell.system import process, sandbox
 from foretell.system.api_server import CannotStart
 from tests.support.everyday.plans import Run, Shop

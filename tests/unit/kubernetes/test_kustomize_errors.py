@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
+from foretell.kubernetes.kustomize.build import KustomizeBuild
 from foretell.kubernetes.kustomize.cli import _format_error
-from foretell.kubernetes.kustomize.kustomization import KustomizeBuild
 
 
 def test_the_log_line_of_kubectl_is_reduced_to_its_error() -> None:

@@ -1,4 +1,8 @@
-"""Run kustomize with the same memory and output limits as helm, and parse its output."""
+"""Run kustomize with the same memory and output limits as helm, and parse its output.
+
+Kustomize runs on copies with names such as `k1/file-3fa9…` (see `build.py`). This module turns
+those back into repository paths, both in annotations and in error messages.
+"""
 
 import asyncio
 import json
@@ -9,13 +13,14 @@ import tempfile
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
+from typing import Any
 
 from foretell.engine.agent.errors import RendererError
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AmbiguousYaml, ToolUnusable
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
-from foretell.kubernetes.kustomize.kustomization import ROOT_DIRECTORY, KustomizeBuild
+from foretell.kubernetes.kustomize.build import ROOT_DIRECTORY, KustomizeBuild
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
@@ -30,13 +35,18 @@ _ANNOTATIONS = {
     "originAnnotations": _ORIGIN,
     "transformerAnnotations": "alpha.config.kubernetes.io/transformations",
 }
+"""The annotation that each option of `buildMetadata` adds."""
 _PATH_IN_ANNOTATION = re.compile(r"(?m)^([- ]*+(?:path|configuredIn): )(.+)")
 _VERSION = re.compile(r"^(?:Kustomize Version: )?v(\d+)\.(\d+)\.(\d+)", re.MULTILINE)
 _COPIED_FILE = re.compile(r"^path: (?:\.\./k\d+/)?(file-\w++)$", re.MULTILINE)
 _QUOTED_INPUT = re.compile(r"`.*`|(?:\{|(?<=map)\[|(?<= )\[(?!noNs)).*", re.DOTALL)
-"""Matches the patches, objects and literals that kustomize's errors quote. They may be secret."""
+"""Matches the patches, objects and literals that kustomize's errors quote. They may be secret.
+
+It spares `[noNs]`, which is part of the ID of an object without a namespace.
+"""
 _LOG_LINE = re.compile(r'^E\d{4} [^\]\n]++\] "command failed" err=(".*")$', re.MULTILINE)
 """Matches the log line in which some builds of kubectl report an error."""
+_MAX_ERROR_LENGTH = 1500
 _NOISE = re.compile(
     r"^# Warning.*\n|^[Ee]rror: |accumulating resources: |accumulation err='.{0,999}?file': ",
     re.MULTILINE,
@@ -48,21 +58,25 @@ async def run_kustomize(
 ) -> RenderResult:
     """Run kustomize, and return each rendered object with the path of its source file.
 
-    If the build fails, raises AgentRejected with kustomize's message.
+    If the build fails, raises RendererError with kustomize's message.
     """
     path = await tools.toolchain.find(KUSTOMIZE)
     argv = [str(path), "kustomize" if path.name.startswith("kubectl") else "build"]
     limits = Limits(
         timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL
     )
+
     with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as temp_dir:
         directory = Path(temp_dir).resolve()
         await asyncio.to_thread(_write_files, directory, build)
         env = {"HOME": temp_dir, "TMPDIR": temp_dir, **GO_MEMORY_ENV}
         completed = await run([*argv, ROOT_DIRECTORY], limits=limits, cwd=directory, env=env)
+
     if completed.returncode != 0:
         reason = await tools.isolation.run(_format_error, completed.stderr, directory, build)
         raise RendererError(f"kustomize could not build {build.directories[0]}: {reason}")
+
+    # Parsing doesn't need the files' content, so don't send it to the sandbox.
     without_content = replace(build, files=dict.fromkeys(build.files, b""))
     return await tools.isolation.run(_read_output, completed.stdout, without_content)
 
@@ -90,7 +104,7 @@ def _write_files(directory: Path, build: KustomizeBuild) -> None:
 
 
 def _read_output(output: bytes, build: KustomizeBuild) -> RenderResult:
-    """Return the objects, and a render problem for each one whose YAML isn't plain."""
+    """Return the objects, and a problem for each one whose YAML is ambiguous."""
     text = output.decode("utf-8", "replace")
     try:
         return RenderResult(_parse_output(text, build))
@@ -102,30 +116,36 @@ def _read_output(output: bytes, build: KustomizeBuild) -> RenderResult:
 
 
 def _parse_output(text: str, build: KustomizeBuild) -> tuple[YamlDocument, ...]:
-    """Parse kustomize's output, and take each object's file from its origin annotation."""
-    documents = []
-    for value in parse_objects(text, "the output of kustomize"):
-        annotations = dict(Fields(value).get_map("metadata").get_map("annotations").value)
-        origin = _COPIED_FILE.search(str(annotations.get(_ORIGIN, "")))
-        for option, key in _ANNOTATIONS.items():
-            text = str(annotations.pop(key, ""))
-            if text and option in build.annotations:
-                annotations[key] = _restore_paths(text, build)
-        metadata = {**value["metadata"], "annotations": annotations}
-        if not annotations:
-            del metadata["annotations"]
-        # Accept only files of this build, because a patch can forge the annotation.
-        file = build.file_names.get(origin[1], "") if origin else ""
-        documents.append(YamlDocument.from_object({**value, "metadata": metadata}, file))
-    return tuple(documents)
+    manifests = parse_objects(text, "the output of kustomize")
+    return tuple(_make_document(manifest, build) for manifest in manifests)
+
+
+def _make_document(manifest: dict[str, Any], build: KustomizeBuild) -> YamlDocument:
+    """Find an object's file, and drop the build annotations that the user hasn't requested."""
+    annotations = dict(Fields(manifest).get_map("metadata").get_map("annotations").value)
+
+    # Accept only files of this build, because a patch can forge the annotation.
+    origin = _COPIED_FILE.search(str(annotations.get(_ORIGIN, "")))
+    file = build.file_names.get(origin[1], "") if origin else ""
+
+    for option, key in _ANNOTATIONS.items():
+        annotation = str(annotations.pop(key, ""))
+        if annotation and option in build.annotation_options:
+            annotations[key] = _restore_paths(annotation, build)
+
+    metadata = {**manifest["metadata"], "annotations": annotations}
+    if not annotations:
+        del metadata["annotations"]
+    return YamlDocument.from_object({**manifest, "metadata": metadata}, file)
 
 
 def _restore_paths(annotation: str, build: KustomizeBuild) -> str:
     """Replace the paths of copies with those that kustomize writes for the original files."""
 
     def restore(match: re.Match[str]) -> str:
-        copy = posixpath.normpath(f"{ROOT_DIRECTORY}/{match[2]}")
-        return match[1] + build.origins.get(copy, match[2])
+        prefix, path = match.groups()
+        copy = posixpath.normpath(f"{ROOT_DIRECTORY}/{path}")
+        return f"{prefix}{build.origins.get(copy, path)}"
 
     return _PATH_IN_ANNOTATION.sub(restore, annotation)
 
@@ -144,12 +164,15 @@ def _format_error(output: bytes, directory: Path, build: KustomizeBuild) -> str:
     """
     text = _LOG_LINE.sub(_unquote_error, output.decode("utf-8", "replace"))
     text = _QUOTED_INPUT.sub("…", _NOISE.sub("", text))
+
     copy = rf"(?:(?:{re.escape(str(directory))}|\.\.)/k\d++/)?((?:file|remote)-[0-9a-f]{{32}})"
     text = re.sub(copy, lambda match: build.file_names.get(match[1], match[1]), text)
+    # Count down, because `k1` is a prefix of `k10`.
     for number, repo_path in reversed(list(enumerate(build.directories))):
         for temp_path in (f"{directory}/k{number}", f"../k{number}"):
             text = text.replace(temp_path, repo_path)
+
     secrets = Secrets()
     for content in build.files.values():
         collect_secrets(content.decode("utf-8", "replace"), secrets)
-    return tail(secrets.mask_text(text), 1500)
+    return tail(secrets.mask_text(text), _MAX_ERROR_LENGTH)

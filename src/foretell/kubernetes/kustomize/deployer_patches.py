@@ -1,14 +1,17 @@
-"""Recognize the patches of a Flux or Argo CD object that can't change a build.
+"""Avoid running kustomize again for patches that select no object.
 
-Teams give all their Kustomizations the same patch, such as defaults for each HelmRelease. Where a
-directory has no such object, the build without the patch has the same output, and is often known.
+Teams give all their deployers (Flux Kustomizations or Argo CD Applications) the same patch, such as
+one with `target: {kind: HelmRelease}`. If a directory has no HelmRelease, the build without that
+patch has the same output, and may already be cached.
+
+Reusing it must not hide an error. So only simple patches qualify, which kustomize is sure to
+accept. Refusing a patch here is always safe: it only costs a run of kustomize.
 """
 
 import re
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import Any
 
 from foretell.errors import ForetellError
 from foretell.kubernetes.sources.fields import Fields
@@ -23,60 +26,76 @@ _SELECTOR_KEYS = frozenset({"labelSelector", "annotationSelector"})
 
 @dataclass(frozen=True, slots=True)
 class DeployerPatches:
-    """The `kinds` that a deployer's patches select, and the top kustomization without them."""
+    """The `kinds` that a deployer's patches select, and the kustomization.yaml without them."""
 
     kinds: frozenset[str]
     unpatched: bytes = field(repr=False)
 
     def select_any(self, documents: Iterable[YamlDocument]) -> bool:
         """Return whether a patch may apply to one of the objects that the unpatched build has."""
-        return any(not item.value or item.value["kind"] in self.kinds for item in documents)
+        return any(
+            not document.value or document.value["kind"] in self.kinds for document in documents
+        )
 
 
 def find_deployer_patches(directory: Directory, kustomization: bytes) -> DeployerPatches | None:
-    """Return the patches at the end of a copied kustomization, unless kustomize may refuse one."""
+    """Split the deployer's patches off the outermost kustomization, if all of them qualify."""
     patches = directory.overrides.get("patches")
     if not (patches and isinstance(patches, list) and all(map(_is_simple, patches))):
         return None
+
     content = dict(Fields.parse(kustomization, "the kustomization").value)
     if any(key.lower() == "patchesjson6902" for key in content):
         return None  # these run later, and can change a kind
-    if own := content.pop("patches")[: -len(patches)]:
-        content["patches"] = own
+
+    # `apply_overrides` has appended the deployer's patches to those of the file.
+    file_patches = content.pop("patches")[: -len(patches)]
+    if file_patches:
+        content["patches"] = file_patches
     kinds = frozenset(patch["target"]["kind"] for patch in patches)
     return DeployerPatches(kinds, dump(content).encode())
 
 
 def without_inline_patches(directory: Directory) -> Directory:
-    """Return a directory that reads the same files. Clusters often differ only in such patches."""
+    """Drop the deployer's patches if none of them reads a file.
+
+    Clusters often differ only in such patches, and can then share one search for input files.
+    """
     patches = directory.overrides.get("patches")
     if isinstance(patches, list) and all(map(_is_inline, patches)):
         return replace(directory, overrides={**directory.overrides, "patches": []})
     return directory
 
 
-def _is_inline(entry: Any) -> bool:
+def _is_inline(entry: object) -> bool:
     return isinstance(entry, dict) and entry.keys() <= {"patch", "target"}
 
 
-def _is_simple(entry: Any) -> bool:
+def _is_simple(entry: object) -> bool:
     """Return whether it's a well-formed strategic merge patch that selects one kind."""
     match entry:
         case {"patch": str(text), "target": {"kind": str(kind)} as target} if _is_inline(entry):
-            is_literal = kind.isalnum() and all(_is_literal(*item) for item in target.items())
-            return is_literal and _is_one_object(text)
+            is_safe = kind.isalnum() and all(
+                _is_safe_target_field(key, value) for key, value in target.items()
+            )
+            return is_safe and _is_one_object(text)
         case _:
             return False
 
 
-def _is_literal(key: object, value: object) -> bool:
-    """Kustomize compiles a name as a regular expression, and a selector only for a match."""
+def _is_safe_target_field(key: object, value: object) -> bool:
+    """Return whether a field of a patch's `target` can't fail while no object has the kind.
+
+    `Select` in resmap/reswrangler.go (Kustomize 5.8.1) always compiles the names as regular
+    expressions, but parses a selector only once an object matches them.
+    """
     if not isinstance(value, str):
         return False
     return key in _SELECTOR_KEYS or (key in _NAME_KEYS and bool(_NAME.fullmatch(value)))
 
 
 def _is_one_object(text: str) -> bool:
+    """Return whether a patch is a single object, with only a name in its metadata."""
     with suppress(ForetellError):
         documents = load_plain_documents(text, source="a patch")
         match [document.value for document in documents]:

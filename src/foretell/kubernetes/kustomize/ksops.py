@@ -1,50 +1,88 @@
-"""Read what the generator ksops produces, without decrypting it.
+"""Replace the plug-in ksops with built-in generators, without decrypting anything.
 
-Source: the README of viaduct-ai/kustomize-sops.
+ksops decrypts the SOPS files that its config lists (see the README of viaduct-ai/kustomize-sops).
+Usually only the values of a Secret are encrypted. A SecretGenerator with the literal
+`password=ENC[…]` then gives a Secret with the same keys, which changes when the ciphertext does.
 """
 
 from typing import Any
 
+from foretell.kubernetes.kustomize.kustomization import (
+    KustomizationDirectory,
+)
+from foretell.kubernetes.kustomize.plugins import load_plugin_configs
 from foretell.text.nested import find_strings, get_map
+from foretell.text.yaml import load_plain_documents
 
 _CONFIG_KEYS = frozenset({"apiVersion", "kind", "metadata", "files"})
 _SECRET_KEYS = frozenset({"apiVersion", "kind", "metadata", "type", "immutable"})
-_BEHAVIOR, _NEEDS_HASH = (f"kustomize.config.k8s.io/{name}" for name in ("behavior", "needs-hash"))
+_BEHAVIOR = "kustomize.config.k8s.io/behavior"
+_NEEDS_HASH = "kustomize.config.k8s.io/needs-hash"
 
 
-def list_files(config: Any) -> list[str] | None:
+def convert_to_builtin(
+    directory: KustomizationDirectory, entry: str
+) -> list[dict[str, Any]] | None:
+    """Return SecretGenerators for an entry of `generators`, or None if they can't replace it."""
+    files: list[str] = []
+    for config in load_plugin_configs(directory, entry):
+        config_files = _list_files(config)
+        if config_files is None or directory.is_built_by_flux:  # Flux runs no external plug-in
+            return None
+        files += config_files
+
+    generators: list[dict[str, Any]] = []
+    for file in files:
+        if not directory.reader.exists(directory.path, file):
+            return None
+        content = directory.reader.read(directory.resolve(file))
+        for document in load_plain_documents(content, source=f"{directory.name}/{file}"):
+            secrets = _list_secrets(document.value)
+            if secrets is None:
+                return None
+            generators += map(_make_generator, secrets)
+    return generators
+
+
+def _list_files(config: Any) -> list[str] | None:
     """Return the files that a plug-in decrypts, or None if it does anything else."""
     match config:
         case {"apiVersion": "viaduct.ai/v1", "kind": "ksops", "files": list(files)}:
-            scripts = get_map(config, "metadata", "annotations").values()
-            is_plain = config.keys() <= _CONFIG_KEYS and all(map(_runs_ksops, scripts))
+            annotations = get_map(config, "metadata", "annotations").values()
+            is_plain = config.keys() <= _CONFIG_KEYS and all(map(_runs_ksops, annotations))
             return list(map(str, files)) if is_plain else None
         case _:
             return None
 
 
-def _runs_ksops(script: Any) -> bool:
-    """Return whether the annotation `config.kubernetes.io/function` names only that tool."""
-    words = [word for line in str(script).splitlines() for word in line.partition("#")[0].split()]
+def _runs_ksops(annotation: object) -> bool:
+    r"""Return whether the annotation `config.kubernetes.io/function` only runs ksops.
+
+    >>> _runs_ksops("exec:\n  path: /usr/bin/ksops  # a comment")
+    True
+    """
+    words = [
+        word for line in str(annotation).splitlines() for word in line.partition("#")[0].split()
+    ]
     return words[:-1] == ["exec:", "path:"] and words[-1].rpartition("/")[2] == "ksops"
 
 
-def make_generators(document: Any) -> list[dict[str, Any]] | None:
-    """Return a built-in generator for each Secret in a document, with its encrypted values.
-
-    Return None if anything else is encrypted.
-    """
+def _list_secrets(document: Any) -> list[dict[str, Any]] | None:
+    """Return the Secrets of a SOPS document, or None if it's anything else."""
     if not get_map(document, "sops"):
         return None
     content = {key: value for key, value in document.items() if key != "sops"}
     items = content.get("items") if content.get("kind") == "List" else [content]
     if not (isinstance(items, list) and all(map(_is_plain_secret, items))):
         return None
-    return list(map(_make_generator, items))
+    return items
 
 
-def _is_plain_secret(item: Any) -> bool:
-    others = {key: x for key, x in get_map(item).items() if key not in ("data", "stringData")}
+def _is_plain_secret(manifest: object) -> bool:
+    """Return whether it's a Secret in which nothing but the data is encrypted."""
+    others = {
+        key: value for key, value in get_map(manifest).items() if key not in ("data", "stringData")
+    }
     return (
         (others.get("apiVersion"), others.get("kind")) == ("v1", "Secret")
         and others.keys() <= _SECRET_KEYS
@@ -53,8 +91,10 @@ def _is_plain_secret(item: Any) -> bool:
 
 
 def _make_generator(secret: dict[str, Any]) -> dict[str, Any]:
-    metadata, annotations = get_map(secret, "metadata"), get_map(secret, "metadata", "annotations")
+    metadata = get_map(secret, "metadata")
+    annotations = get_map(secret, "metadata", "annotations")
     values = get_map(secret, "data") | get_map(secret, "stringData")
+
     return {
         "apiVersion": "builtin",
         "kind": "SecretGenerator",
@@ -65,7 +105,9 @@ def _make_generator(secret: dict[str, Any]) -> dict[str, Any]:
         "options": {
             "labels": get_map(metadata, "labels"),
             "annotations": {
-                k: v for k, v in annotations.items() if k not in (_BEHAVIOR, _NEEDS_HASH)
+                key: value
+                for key, value in annotations.items()
+                if key not in (_BEHAVIOR, _NEEDS_HASH)
             },
             "immutable": secret.get("immutable") is True,
             "disableNameSuffixHash": str(annotations.get(_NEEDS_HASH)).lower() != "true",

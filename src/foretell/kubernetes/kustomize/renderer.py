@@ -1,4 +1,12 @@
-"""Render a directory: with kustomize if it has a kustomization, or else as plain manifests."""
+"""Render a directory: with kustomize if it needs that, or else as plain manifests.
+
+`prepare_directory` reads the files in the sandbox, and stops at each remote base or file. The
+renderer fetches that and calls it again, until it has a *build*: all the input of kustomize. It
+then renders the build's charts with helm, and runs kustomize unless the output is cached.
+
+If one input is unavailable, such as a private remote base, the rest is still rendered. The result
+then has a *render problem*: a reason why it's incomplete.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -7,9 +15,13 @@ from pathlib import Path
 from foretell.engine.agent.errors import RendererError
 from foretell.errors import ForetellError, NotRenderable
 from foretell.kubernetes.inputs import Inputs
+from foretell.kubernetes.kustomize.build import (
+    ROOT_FILE,
+    KustomizeBuild,
+)
 from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize
 from foretell.kubernetes.kustomize.deployer_patches import without_inline_patches
-from foretell.kubernetes.kustomize.kustomization import ROOT_FILE, KustomizeBuild, prepare_directory
+from foretell.kubernetes.kustomize.prepare import prepare_directory
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import Remote, is_sibling_repository
@@ -38,18 +50,21 @@ class DirectoryRenderer(Renderer[Directory]):
             inputs = Inputs(has_remote_files=True)
             inputs |= await inspector.find_possible_inputs([source.location])
             return add_ignore_files(inputs) if source.location.artifact else inputs
+
         source = without_inline_patches(source)
         remotes: list[tuple[Remote, bool]] = []
+        # As in `render`, start again after each remote. Here, none is downloaded.
         while True:
-            inputs, result = await inspector.record(_add_directory, source, remotes)
+            inputs, result = await inspector.record(_record_directory, source, remotes)
             if result is None or isinstance(result, list):
                 break
             remotes.append((result, inspector.is_local(result)))
-        missing = [remote for remote, is_local in remotes if not is_local]
-        inputs |= Inputs(has_remote_files=bool(missing))
+
+        external = [remote for remote, is_local in remotes if not is_local]
+        inputs |= Inputs(has_remote_files=bool(external))
         config = inspector.context.config
         inputs |= await inspector.find_possible_inputs(
-            remote for remote in missing if not is_sibling_repository(remote, config)
+            remote for remote in external if not is_sibling_repository(remote, config)
         )
         for release in result or ():
             inputs |= await inspector.find_inputs(release)
@@ -71,14 +86,18 @@ class DirectoryRenderer(Renderer[Directory]):
         raise NotRenderable(f"it has more than {MAX_REMOTES} remote bases and files", Reason.LIMIT)
 
 
-def _add_directory(
+def _record_directory(
     reads: Reads, directory: Directory, remotes: Sequence[tuple[Remote, bool]]
 ) -> list[Release] | Remote:
-    """Record what a directory's render reads, and return its Helm releases.
+    """Record the files that a directory's render reads.
 
-    `remotes` says for each remote base or file whether it's in this checkout. If one is missing
-    there, return it.
+    Args:
+        remotes: The remote bases and files met so far, each with whether it's in this checkout.
+
+    Returns:
+        The releases of its `helmCharts`, or the first remote that `remotes` lacks.
     """
+    # Treat other repositories as failed downloads. This problem is never shown.
     fetched = {
         remote: reads.root if is_local else RenderProblem("") for remote, is_local in remotes
     }
@@ -87,94 +106,107 @@ def _add_directory(
             case RenderResult():
                 return []
             case KustomizeBuild(charts=charts):
-                return list(charts.values())
+                return [chart.release for chart in charts.values()]
             case remote if len(remotes) < MAX_REMOTES:
                 return remote
     except (ForetellError, OSError):
         pass  # the render reports it
-    # Reading stopped early, but the deployer may get further.
-    path, components = directory.location.path, directory.overrides.get("components")
-    for name in (".", *(components if isinstance(components, list) else ())):
-        reads.add_possible_inputs(f"{path}/{name}")
+
+    # Reading stopped early, but Flux or Argo CD may get further. So record all that they may read.
+    path = directory.location.path
+    components = directory.overrides.get("components")
+    reads.add_possible_inputs(f"{path}/.")
+    if isinstance(components, list):
+        for component in components:
+            reads.add_possible_inputs(f"{path}/{component}")
     return []
 
 
 async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResult:
     """Render the charts of a build, then run kustomize.
 
-    If kustomize fails and the build has render problems, return only the render problems instead of
-    raising.
+    Raises:
+        RendererError: Kustomize fails, and no render problem can explain that.
     """
+    charts = await _render_charts(context, build)
+    chart_problems = [problem for chart in charts.values() for problem in chart.problems]
+    problems = [_adjust_scope(problem, build) for problem in (*build.problems, *chart_problems)]
+
+    # A chart with random output has two renders. Comparing them reveals the random fields, so both
+    # go through kustomize.
+    first_docs = {file: chart.documents for file, chart in charts.items()}
+    second_docs = {file: chart.second_render or chart.documents for file, chart in charts.items()}
+    try:
+        output = await _run_cached(context, build, first_docs)
+        second_render = None
+        if second_docs != first_docs:
+            second_render = (await _run_cached(context, build, second_docs)).documents
+    except RendererError:
+        # A patch may have failed only because its object couldn't be rendered.
+        causes = [
+            problem for problem in problems if not (problem.flux_check or problem.has_placeholder)
+        ]
+        if not causes:
+            raise
+        message = f"{causes[0].message}. The kustomization doesn't build without it"
+        causes[0] = replace(causes[0], message=message, scope=ProblemScope.SOURCE)
+        return RenderResult(problems=tuple(causes))
+
+    chart_values = [values for chart in charts.values() for values in chart.values]
+    return RenderResult(
+        documents=output.documents,
+        second_render=second_render,
+        problems=(*problems, *output.problems),
+        values=(*chart_values, *output.values),
+        generators=tuple(build.generators),
+        name_affixes=tuple(build.name_affixes),
+        notes=tuple(note for chart in charts.values() for note in chart.notes),
+        charts=tuple(version for chart in charts.values() for version in chart.charts),
+    )
+
+
+async def _render_charts(context: RenderContext, build: KustomizeBuild) -> dict[str, RenderResult]:
     charts: dict[str, RenderResult] = {}
     size_bytes = 0
-    for file, release in build.charts.items():
-        if namespaces := build.chart_namespaces.get(file):
-            release = namespaces.apply(release, await get_kustomize_version(context.tools))
+    for file, chart in build.charts.items():
+        release = chart.release
+        if chart.namespaces:
+            release = chart.namespaces.apply(release, await get_kustomize_version(context.tools))
         try:
             charts[file] = await context.render(release)
         except NotRenderable as error:
             charts[file] = RenderResult(problems=(RenderProblem.from_error(error),))
         size_bytes += sum(len(document.text) for document in charts[file].documents)
         check_render_size(size_bytes)
-    all_problems = (
-        *build.problems,
-        *(problem for chart in charts.values() for problem in chart.problems),
-    )
-    problems = tuple(_widen_scope(problem, build) for problem in all_problems)
-    first_docs = {file: chart.documents for file, chart in charts.items()}
-    second_docs = {file: chart.second_render or chart.documents for file, chart in charts.items()}
-    try:
-        output = await _run_kustomize(context, build, first_docs)
-        second_render = None
-        if second_docs != first_docs:
-            second_render = (await _run_kustomize(context, build, second_docs)).documents
-    except RendererError:
-        if not (
-            problems := tuple(
-                problem
-                for problem in problems
-                if not (problem.flux_check or problem.has_placeholder)
-            )
-        ):
-            raise
-        # The cause may be a patch for an object that couldn't be rendered.
-        message = f"{problems[0].message}. The kustomization doesn't build without it"
-        first = replace(problems[0], message=message, scope=ProblemScope.SOURCE)
-        return RenderResult(problems=(first, *problems[1:]))
-    values = (*(values for chart in charts.values() for values in chart.values), *output.values)
-    return RenderResult(
-        output.documents,
-        second_render,
-        (*problems, *output.problems),
-        values,
-        tuple(build.generators),
-        tuple(build.name_affixes),
-        tuple(note for chart in charts.values() for note in chart.notes),
-        tuple(version for chart in charts.values() for version in chart.charts),
-    )
+    return charts
 
 
-def _widen_scope(problem: RenderProblem, build: KustomizeBuild) -> RenderProblem:
-    """Return a problem with the scope that its objects have once they go through the build."""
+def _adjust_scope(problem: RenderProblem, build: KustomizeBuild) -> RenderProblem:
+    """Update a problem's scope: the inputs whose edits can change the objects that it hides."""
     if problem.has_placeholder or problem.is_error:
         return problem
-    if build.copies_fields:
+    if build.copies_fields:  # any manifest may supply a field of a hidden object
         return replace(problem, scope=ProblemScope.SOURCE)
-    if problem.scope is ProblemScope.FINGERPRINT and not build.origins:
-        # A post-renderer has no files but its patches.
+
+    is_post_renderer = not build.origins  # it copies no file from the repository
+    if problem.scope is ProblemScope.FINGERPRINT and is_post_renderer:
         patches = [content.decode() for content in build.files.values()]
         return replace(problem, fingerprint=digest("patched", problem.fingerprint, patches))
+
+    # A patch can change a hidden object, but the manifest of another object can't.
     return replace(problem, scope=ProblemScope.BUILD) if problem.lacks_objects else problem
 
 
-async def _run_kustomize(
+async def _run_cached(
     context: RenderContext, build: KustomizeBuild, charts: Mapping[str, Sequence[YamlDocument]]
 ) -> RenderResult:
-    skipped = [item for chart in charts.values() for item in chart if item.skips_post_renderers]
-    files = build.files | {
-        file: join_documents(item for item in chart if not item.skips_post_renderers).encode()
-        for file, chart in charts.items()
-    }
+    """Run kustomize on the build and the objects of its charts, or reuse an earlier output."""
+    files = dict(build.files)
+    skipped: list[YamlDocument] = []
+    for file, documents in charts.items():
+        skipped += (document for document in documents if document.skips_post_renderers)
+        included = (document for document in documents if not document.skips_post_renderers)
+        files[file] = join_documents(included).encode()
 
     async def run() -> RenderResult:
         async with context.shared_state.tool_semaphore:
@@ -182,15 +214,16 @@ async def _run_kustomize(
             return await run_kustomize(context.tools, build_with_charts, context.config.timeout)
 
     cache = context.tools.cache
-    if known := _find_unpatched_output(cache, build, files):
-        output = known
-    else:
-        output = await cache.get_or_create(_make_key(build, files), run)
+    output = _find_unpatched_output(cache, build, files)
+    if output is None:
+        output = await cache.get_or_create(_make_cache_key(build, files), run)
     return replace(output, documents=(*skipped, *output.documents))
 
 
-def _make_key(build: KustomizeBuild, files: Mapping[str, bytes]) -> str:
-    return digest("kustomize", [*files], *files.values(), build.annotations and build.origins)
+def _make_cache_key(build: KustomizeBuild, files: Mapping[str, bytes]) -> str:
+    # The original paths affect the output only if annotations show them.
+    shown_paths = build.annotation_options and build.origins
+    return digest("kustomize", [*files], *files.values(), shown_paths)
 
 
 def _find_unpatched_output(
@@ -200,7 +233,7 @@ def _find_unpatched_output(
     if not (patches := build.deployer_patches):
         return None
     output: RenderResult | None = cache.find(
-        _make_key(build, {**files, ROOT_FILE: patches.unpatched})
+        _make_cache_key(build, {**files, ROOT_FILE: patches.unpatched})
     )
     if output is None or output.problems or patches.select_any(output.documents):
         return None

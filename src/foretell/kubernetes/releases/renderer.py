@@ -16,7 +16,7 @@ from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import find_value_dependencies
 from foretell.kubernetes.inputs import Inputs
-from foretell.kubernetes.kustomize.kustomization import prepare_post_renderer
+from foretell.kubernetes.kustomize.prepare import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
 from foretell.kubernetes.releases.ci_commands import find_set_keys
 from foretell.kubernetes.releases.flux_charts import build_chart, read_artifact

@@ -1,0 +1,63 @@
+"""The complete input of one run of kustomize, held in memory.
+
+Each kustomization gets a numbered directory, with copies of the files that it refers to:
+
+    k0/kustomization.yaml    apps/prod, with `resources: [../k1, chart-0.yaml]`
+    k0/chart-0.yaml          the output of its first `helmCharts` entry
+    k1/kustomization.yaml    apps/base, with `resources: [file-3fa9…]`
+    k1/file-3fa9…            apps/base/deployment.yaml
+"""
+
+from dataclasses import dataclass, field
+
+from foretell.kubernetes.kustomize.deployer_patches import DeployerPatches
+from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces
+from foretell.kubernetes.sources.problems import (
+    RenderProblem,
+)
+from foretell.kubernetes.sources.specs import Release
+
+ROOT_DIRECTORY = "k0"
+ROOT_FILE = f"{ROOT_DIRECTORY}/kustomization.yaml"
+
+
+@dataclass(frozen=True, slots=True)
+class BuildChart:
+    """A chart whose output kustomize reads. Only an entry of `helmCharts` has `namespaces`."""
+
+    release: Release
+    namespaces: ChartNamespaces | None = None
+
+
+@dataclass(slots=True)
+class KustomizeBuild:
+    """The files for kustomize, and the data that maps its output back to the repository.
+
+    Attributes:
+        files: The content of each path in the build.
+        charts: The charts that Helm has yet to render, by the path for their output.
+        directories: The names to show for `k0`, `k1` and so on.
+        generators: The names of the ConfigMap and Secret generators.
+        name_affixes: The prefixes and suffixes that kustomize may add to object names.
+        origins: For each copy of a local file, the original's path from the outermost
+            kustomization: `k1/file-3fa9…` maps to `../base/deployment.yaml`.
+        file_names: For each copy named `file-…` or `remote-…`, the original's path in its
+            repository: `file-3fa9…` maps to `apps/base/deployment.yaml`.
+        annotation_options: The user's `buildMetadata` options whose annotations stay in the
+            output, such as `originAnnotations`.
+        copies_fields: It may copy a field from one object to another, as `replacements` do.
+        deployer_patches: Set if the cached output of the same build without the patches of its
+            Flux or Argo CD object may be reusable.
+    """
+
+    files: dict[str, bytes] = field(default_factory=dict, repr=False)
+    charts: dict[str, BuildChart] = field(default_factory=dict)
+    directories: list[str] = field(default_factory=list)
+    problems: list[RenderProblem] = field(default_factory=list)
+    generators: list[str] = field(default_factory=list)
+    name_affixes: list[str] = field(default_factory=list)
+    origins: dict[str, str] = field(default_factory=dict)
+    file_names: dict[str, str] = field(default_factory=dict)
+    annotation_options: list[str] = field(default_factory=list)
+    copies_fields: bool = False
+    deployer_patches: DeployerPatches | None = None

@@ -1,0 +1,351 @@
+"""Copy a kustomization and all that it refers to, so that kustomize reads only checked files.
+
+Kustomize opens any directory and URL that a kustomization names, and has no option to prevent that.
+So it runs on copies (ADR 19). Each kustomization is copied into a numbered directory of the build,
+and each of its references is rewritten to point to a copy:
+
+    resources: [../base, service.yaml]   becomes   resources: [../k1, file-3fa9…]
+
+This is a security boundary. To support a new field, add it to `_SUPPORTED_FIELDS`. If it can hold a
+path or a URL, it also needs a case in `_rewrite_field`.
+"""
+
+import os
+import posixpath
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+
+from foretell.errors import AgentRejected, NotRenderable
+from foretell.kubernetes.kustomize import ksops
+from foretell.kubernetes.kustomize.build import (
+    BuildChart,
+    KustomizeBuild,
+)
+from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_charts
+from foretell.kubernetes.kustomize.kustomization import (
+    MAX_DEPTH,
+    KustomizationDirectory,
+    is_inline,
+    read_kustomization,
+)
+from foretell.kubernetes.kustomize.plugins import digest_plugin_config, read_builtin_plugins
+from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
+from foretell.kubernetes.sources.directories import RepositoryReader
+from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.problems import (
+    MissingFile,
+    RenderProblem,
+    SkippedGenerator,
+    make_placeholder_problem,
+)
+from foretell.kubernetes.sources.remotes import Remote, parse_remote
+from foretell.kubernetes.sources.specs import GitPath, RemoteFile
+from foretell.system.reads import Reads
+from foretell.text.yaml import check_key_case, dump
+
+_MAX_KUSTOMIZATIONS = 1000
+_SSH_USER = re.compile(r"[\w-]+@[^/]*/")
+_SUPPORTED_FIELDS = re.compile(
+    "apiVersion|kind|metadata|namespace|namePrefix|nameSuffix|labels|commonLabels|commonAnnotations"
+    "|images|imageTags|replicas|vars|sortOptions|generatorOptions|buildMetadata|resources|bases"
+    "|components|crds|configurations|openapi|patches|patchesStrategicMerge|patchesJson6902"
+    "|replacements|configMapGenerator|secretGenerator|generators|transformers|validators",
+    re.IGNORECASE,
+)
+"""Other fields are rejected: a newer kustomize may use them to open files that aren't checked."""
+_EDITED_FIELDS = (
+    "namespace", "namePrefix", "nameSuffix", "images", "replicas", "patches", "components",
+    "labels", "commonLabels", "commonAnnotations", "resources", "buildMetadata",
+)  # fmt: skip
+"""Foretell reads or edits these by their exact name, so they must be spelled in this case."""
+_LISTS_OF_MAPS = frozenset(
+    {"patches", "patchesjson6902", "replacements", "configmapgenerator", "secretgenerator"}
+)
+
+FetchedRemotes = Mapping[Remote, Path | bytes | RenderProblem]
+"""The checkout of each remote base and the content of each remote file, or why it's missing."""
+
+
+class NeedsFetch(Exception):
+    """Copying has reached a remote base or file that hasn't been fetched yet."""
+
+    def __init__(self, remote: Remote) -> None:
+        self.remote = remote
+
+
+class KustomizationCopier:
+    """Copies one kustomization into a build. Each of its bases gets a copier of its own.
+
+    The `_copy_*` methods take a reference as the user wrote it, and return its replacement. If they
+    return None, they have recorded a problem, and the build goes on without that entry.
+
+    Args:
+        parents: The directories of the kustomizations that include this one, outermost first.
+        inherited_namespace: The `namespace` of the nearest parent that has one, or "".
+    """
+
+    def __init__(
+        self,
+        build: KustomizeBuild,
+        fetched: FetchedRemotes,
+        directory: KustomizationDirectory,
+        kustomization: Fields,
+        *,
+        parents: Sequence[Path] = (),
+        inherited_namespace: str = "",
+    ) -> None:
+        self._build = build
+        self._fetched = fetched
+        self._directory = directory
+        self._reader = directory.reader
+        self._kustomization = kustomization
+        self._parents = parents
+        self._outermost = parents[0] if parents else directory.path
+        self._is_remote = not self._outermost.is_relative_to(self._reader.root)
+        self._namespaces = ChartNamespaces(kustomization.get_str("namespace"), inherited_namespace)
+
+        # Reserve the next numbered directory.
+        self._copy_name = f"k{len(build.directories)}"
+        build.directories.append(
+            f"{directory.name} (remote)" if self._is_remote else directory.name
+        )
+
+    def copy(self) -> str:
+        """Copy the kustomization, and return the path by which a parent refers to the copy."""
+        kustomization = self._kustomization
+        self._check_nesting()
+        for key in ("configMapGenerator", "secretGenerator"):
+            for generator in kustomization.get_maps(key):
+                self._build.generators.append(generator.get_str("name"))
+        check_key_case(kustomization.value, _EDITED_FIELDS, f"kustomization {self._directory.name}")
+
+        content = self._rewrite(kustomization)
+        # Foretell runs helm itself, and passes its output to kustomize as ordinary resources.
+        content.pop("helmGlobals", None)
+        if content.pop("helmCharts", None):
+            for number, release in enumerate(read_helm_charts(self._directory, kustomization)):
+                file = f"chart-{number}.yaml"
+                chart = BuildChart(release, self._namespaces)
+                self._build.charts[f"{self._copy_name}/{file}"] = chart
+                content.setdefault("resources", []).append(file)
+
+        unknown_fields = [key for key in content if not _SUPPORTED_FIELDS.fullmatch(key)]
+        kustomization.reject_unsupported(*unknown_fields)
+
+        path = self._directory.path
+        original = self._reader.find_kustomization(path) or path / "kustomization.yaml"
+        self._add_file("kustomization.yaml", dump(content).encode(), original)
+        return f"../{self._copy_name}"
+
+    def _check_nesting(self) -> None:
+        if self._directory.path in self._parents:
+            raise AgentRejected(
+                f"kustomization {self._directory.name} includes itself: remove the cycle"
+            )
+        if len(self._build.directories) > _MAX_KUSTOMIZATIONS or len(self._parents) >= MAX_DEPTH:
+            raise AgentRejected(
+                f"cannot build more than {_MAX_KUSTOMIZATIONS:,} kustomizations or {MAX_DEPTH} "
+                "levels: plan a smaller directory"
+            )
+
+    def _rewrite(self, fields: Fields) -> dict[str, Any]:
+        """Return a map with its references rewritten, and without its null fields.
+
+        The map is a kustomization, a map inside one, or the config of a built-in plug-in.
+        """
+        rewritten = {}
+        for key, value in fields.value.items():
+            if value is None:
+                continue
+            # Kustomize ignores the case of keys, and treats some Unicode letters as ASCII letters.
+            # Such a key could name a file without matching a case of `_rewrite_field`.
+            if not (key.isascii() and key.isalnum()):
+                raise AgentRejected(f"{fields.prefix}{key}: unknown field")
+
+            if key.lower() in ("nameprefix", "namesuffix", "prefix", "suffix"):
+                self._build.name_affixes.append(str(value))
+            if key.lower() in ("replacements", "vars", "transformers") and value:
+                self._build.copies_fields = True
+            rewritten[key] = self._rewrite_field(fields, key)
+        return rewritten
+
+    def _rewrite_field(self, fields: Fields, key: str) -> object:
+        """Copy the files that a field refers to, and return its value with the new paths."""
+        name = key.lower()
+        if copy_entry := self._get_list_copier(name):
+            paths = [copy_entry(entry) for entry in fields.get_strs(key) if entry]
+            return [path for path in paths if path is not None]
+        # In a PatchStrategicMergeTransformer, `patches` is inline text instead of a list.
+        if name in _LISTS_OF_MAPS and not isinstance(fields.value[key], str):
+            return [self._rewrite(entry) for entry in fields.get_maps(key)]
+        if name == "openapi":
+            return self._rewrite(fields.get_map(key))
+        if name == "path" and fields.get_str(key):
+            return self._copy_file(fields.get_str(key))
+        if name == "env" and fields.get_str(key):
+            return self._copy_generator_input(fields.get_str(key))
+        return fields.value[key]
+
+    def _get_list_copier(self, name: str) -> Callable[[str], str | None] | None:
+        """Return the method that copies one entry, if the lowercase field is a list of paths."""
+        return {
+            "resources": self._copy_resource,
+            "bases": self._copy_resource,
+            "components": self._copy_directory,
+            "crds": self._copy_file,
+            "configurations": self._copy_file,
+            "envs": self._copy_generator_input,
+            "files": self._copy_keyed_file,
+            "patchesstrategicmerge": self._copy_patch,
+            "paths": self._copy_patch,
+            "generators": self._copy_generator_plugin,
+            "transformers": self._copy_plugin,
+            "validators": self._copy_plugin,
+        }.get(name)
+
+    def _copy_resource(self, reference: str) -> str | None:
+        """Copy a file or a base.
+
+        Mirrors `accumulateResources` in internal/target/kusttarget.go (Kustomize 5.8.1).
+        """
+        remote = parse_remote(reference)
+        if remote is None:
+            is_base = self._directory.resolve(reference).is_dir()
+            return self._copy_directory(reference) if is_base else self._copy_file(reference)
+
+        # `github.com/org/repo/app.yaml` may also be a local file, which kustomize tries first.
+        is_http = reference.lower().startswith(("http://", "https://"))
+        if not is_http and self._reader.find(f"{self._directory.name}/{reference}").is_file():
+            return self._copy_file(f"./{reference}")
+
+        fetched = self._fetched.get(remote)
+        if isinstance(fetched, RenderProblem):
+            self._build.problems.append(fetched)
+            return None
+        is_base = isinstance(remote, GitPath)
+        return self._copy_directory(reference) if is_base else self._copy_file(reference)
+
+    def _copy_directory(self, reference: str) -> str:
+        remote = parse_remote(reference)
+        if isinstance(remote, GitPath):
+            root = self._get_fetched_remote(remote)
+            assert isinstance(root, Path)
+            reader = replace(self._reader, root=root.resolve(), artifact=None)
+            return self._include_base(reader, remote, reader.resolve(reader.root, remote.path))
+
+        if _SSH_USER.match(reference):
+            raise NotRenderable(
+                f"{self._directory.name} has a base that may be a URL or a directory. Write "
+                "USER@HOST:PATH or ./DIRECTORY"
+            )
+
+        path = self._directory.resolve(reference)
+        repository = self._directory.repository
+        if self._reader.reads and not self._fetched:
+            # This build only records which files are read, and is never run. So a base that many
+            # overlays share needs to be read just once, and the reference needs no rewriting.
+            key = "base", path, repository.artifact
+            self._reader.reads.add_once(key, partial(self._record_base, path))
+            return reference
+        return self._include_base(self._reader, repository, path)
+
+    def _record_base(self, path: Path, reads: Reads) -> bool:
+        """Record the files that a base reads, and return whether other overlays can skip it.
+
+        They can't if it has `helmCharts`, because each build must list its own charts.
+        """
+        repository = self._directory.repository
+        artifact = ArtifactFiles(repository.artifact, reads) if repository.artifact else None
+        chart_count = len(self._build.charts)
+        self._include_base(replace(self._reader, reads=reads, artifact=artifact), repository, path)
+        return len(self._build.charts) == chart_count
+
+    def _include_base(self, reader: RepositoryReader, repository: GitPath, path: Path) -> str:
+        return KustomizationCopier(
+            self._build,
+            self._fetched,
+            KustomizationDirectory(reader, repository, path),
+            read_kustomization(reader, path),
+            parents=(*self._parents, self._directory.path),
+            inherited_namespace=self._namespaces.own or self._namespaces.inherited,
+        ).copy()
+
+    def _copy_file(self, reference: str) -> str:
+        if isinstance(remote := parse_remote(reference), RemoteFile):
+            content = self._get_fetched_remote(remote)
+            assert isinstance(content, bytes)
+            self._reader.consume_quota(len(content))
+            return self._add_file(f"download-{list(self._fetched).index(remote)}.yaml", content)
+
+        path = self._directory.resolve(reference)
+        original = self._reader.relative_path(path)
+        # Use a flat name, because creating the directories can take longer than the build.
+        prefix = "remote" if self._is_remote else "file"
+        name = f"{prefix}-{sha256(os.fsencode(original)).hexdigest()[:32]}"
+        self._build.file_names[name] = original
+        return self._add_file(name, self._reader.read(path), path)
+
+    def _copy_keyed_file(self, entry: str) -> str:
+        """Copy a generator's `[KEY=]PATH`. Always set the key, whose default is the file name."""
+        key, _, reference = entry.rpartition("=")
+        return f"{key or posixpath.basename(reference)}={self._copy_generator_input(reference)}"
+
+    def _copy_generator_input(self, reference: str) -> str:
+        """Copy a file that a generator reads. An empty one stands in for one that isn't in git."""
+        if parse_remote(reference) or self._is_remote:
+            return self._copy_file(reference)
+        path = self._reader.find(posixpath.join(self._directory.name, reference))
+        if path.exists():
+            return self._copy_file(reference)
+
+        name = self._reader.relative_path(path)
+        problem = make_placeholder_problem(
+            f"{name} doesn't exist: check the path",
+            MissingFile(),
+            is_expected=is_ignored_by_git(self._reader.reads or Reads(self._reader.root), name),
+        )
+        self._build.problems.append(replace(problem, file=name))
+        return self._add_file(f"missing/{name}", b"")
+
+    def _copy_patch(self, entry: str) -> str:
+        return self._add_inline_file(entry) if is_inline(entry) else self._copy_file(entry)
+
+    def _copy_generator_plugin(self, entry: str) -> str | None:
+        """Copy an entry of `generators`. An unsupported one is skipped, unlike a transformer."""
+        try:
+            if generators := ksops.convert_to_builtin(self._directory, entry):
+                return self._add_inline_file("---\n".join(map(dump, generators)))
+            return self._copy_plugin(entry)
+        except NotRenderable as error:
+            cause = SkippedGenerator(digest_plugin_config(self._directory, entry))
+            problem = RenderProblem(error.message, error.diagnostic_reason, cause=cause)
+            self._build.problems.append(problem)
+            self._reader.record_possible_inputs(self._directory.path)
+            return None
+
+    def _copy_plugin(self, entry: str) -> str:
+        configs = read_builtin_plugins(self._directory, entry)
+        texts = [dump(self._rewrite(config)) for config in configs]
+        return self._add_inline_file("---\n".join(texts))
+
+    def _get_fetched_remote(self, remote: Remote) -> Path | bytes:
+        if remote not in self._fetched:
+            raise NeedsFetch(remote)
+        if isinstance(content := self._fetched[remote], RenderProblem):
+            raise NotRenderable(content.message, content.reason)
+        return content
+
+    def _add_inline_file(self, text: str) -> str:
+        return self._add_file(f"inline-{len(self._build.files)}.yaml", text.encode())
+
+    def _add_file(self, name: str, content: bytes, original: Path | None = None) -> str:
+        path = f"{self._copy_name}/{name}"
+        self._build.files[path] = content
+        if original and not self._is_remote:
+            self._build.origins[path] = posixpath.relpath(original, self._outermost)
+        return name

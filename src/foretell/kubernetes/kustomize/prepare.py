@@ -1,0 +1,153 @@
+"""Collect the input of kustomize for a directory, or for the post-renderer of a HelmRelease.
+
+These functions parse untrusted files, so they run in the sandbox and download nothing.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from foretell.errors import AgentRejected
+from foretell.kubernetes.kustomize.build import (
+    ROOT_DIRECTORY,
+    ROOT_FILE,
+    BuildChart,
+    KustomizeBuild,
+)
+from foretell.kubernetes.kustomize.copier import FetchedRemotes, KustomizationCopier, NeedsFetch
+from foretell.kubernetes.kustomize.deployer_patches import find_deployer_patches
+from foretell.kubernetes.kustomize.kustomization import KustomizationDirectory, read_kustomization
+from foretell.kubernetes.kustomize.overrides import apply_overrides
+from foretell.kubernetes.sources.artifacts import ArtifactFiles
+from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
+from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.objects import RenderResult
+from foretell.kubernetes.sources.problems import (
+    RenderProblem,
+)
+from foretell.kubernetes.sources.remotes import Remote
+from foretell.kubernetes.sources.specs import Directory, Release
+from foretell.system.reads import Reads
+from foretell.text.yaml import dump
+
+
+def prepare_directory(
+    root: Path,
+    directory: Directory,
+    fetched: FetchedRemotes,
+    reads: Reads | None = None,
+    *,
+    tracks_origins: bool = False,
+) -> KustomizeBuild | RenderResult | Remote:
+    """Read a directory, and everything that its kustomization refers to.
+
+    Args:
+        reads: If given, it records the paths that the render depends on. The build must then not
+            be run, because it lacks the bases that an earlier call has recorded.
+        tracks_origins: Have kustomize report the file of each object. This slows down patches.
+
+    Returns:
+        The build to run, or the finished result if the manifests don't need kustomize, or the
+        first remote base or file that `fetched` lacks. Fetch that one, and call again.
+    """
+    reader = RepositoryReader(root.resolve(), reads=reads)
+    if directory.location.artifact:
+        reader.artifact = ArtifactFiles(directory.location.artifact, reads or Reads(reader.root))
+    path = reader.resolve(reader.root, directory.location.path)
+    if reader.artifact and not path.is_dir():
+        raise AgentRejected(f"{directory.location.path} is a file: Flux expects a directory")
+
+    if directory.needs_kustomization or reader.find_kustomization(path):
+        kustomization = read_kustomization(reader, path)
+    elif is_chart(path) and not reader.artifact:
+        raise AgentRejected(
+            f"{reader.relative_path(path)} is a chart: use the agent helm, or set `helm`"
+        )
+    else:
+        resources = list(reader.list_resources(path, directory)) if path.is_dir() else [path]
+        if not _needs_kustomize(reader, directory, resources):
+            documents = tuple(map(reader.read_document, resources))
+            return RenderResult(documents, problems=tuple(reader.problems))
+        path = path if path.is_dir() else path.parent
+        kustomization = Fields({"resources": [f"./{file.relative_to(path)}" for file in resources]})
+
+    outermost = KustomizationDirectory(reader, directory.location, path)
+    kustomization = apply_overrides(kustomization, directory, outermost)
+    try:
+        build = _copy_outermost(outermost, kustomization, fetched, tracks_origins=tracks_origins)
+    except NeedsFetch as error:
+        return error.remote
+
+    for file, chart in build.charts.items():
+        capabilities = {**chart.release.capabilities, **directory.capabilities}
+        release = replace(chart.release, capabilities=capabilities)
+        build.charts[file] = replace(chart, release=release)
+    if not (reads or build.copies_fields or build.annotation_options):
+        build.deployer_patches = find_deployer_patches(directory, build.files[ROOT_FILE])
+    return build
+
+
+def _needs_kustomize(
+    reader: RepositoryReader, directory: Directory, resources: Sequence[Path]
+) -> bool:
+    """Return whether a directory without a kustomization still has to go through kustomize."""
+    # Without resources, there is nothing to edit. Only a component can still add objects.
+    has_overrides = bool(directory.overrides) if resources else "components" in directory.overrides
+    return has_overrides or reader.needs_kustomize or not all(map(Path.is_file, resources))
+
+
+def _copy_outermost(
+    directory: KustomizationDirectory,
+    kustomization: Fields,
+    fetched: FetchedRemotes,
+    *,
+    tracks_origins: bool,
+) -> KustomizeBuild:
+    # Mirrors `CheckEmpty` in types/kustomization.go (Kustomize 5.8.1), which our copy would pass
+    # because it gets `buildMetadata`. Flux adds that field too, and so accepts an empty file.
+    fields = kustomization.value.items()
+    is_empty = all(value in (None, "") or key in ("apiVersion", "kind") for key, value in fields)
+    if is_empty and not directory.is_built_by_flux:
+        raise AgentRejected(
+            f"kustomize could not build {directory.name}: kustomization.yaml is "
+            "empty. To deploy nothing, write `resources: []`"
+        )
+
+    user_options = kustomization.get_strs("buildMetadata")
+    options = set(user_options)
+    if tracks_origins:
+        options.add("originAnnotations")
+    edited = replace(kustomization, value={**kustomization.value, "buildMetadata": sorted(options)})
+
+    build = KustomizeBuild(problems=directory.reader.problems)
+    KustomizationCopier(build, fetched, directory, edited).copy()
+
+    # These annotations contain file paths, which can be restored only for copies of local files.
+    annotation_options = [option for option in user_options if option.endswith("Annotations")]
+    if annotation_options and (build.charts or build.files.keys() - build.origins.keys()):
+        reason = f"{annotation_options[0]} isn't supported with charts, plug-ins or remote files"
+        build.problems.append(RenderProblem(f"{kustomization.prefix}buildMetadata {reason}"))
+    else:
+        build.annotation_options = annotation_options
+    return build
+
+
+def prepare_post_renderer(release: Release) -> KustomizeBuild:
+    """Return the build that applies a HelmRelease's last post-renderer.
+
+    The input of the build is the same release with all earlier post-renderers applied.
+    Mirrors `Kustomize.Run` in internal/postrender/kustomize.go (helm-controller 1.7.3).
+    """
+    *earlier, last = release.post_renderers
+    fields = Fields(last)
+    kustomization = {
+        "resources": ["release.yaml"],
+        "patches": [patch.pick("patch", "target") for patch in fields.get_maps("patches")],
+        **fields.pick("images"),
+    }
+    source = replace(release, post_renderers=tuple(earlier), goes_through_kustomize=True)
+    return KustomizeBuild(
+        files={ROOT_FILE: dump(kustomization).encode()},
+        charts={f"{ROOT_DIRECTORY}/release.yaml": BuildChart(source)},
+        directories=["the post-renderer"],
+    )
