@@ -35,10 +35,14 @@ _COMMAND = re.compile(
     r"\bhelm3? ((?:-\S++ (?:[^-\s]\S*+ )?){0,3})(upgrade|install|template)\b"
     r"((?>\\\r?\n|\n[ \t]*+(?=--?\w)|[^\n])*+)"
 )
-"""A command goes on after a backslash, and in a folded scalar on each line that has an option."""
+"""Captures the options before the verb (such as `-n shop`), the verb, and the other arguments.
+
+These continue after a backslash, or on a line that starts with an option, as in folded YAML.
+"""
 _APPLIES_MANIFESTS = re.compile(r"\b(?:kubectl|oc)\b[^\n]{0,200}?\bapply\b")
 _ANY_SET_OPTION = re.compile(r"""--set(?:-\w++)?[ =]++["']?([\w.-]++=)""")
 _VARIABLE = re.compile(r"\$\{\{.{0,200}?\}\}|\$\{[^{}]*+\}|\$\([^()]*+\)|\$\w++|<<[^<>]*+>>")
+"""Matches `${{ a }}`, `${A}`, `$(a)`, `$A`, and CircleCI's `<< a >>`."""
 _SHORT_OPTIONS = {"-f": "--values", "-n": "--namespace"}
 _SET_OPTIONS = ("--set", "--set-string", "--set-file", "--set-json", "--set-literal")
 _SET_KEY = re.compile(r"[\w-]++(?>\.[\w-]++(?!\*))*+(?=[^=]*+=)")
@@ -52,7 +56,7 @@ _OPTIONS_WITH_VALUE = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class HelmCommand:
-    """A command. `options` has the values of each long option, which may be secrets."""
+    """A helm command. `options` has the values of each long option, which may be secrets."""
 
     release: str
     chart: str
@@ -90,10 +94,11 @@ def may_set_in_file(root: Path, directory: str, chart_name: str, key: tuple[str,
     files = RepositoryFiles([root])
     for command in _list_chart_commands(files, directory, chart_name):
         for pattern in command.options.get("--values", ()):
-            # The command can run in any directory.
+            # The command can run in any directory, so compare only file names.
             name = posixpath.basename(pattern)
             paths = [path for path in files.files if fnmatchcase(posixpath.basename(path), name)]
-            if name == "*" or not paths or any(sets_value(files.read(path), key) for path in paths):
+            is_unknown_file = name == "*" or not paths
+            if is_unknown_file or any(sets_value(files.read(path), key) for path in paths):
                 return True
     return False
 
@@ -113,11 +118,15 @@ def _list_chart_commands(
 
     Missing one could hide a change. So this searches more files than `list_helm_commands`.
     """
-    starts = [x for x in files.files if _WORKFLOW.fullmatch(x) or _TASK_FILE.fullmatch(x)]
-    named = _find_named_files(files, starts)
-    included = [x for x in named if _SCRIPT.fullmatch(x) or x.endswith((".yaml", ".yml"))]
+    entry_points = [
+        path for path in files.files if _WORKFLOW.fullmatch(path) or _TASK_FILE.fullmatch(path)
+    ]
+    named = _find_named_files(files, entry_points)
+    included = [
+        path for path in named if _SCRIPT.fullmatch(path) or path.endswith((".yaml", ".yml"))
+    ]
 
-    for path in {*starts, *included}:
+    for path in {*entry_points, *included}:
         for command in _read_commands(files.read(path)):
             chart = join(command.chart)
             if join(chart, "Chart.yaml") in files.files:
@@ -137,6 +146,7 @@ def list_helm_commands(files: RepositoryFiles) -> Iterator[HelmCommand]:
 
 
 def _find_named_files(files: RepositoryFiles, paths: Iterable[str]) -> set[str]:
+    """Return the files whose repository path occurs in the text of one of `paths`."""
     words = (word for path in paths for word in _WORD.findall(files.read(path)))
     return {join(word.lstrip("/")) for word in words} & files.files
 
@@ -146,18 +156,19 @@ def _read_commands(text: str) -> Iterator[HelmCommand]:
     applies_manifests = bool(_APPLIES_MANIFESTS.search(text))
     assignments = _ANY_SET_OPTION.findall(text)
 
-    for before, verb, after in _COMMAND.findall(text):
+    for leading_options, verb, arguments in _COMMAND.findall(text):
         # Without kubectl, `helm template` is only a test.
         if verb == "template" and not applies_manifests:
             continue
 
-        positional, options = _parse_arguments(f"{before} {after}")
+        positional, options = _parse_arguments(f"{leading_options} {arguments}")
         if verb == "template" and len(positional) == 1:
             positional.insert(0, "*")  # the release's name is optional
-        if "*" in positional[2:]:  # a variable may hold any option of the file
+        # In `helm upgrade web ./chart $ARGS`, the variable may hold any `--set` of the same file.
+        if "*" in positional[2:]:
             options["--set"] += assignments
         if len(positional) >= 2:
-            yield HelmCommand(positional[0], positional[1], dict(options))
+            yield HelmCommand(release=positional[0], chart=positional[1], options=dict(options))
 
 
 def _parse_arguments(text: str) -> tuple[list[str], defaultdict[str, list[str]]]:

@@ -1,10 +1,17 @@
-"""Build a chart as Flux's source-controller does. Source: Flux's docs, "Helm Charts"."""
+"""Repackage a chart as Flux's source-controller does before a HelmRelease installs it.
+
+Flux reads a chart in git from the GitRepository's *artifact*, an archive that lacks ignored files
+such as those in `.sourceignore`. It also replaces values.yaml with the merged `valuesFiles`, which
+are in `Release.default_values`.
+
+Mirrors `mergeFileValues` and `mergeChartValues` in internal/helm/chart (source-controller 1.10.3).
+"""
 
 import posixpath
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.archives import read_chart_files
@@ -22,11 +29,44 @@ from foretell.text.paths import list_parents
 from foretell.text.yaml import dump
 
 
-def read_artifact(reads: Reads, release: Release) -> tuple[set[str], list[str]]:
-    """Return the files of a chart in git that its artifact lacks, and the values files that it has.
+class ArtifactChart(NamedTuple):
+    """The chart's files that an artifact lacks, and the `valuesFiles` that it has."""
 
-    Raises AgentRejected if it lacks the chart.
-    """
+    excluded: set[str]
+    values_files: list[str]
+
+
+def build_chart(chart: Chart, release: Release, cache: Path) -> Chart:
+    """Return the chart without the files that its artifact lacks, and with its `valuesFiles`."""
+    excluded: set[str] = set()
+    values_files: list[str] = []
+    if chart.root:  # the chart is in git
+        excluded, values_files = read_artifact(Reads(chart.root.resolve()), release)
+    if not (excluded or release.default_values):
+        return chart
+
+    if chart.path.is_file():
+        # Helm doesn't apply .helmignore to an archive, but would apply it to our unpacked copy.
+        excluded.add(HELMIGNORE)
+    files = {
+        name: content
+        for name, content in read_chart_files(chart.path).items()
+        if excluded.isdisjoint((name, *list_parents(name)))
+    }
+
+    if release.default_values:
+        if chart.root:
+            layers = {name: read_values_file(chart, name).values for name in values_files}
+        else:
+            layers = _read_packed_values(files, release)
+        files["values.yaml"] = dump(_merge_default_values(layers, release)).encode()
+
+    path, info = store_chart(files, cache)
+    return replace(chart, path=path, info=info)
+
+
+def read_artifact(reads: Reads, release: Release) -> ArtifactChart:
+    """Look up a chart in its artifact. Raises AgentRejected if the whole chart is missing."""
     location = release.chart
     assert isinstance(location, GitPath)
     assert location.artifact
@@ -34,39 +74,16 @@ def read_artifact(reads: Reads, release: Release) -> tuple[set[str], list[str]]:
     reader = RepositoryReader(reads.root, artifact=files)
     reader.resolve(reader.root, location.path)
     values_files = [name for name in release.default_values if reader.exists(reader.root, name)]
-    return set(files.list_excluded(location.path)), values_files
-
-
-def build_chart(chart: Chart, release: Release, cache: Path) -> Chart:
-    """Return the chart without the files that its artifact lacks, and with its `valuesFiles`."""
-    excluded, names = set[str](), list[str]()
-    if chart.root:
-        excluded, names = read_artifact(Reads(chart.root.resolve()), release)
-    if not (excluded or release.default_values):
-        return chart
-    if chart.path.is_file():
-        excluded.add(HELMIGNORE)  # Helm applies it only to a directory, which the copy is
-    files = {
-        name: content
-        for name, content in read_chart_files(chart.path).items()
-        if excluded.isdisjoint((name, *list_parents(name)))
-    }
-    if release.default_values:
-        if chart.root:
-            layers = {name: read_values_file(chart, name).values for name in names}
-        else:
-            layers = _read_packed_values(files, release)
-        files["values.yaml"] = dump(_merge_default_values(layers, release)).encode()
-    path, info = store_chart(files, cache)
-    return replace(chart, path=path, info=info)
+    return ArtifactChart(set(files.list_excluded(location.path)), values_files)
 
 
 def _read_packed_values(files: Mapping[str, bytes], release: Release) -> dict[str, dict[str, Any]]:
-    return {
-        name: dict(Fields.parse(files[path], f"values file {name}").value)
-        for name in release.default_values
-        if (path := posixpath.normpath(name)) in files
-    }
+    layers = {}
+    for name in release.default_values:
+        content = files.get(posixpath.normpath(name))
+        if content is not None:
+            layers[name] = dict(Fields.parse(content, f"values file {name}").value)
+    return layers
 
 
 def _merge_default_values(layers: Mapping[str, dict[str, Any]], release: Release) -> dict[str, Any]:

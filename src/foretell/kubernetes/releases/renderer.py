@@ -1,4 +1,11 @@
-"""Render a Helm release, with its post-renderers."""
+"""Render a Helm release: load its chart and values, run `helm template`, and parse the output.
+
+Each post-renderer of a HelmRelease is a run of kustomize, whose input is the same release without
+that post-renderer. So `render` is reentered until none is left, and only then runs helm.
+
+A CI job may pass more values than git has, as in `--set image.tag=$SHA`. Their paths are the *CI
+keys*. If the chart fails without one, `placeholders.py` substitutes a value.
+"""
 
 import os
 from collections.abc import Iterator, Mapping
@@ -20,8 +27,9 @@ from foretell.kubernetes.kustomize.prepare import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
 from foretell.kubernetes.releases.ci_commands import find_set_keys
 from foretell.kubernetes.releases.flux_charts import build_chart, read_artifact
-from foretell.kubernetes.releases.objects import read_inputs, read_release_output
+from foretell.kubernetes.releases.objects import read_release_output
 from foretell.kubernetes.releases.placeholders import render_with_placeholders
+from foretell.kubernetes.releases.values import read_inputs
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import to_chart_reference
@@ -54,14 +62,18 @@ class ReleaseRenderer(Renderer[Release]):
     source_type = Release
 
     async def find_inputs(self, inspector: SourceInspector, source: Release) -> Inputs:
-        finder, root, chart = inspector.finder, inspector.context.root, source.chart
+        finder = inspector.finder
+        root = inspector.context.root
+        chart = source.chart
         paths = [file.path for file in source.values_files if inspector.may_be_local(file)]
         inputs = await finder.find_files(root, paths)
         if isinstance(chart, RemoteChart) or not inspector.may_be_local(chart):
             return inputs | Inputs(has_remote_charts=True)
-        if chart.artifact:
+
+        if chart.artifact:  # Flux also reads ignore files and `valuesFiles`
             without_values = replace(source, values=(), post_renderers=())
-            inputs |= (await inspector.record(read_artifact, without_values))[0]
+            artifact_inputs, _ = await inspector.record(read_artifact, without_values)
+            inputs |= artifact_inputs
             inputs |= await finder.find_files(root, source.default_values)
         return inputs | await find_chart_inputs(finder, root, chart.path)
 
@@ -73,48 +85,59 @@ class ReleaseRenderer(Renderer[Release]):
             )
         if source.post_renderers:
             return await run_build(context, await run_isolated(prepare_post_renderer, source))
-        inputs = await _read_inputs(context, source)
-        ci_keys = await _find_ci_keys(context, source, inputs.chart)
-        attempt = await render_with_placeholders(context, source, inputs, ci_keys)
-        if attempt.output is None:
-            return RenderResult(problems=attempt.problems)
+        return await _render_chart(context, source)
 
-        inputs = attempt.inputs
-        rendered = attempt.output
-        chart = inputs.chart
-        output = await run_isolated(read_release_output, rendered.text, source, chart)
-        if rendered.second_render not in (None, rendered.text):
-            second = await run_isolated(read_release_output, rendered.second_render, source, chart)
-            if second.documents != output.documents:  # often, only a skipped test is random
-                output = replace(output, second_render=second.documents)
-        if source.has_variants:
-            output = replace(output, variants=await _render_variants(context, source, inputs))
-        version = inputs.describe_chart()
-        version = replace(
-            version,
-            # Flux gives the chart another version if the list of its values files changes.
-            version="+".join((version.version, *source.default_values)),
-            is_random=output.second_render is not None,
-            is_rendered_by_helm_4=not (await get_helm(context.tools)).is_version_3,
-        )
-        if ci_keys:
-            dependencies = await run_isolated(find_value_dependencies, chart, ci_keys)
-            version = replace(version, ci_dependencies=dependencies)
 
-        problems = [
-            *output.problems,
-            *attempt.problems,
-            *await _list_encrypted_files(context, source),
-        ]
-        if chart.may_deploy_other_dependencies:
-            problems.append(_OUTDATED_DEPENDENCY)
-        return replace(
-            output,
-            problems=tuple(problems),
-            values=(*inputs.values_to_mask, *output.values),
-            notes=tuple(_list_notes(source, inputs, rendered)),
-            charts=(version,),
-        )
+async def _render_chart(context: RenderContext, release: Release) -> RenderResult:
+    inputs = await _read_inputs(context, release)
+    chart = inputs.chart
+    ci_keys = await _find_ci_keys(context, release, chart)
+    attempt = await render_with_placeholders(context, release, inputs, ci_keys)
+    if attempt.output is None:
+        return RenderResult(problems=attempt.problems)
+
+    result = await _parse_output(context, release, chart, attempt.output)
+    if release.has_variants:
+        result = replace(result, variants=await _render_variants(context, release, attempt.inputs))
+
+    description = attempt.inputs.describe_chart()
+    description = replace(
+        description,
+        # Editing the list of `valuesFiles` gives the chart a new version: see `VersionMetadata` in
+        # helmchart_controller.go (source-controller 1.10.3).
+        version="+".join((description.version, *release.default_values)),
+        is_random=result.second_render is not None,
+        is_rendered_by_helm_4=not (await get_helm(context.tools)).is_version_3,
+    )
+    if ci_keys:
+        dependencies = await context.tools.isolation.run(find_value_dependencies, chart, ci_keys)
+        description = replace(description, ci_dependencies=dependencies)
+
+    problems = [*result.problems, *attempt.problems, *await _list_encrypted_files(context, release)]
+    if chart.may_deploy_other_dependencies:
+        problems.append(_OUTDATED_DEPENDENCY)
+    return replace(
+        result,
+        problems=tuple(problems),
+        values=(*attempt.inputs.values_to_mask, *result.values),
+        notes=tuple(_list_notes(release, attempt.inputs, attempt.output)),
+        charts=(description,),
+    )
+
+
+async def _parse_output(
+    context: RenderContext, release: Release, chart: Chart, output: HelmOutput
+) -> RenderResult:
+    """Parse helm's output. Keep its second render only if random values make the objects differ."""
+    run_isolated = context.tools.isolation.run
+    first = await run_isolated(read_release_output, output.text, release, chart)
+    if output.second_render in (None, output.text):
+        return first
+
+    second = await run_isolated(read_release_output, output.second_render, release, chart)
+    if second.documents == first.documents:  # often, only a skipped test is random
+        return first
+    return replace(first, second_render=second.documents)
 
 
 async def _read_inputs(context: RenderContext, release: Release) -> HelmInputs:
@@ -122,6 +145,7 @@ async def _read_inputs(context: RenderContext, release: Release) -> HelmInputs:
     chart = await _find_chart(context, release)
     checkouts = {file: await context.check_out(file) for file in release.values_files}
     inputs = await context.tools.isolation.run(read_inputs, release, config, chart, checkouts)
+
     apis: tuple[str, ...] = ()
     if context.cluster_apis is not None:
         apis = (*inputs.known_apis, *inputs.select_asked_apis(context.cluster_apis))
@@ -153,14 +177,16 @@ def _has_real_value(values: Mapping[str, object], key: ValuePath) -> bool:
 async def _render_variants(
     context: RenderContext, release: Release, inputs: HelmInputs
 ) -> tuple[YamlDocument, ...]:
-    """Return what an upgrade of a new release deploys, or an install of an existing one.
+    """Render the release with the opposite `.Release.IsUpgrade`, for the policy rules.
 
-    Later plans have these objects on both sides, so rules can evaluate them only now.
+    A new release may have an object that only upgrades deploy. Later plans have it in both the base
+    and the head, so it never appears as a change, and rules can evaluate it only now.
     """
     try:
         other = await context.run_helm(replace(inputs, is_upgrade=not inputs.is_upgrade))
     except ChartError:
         return ()  # then it deploys nothing
+
     documents: list[YamlDocument] = []
     for text in filter(None, (other.text, other.second_render)):
         output = await context.tools.isolation.run(read_release_output, text, release, inputs.chart)
@@ -171,16 +197,21 @@ async def _render_variants(
 
 
 async def _list_encrypted_files(context: RenderContext, release: Release) -> list[RenderProblem]:
-    """Return a problem for each encrypted values file. For a link, it names the file itself."""
+    """Return a problem for each encrypted values file. Symbolic links are resolved."""
     problems = []
     for layer in release.values:
         if isinstance(layer, EncryptedValues):
             root = await context.check_out(layer.file)
             path = os.path.relpath(safe_join(root, layer.file.path).resolve(), root.resolve())
-            problem = RenderProblem(f"{path} is encrypted", Reason.ENCRYPTED, lacks_objects=False)
-            problems.append(
-                replace(problem, scope=ProblemScope.FILE, file=path, has_placeholder=True)
+            problem = RenderProblem(
+                f"{path} is encrypted",
+                Reason.ENCRYPTED,
+                lacks_objects=False,
+                has_placeholder=True,
+                scope=ProblemScope.FILE,
+                file=path,
             )
+            problems.append(problem)
     return problems
 
 
@@ -217,7 +248,8 @@ def _make_helm_config(context: RenderContext, release: Release) -> HelmConfig:
 
 
 async def _find_chart(context: RenderContext, release: Release) -> Chart:
-    origin, cache = release.chart, context.tools.settings.cache_dir / "charts"
+    origin = release.chart
+    cache = context.tools.settings.cache_dir / "charts"
     if isinstance(origin, RemoteChart):
         reference = to_chart_reference(origin)
         chart = await context.open_chart(reference.name, await context.pull(reference))
@@ -230,6 +262,8 @@ async def _find_chart(context: RenderContext, release: Release) -> Chart:
             release.pulls_dependencies,
         )
         chart = await charts.open(CheckoutTree(await context.check_out(origin), origin.path))
-    if release.default_values or (isinstance(origin, GitPath) and origin.artifact):
+
+    is_in_flux_artifact = isinstance(origin, GitPath) and origin.artifact is not None
+    if release.default_values or is_in_flux_artifact:
         return await context.tools.isolation.run(build_chart, chart, release, cache)
     return chart
