@@ -10,7 +10,9 @@ from foretell.engine.agent.config import ConfigReader
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.server.config import CONFIG as ARGO_CD
 from foretell.kubernetes.argocd.server.side import configure_side
+from foretell.kubernetes.gitops.jsonnet_agent import JsonnetAgent
 from foretell.kubernetes.helm.config import CONFIG as HELM
+from foretell.kubernetes.helmfile.agent import HelmfileAgent
 from foretell.kubernetes.sources.config import make_config_reader
 from foretell.model.config_merge import merge_config
 from foretell.model.plan import JsonObject, WorkspaceId
@@ -44,6 +46,9 @@ APPLICATION = {
         (make_config_reader("kustomize"), {"kustomization": {"components": [TAG]}}),
         (make_config_reader("manifests"), {"helm": {"valuesFiles": [TAG]}}),
         (make_config_reader("manifests"), {"helm": {"releaseName": TAG}}),
+        (JsonnetAgent.config_reader, {"libs": [TAG]}),
+        (JsonnetAgent.config_reader, {"environment": TAG}),
+        (HelmfileAgent.config_reader, {"environment": TAG}),
         (TERRAFORM, {"varFiles": [TAG]}),
         (TERRAFORM, {"repository": {"path": "{{ version.config.map | join }}"}}),
         (TERRAFORM, {"repository": {"path": "{{ 'a' if version.config.live else 'b' }}"}}),

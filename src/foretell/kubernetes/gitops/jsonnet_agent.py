@@ -2,12 +2,33 @@
 
 import json
 from collections.abc import Iterator, Mapping
+from typing import Any
 
+from pydantic import Field
+
+from foretell.engine.agent.field_types import OneLine
 from foretell.errors import AgentRejected
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
-from foretell.kubernetes.sources.config import DirectoryConfig, JsonnetConfig, make_config_reader
+from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.specs import GitPath, SourceSpec
+
+
+class JsonnetConfig(DirectoryConfig):
+    """The keys in `docs/reference/agents.md`."""
+
+    source_fields = (*DirectoryConfig.source_fields, "ext_vars", "tlas", "libs", "environment")
+    version_keys = (*DirectoryConfig.version_keys, "extVars", "tlas")
+    protected_fields = (*DirectoryConfig.protected_fields, "libs", "environment")
+
+    ext_vars: dict[str, Any] = Field(default={})
+    """The external variables."""
+    tlas: dict[str, Any] = Field(default={})
+    """The arguments of the top-level function."""
+    libs: list[OneLine] = Field(default=[])
+    """More directories to import from. Later ones win."""
+    environment: OneLine | None = None
+    """The name of one inline environment. Default: all of them."""
 
 
 class JsonnetAgent(ManifestsAgent):

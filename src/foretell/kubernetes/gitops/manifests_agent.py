@@ -14,7 +14,7 @@ from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.kustomize.kustomization import parse_image
 from foretell.kubernetes.renderers import find_file_renderer
-from foretell.kubernetes.sources.config import ROOT_KEYS, DirectoryConfig, make_config_reader
+from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
@@ -77,7 +77,9 @@ class ManifestsAgent(SourceAgent[DirectoryConfig]):
         rules = ReleaseObjects(APPLY)
         if config.helm:
             rules = ReleaseObjects(HELM, name=f"{config.namespace}/{config.helm.release_name}")
-        settings = config.model_dump(include=ROOT_KEYS, by_alias=True, exclude_defaults=True)
+        settings = config.model_dump(
+            include=set(config.source_fields), by_alias=True, exclude_defaults=True
+        )
         return ObjectSource(deployer=None, spec=spec, rules=rules, settings=settings)
 
     def _make_source_spec(self, config: DirectoryConfig, path: str) -> SourceSpec:

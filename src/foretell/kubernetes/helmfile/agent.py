@@ -47,6 +47,9 @@ _NEW_USE = RenderProblem(
 class HelmfileConfig(DirectoryConfig):
     """The keys in `docs/reference/agents.md`."""
 
+    source_fields = (*DirectoryConfig.source_fields, "environment")
+    protected_fields = (*DirectoryConfig.protected_fields, "environment")
+
     environment: OneLine = "default"
     """helmfile's environment."""
 

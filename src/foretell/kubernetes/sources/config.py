@@ -1,7 +1,11 @@
-"""The `config` of job agents of type `kustomize`, `manifests` and `jsonnet`."""
+"""The `config` that the agents which render a repository path have in common.
+
+An agent with more keys, such as `helmfile`, subclasses `DirectoryConfig`. The docstrings of the
+fields are published in the inventory's JSON schema and in docs/reference/agents.md.
+"""
 
 from datetime import timedelta
-from typing import Any, Literal
+from typing import Any, ClassVar, Literal
 
 from pydantic import BaseModel, Field
 
@@ -16,11 +20,6 @@ from foretell.kubernetes.helm.config import (
     Revision,
 )
 
-ROOT_KEYS = {
-    *("path", "namespace", "exclude", "images", "kustomization", "substitute", "helm"),
-    *("ext_vars", "tlas", "libs", "environment", "clusters", "cluster_secrets"),
-}
-"""The keys of the config that matter only through the specs of sources."""
 _Tool = Literal["kustomize", "helm", "directory", "jsonnet"]
 
 
@@ -55,9 +54,31 @@ class ClusterConfig(BaseModel):
 
 
 class DirectoryConfig(BaseModel):
-    """The keys in `docs/reference/agents.md`."""
+    """The path to render, and the settings for everything that it deploys.
+
+    A subclass that adds a field must extend each of these class variables that applies to it.
+
+    Attributes:
+        source_fields: Python names of the fields that affect a render only by being copied into a
+            source (see `specs.py`). The render cache leaves them out of its settings key, so two
+            configs that differ only in `path` still share the render of a chart.
+        version_keys: YAML keys whose templates can use the whole version of a plan request.
+        protected_fields: YAML paths that a plan request must not influence on a server, because
+            they select files, URLs or namespaces.
+    """
 
     model_config = STRICT
+
+    source_fields: ClassVar[tuple[str, ...]] = (
+        *("path", "namespace", "exclude", "images", "kustomization", "substitute", "helm"),
+        *("clusters", "cluster_secrets"),
+    )
+    version_keys: ClassVar[tuple[str, ...]] = ("revision", "images")
+    protected_fields: ClassVar[tuple[str, ...]] = (
+        *("allowedSources", "namespace", "path", "repoAliases", "repoURL"),
+        *("kustomization.components", "kustomization.namespace", "kustomization.resources"),
+        *("helm.releaseName", "helm.valuesFiles", "clusters", "clusterSecrets", "plugins"),
+    )
 
     path: OneLine
     """The file or directory to render."""
@@ -101,19 +122,6 @@ class DirectoryConfig(BaseModel):
     """The time limit for one run of a tool. Default: `60s`."""
 
 
-class JsonnetConfig(DirectoryConfig):
-    """The keys in `docs/reference/agents.md`."""
-
-    ext_vars: dict[str, Any] = {}
-    """The external variables."""
-    tlas: dict[str, Any] = {}
-    """The arguments of the top-level function."""
-    libs: list[OneLine] = []
-    """More directories to import from. Later ones win."""
-    environment: OneLine | None = None
-    """The name of one inline environment. Default: all of them."""
-
-
 def make_config_reader(
     agent: str, model: type[DirectoryConfig] = DirectoryConfig
 ) -> ConfigReader[DirectoryConfig]:
@@ -121,12 +129,7 @@ def make_config_reader(
     return ConfigReader(
         agent,
         model,
-        version_keys=("revision", "images", "extVars", "tlas"),
-        protected_fields=(
-            *("allowedSources", "namespace", "path", "repoAliases", "repoURL"),
-            *("kustomization.components", "kustomization.namespace", "kustomization.resources"),
-            *("helm.releaseName", "helm.valuesFiles", "clusters", "clusterSecrets", "plugins"),
-            *("libs", "environment"),
-        ),
+        version_keys=model.version_keys,
+        protected_fields=model.protected_fields,
         connection_keys=("repoURL", "revision", "allowedSources", "repoAliases"),
     )

@@ -26,7 +26,7 @@ from foretell.kubernetes.helm.render import HelmOutput, HelmRenderer
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.artifacts import IGNORE_FILE, copy_with_includes
-from foretell.kubernetes.sources.config import ROOT_KEYS, DirectoryConfig
+from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.error_messages import describe_fetch_error
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.objects import RenderResult
@@ -192,7 +192,7 @@ class RenderContext:
     @property
     def settings_key(self) -> str:
         """A text that is equal for two sides if equal sources and files give equal objects."""
-        return encode(self.config.model_dump(exclude={*ROOT_KEYS, "revision"}))
+        return encode(self.config.model_dump(exclude={*self.config.source_fields, "revision"}))
 
     def reset_limit(self) -> "RenderContext":
         """Return a copy that counts sources from 0. Other copies share the count."""
