@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from foretell.kubernetes.sources.allowed_sources import choose_repository
 from foretell.kubernetes.sources.config import DirectoryConfig
-from foretell.kubernetes.sources.remotes import choose_repository, parse_remote
+from foretell.kubernetes.sources.remotes import parse_remote
 from foretell.kubernetes.sources.specs import GitPath
 
 

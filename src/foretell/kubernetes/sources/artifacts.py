@@ -1,23 +1,26 @@
-"""Find the files of a checkout that are in the artifact of a Flux GitRepository.
+"""Decide which files of a checkout are visible to Flux.
 
-Source: Flux's docs, "Git Repositories": "Excluding files", "Sparse checkout" and "Include". Flux
-matches patterns as go-git does: unlike in git, `!` also restores a file in an excluded directory.
+Flux deploys from an *artifact*, an archive that it builds from a GitRepository. The artifact omits
+symbolic links, files outside `spec.sparseCheckout`, and files that match `spec.ignore` or a
+`.sourceignore`. So a new ignore rule can delete objects, although no manifest changes.
+
+Mirrors the `Exclude*` constants in sourceignore.go, and `ParsePattern`, `simpleNameMatch` and
+`globMatch` in gitignore/pattern.go (fluxcd/pkg/sourceignore 0.18.0). Unlike in git, `!` also
+restores a file in an excluded directory.
 """
 
 import os
 import posixpath
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from pathlib import Path
+from itertools import islice
 
-from foretell.errors import AgentRejected, NotRenderable
+from foretell.errors import AgentRejected
 from foretell.kubernetes.inputs import read_input
-from foretell.kubernetes.sources.specs import Artifact, GitPath
-from foretell.reasons import Reason
+from foretell.kubernetes.sources.specs import Artifact
 from foretell.system.reads import Reads
-from foretell.system.tree import link_or_copy, list_entries
 from foretell.text.paths import list_parents
 from foretell.text.patterns import matches_glob
 
@@ -28,68 +31,20 @@ _DEFAULT_EXCLUSIONS = re.compile(
     r"|/(?:\.travis|\.gitlab-ci|\.drone|\.goreleaser|appveyor|codeship-s(?:ervice|tep)s)\.yml"
     r"|/cloudbuild\.yaml)/"
 )
-"""Flux applies these only if neither the source nor any `.sourceignore` has a pattern."""
-_MAX_COPIED_FILES = 50_000
-_MAX_COPIED_BYTES = 256 * 1024**2
-
-
-@dataclass(frozen=True, slots=True)
-class _Rule:
-    """A line in the syntax of `.gitignore`. `globs` are its parts between slashes."""
-
-    globs: Sequence[str]
-    excludes: bool
-    only_matches_directories: bool
-
-    def matches(self, names: Sequence[str], *, is_directory: bool) -> bool:
-        """Return whether it matches a path, or a directory above it."""
-        if self.only_matches_directories and not is_directory:
-            names = names[:-1]
-        if len(self.globs) == 1:
-            return any(matches_glob(name, self.globs[0]) for name in names)
-        remaining, may_skip, has_matched = iter(names), False, False
-        for glob in filter(None, self.globs):
-            if glob != "**":
-                results = (matches_glob(name, glob) for name in remaining)
-                has_matched = "**" not in glob and (
-                    any(results) if may_skip else next(results, False)
-                )
-                if not has_matched:
-                    return False
-            may_skip = glob == "**"
-        return has_matched
-
-
-def _parse_rules(text: str) -> list[_Rule]:
-    rules = []
-    for line in (line.removesuffix("\r") for line in text.split("\n")):
-        if line.strip() and not line.startswith("#"):
-            glob = line.removeprefix("!")
-            glob = glob if glob.endswith("\\ ") else glob.rstrip(" ")
-            globs = glob.removesuffix("/").split("/")
-            rules.append(_Rule(globs, not line.startswith("!"), glob.endswith("/")))
-    return rules
-
-
-def is_ignored_by_git(reads: Reads, path: str) -> bool:
-    """Return whether a `.gitignore` of the checkout excludes a file, or a directory around it."""
-    for directory in list_parents(path):
-        file = reads.add(posixpath.join(directory, ".gitignore"))
-        text = read_input(reads.root, file).decode(errors="replace") if file else ""
-        names = path.removeprefix(directory).lstrip("/").split("/")
-        for rule in reversed(_parse_rules(text)):
-            if rule.matches(names, is_directory=False):
-                return rule.excludes
-    return False
+"""Flux applies these only if neither `spec.ignore` nor any `.sourceignore` has a pattern."""
 
 
 class ArtifactFiles:
-    """The artifact's share of the checkout `reads.root`. Records the files that have rules."""
+    """The files of the checkout `reads.root` that are in an artifact.
+
+    Each `.sourceignore` that is consulted is recorded in `reads`, as an input of the render.
+    """
 
     def __init__(self, artifact: Artifact, reads: Reads) -> None:
         """Raises AgentRejected if a directory of the sparse checkout doesn't exist."""
-        self.settings, self._reads = artifact, reads
-        self._own_rules = _parse_rules(artifact.ignore)
+        self.settings = artifact
+        self._reads = reads
+        self._spec_rules = _parse_rules(artifact.ignore)
         self._rules_by_directory: dict[str, list[_Rule]] = {}
         for directory in artifact.sparse_directories:
             path = reads.add(directory)
@@ -101,22 +56,28 @@ class ArtifactFiles:
     def has(self, path: str) -> bool:
         """Return whether the artifact has a file or directory that exists in the checkout.
 
-        `path` is normalized, and no directory above it is a link. An artifact never has links.
+        `path` must be normalized, and no directory above it may be a link.
         """
         if path == ".":
             return True
-        if os.path.islink(file := f"{self._reads.root}/{path}"):
+        full_path = f"{self._reads.root}/{path}"
+        if os.path.islink(full_path):
             return False
-        is_directory = os.path.isdir(file)
+        is_directory = os.path.isdir(full_path)
         if self.is_checked_out(path) and not self._is_ignored(path, is_directory=is_directory):
             return True
-        files = self._reads.list_files(path) if is_directory else ()
-        restored = next((file for file in files if file != path and self.has(file)), None)
-        return restored is not None and bool(self._reads.add(restored))
+
+        # An excluded directory still exists if a file in it does: `/*`, then `!/apps/web.yaml`.
+        if is_directory:
+            for file in self._reads.list_files(path):
+                if file != path and self.has(file):
+                    return bool(self._reads.add(file))  # the result depends on this file
+        return False
 
     def is_checked_out(self, path: str) -> bool:
-        """Return whether the sparse checkout has a path. Flux compares only the start of it."""
-        return f"{path}/".startswith(self.settings.sparse_directories or "")
+        """Return whether the sparse checkout has a path. In Flux, `app` also selects `apps/`."""
+        prefixes = self.settings.sparse_directories
+        return not prefixes or f"{path}/".startswith(prefixes)
 
     def list_excluded(self, directory: str) -> list[str]:
         """Return the files and links below a directory that the artifact lacks, relative to it."""
@@ -124,19 +85,18 @@ class ArtifactFiles:
         return sorted(posixpath.relpath(file, directory) for file in files if not self.has(file))
 
     def _is_ignored(self, path: str, *, is_directory: bool) -> bool:
-        # The last match decides: the source's rules come last, and before them the nearest file.
-        layers = [("", self._own_rules)]
+        # Precedence: `spec.ignore`, then each `.sourceignore` from the nearest up, then defaults.
+        layers = [("", self._spec_rules)]
         layers += ((directory, self._read_rules(directory)) for directory in list_parents(path))
         for directory, rules in layers:
-            names = path.removeprefix(directory).lstrip("/").split("/")
-            for rule in reversed(rules):
-                if rule.matches(names, is_directory=is_directory):
-                    return rule.excludes
+            if rule := _find_last_match(rules, directory, path, is_directory=is_directory):
+                return rule.excludes
+
         if _GIT_FILES.search(f"/{path}/"):
             return True
         return bool(_DEFAULT_EXCLUSIONS.search(f"/{path}/")) and not self._has_rules
 
-    def _read_rules(self, directory: str) -> list[_Rule]:
+    def _read_rules(self, directory: str) -> list["_Rule"]:
         if directory not in self._rules_by_directory:
             name = posixpath.join(directory, IGNORE_FILE)
             path = self._reads.add(name) if self.is_checked_out(name) else None
@@ -146,51 +106,83 @@ class ArtifactFiles:
 
     @cached_property
     def _has_rules(self) -> bool:
-        if self._own_rules or any(self._rules_by_directory.values()):
+        """Whether `spec.ignore`, or a `.sourceignore` anywhere in the checkout, has a pattern."""
+        if self._spec_rules or any(self._rules_by_directory.values()):
             return True
         files = (posixpath.split(path) for path in self._reads.list_files(""))
         return any(self._read_rules(directory) for directory, name in files if name == IGNORE_FILE)
 
 
-def copy_with_includes(
-    artifact: Artifact, root: Path, checkouts: Mapping[GitPath, Path], destination: Path
-) -> None:
-    """Copy the checkout `root` and the directories that the artifact includes from `checkouts`.
-
-    The artifact's ignore rules apply to the copy. Raises NotRenderable if it's too large.
-    """
-    size_bytes = 0
-    for count, (source, name) in enumerate(_list_copies(artifact, root.resolve(), checkouts)):
-        size_bytes += source.stat().st_size
-        if count > _MAX_COPIED_FILES or size_bytes > _MAX_COPIED_BYTES:
-            raise NotRenderable(
-                "its GitRepository has `include`, and too many files to combine", Reason.LIMIT
-            )
-        try:
-            (destination / name).parent.mkdir(parents=True, exist_ok=True)
-            if source.is_dir():
-                (destination / name).mkdir()
-            else:
-                link_or_copy(str(source), str(destination / name))
-        except (FileExistsError, NotADirectoryError):
-            raise AgentRejected(f"cannot include {name}: a file is in the way") from None
+def is_ignored_by_git(reads: Reads, path: str) -> bool:
+    """Return whether a `.gitignore` of the checkout excludes a file, or a directory above it."""
+    for directory in list_parents(path):
+        file = reads.add(posixpath.join(directory, ".gitignore"))
+        text = read_input(reads.root, file).decode(errors="replace") if file else ""
+        if rule := _find_last_match(_parse_rules(text), directory, path, is_directory=False):
+            return rule.excludes
+    return False
 
 
-def _list_copies(
-    artifact: Artifact, root: Path, checkouts: Mapping[GitPath, Path]
-) -> Iterator[tuple[Path, str]]:
-    own_files = ArtifactFiles(artifact, Reads(root))
-    replaced = tuple(f"{directory}/" for directory, _ in artifact.includes)
-    for name in filter(own_files.is_checked_out, list_entries(root, "")):
-        if not (f"{name}/".startswith(replaced) or (root / name).is_symlink()):
-            yield root / name, name
-    for directory, location in artifact.includes:
-        reads = Reads(checkouts[location].resolve())
-        files = ArtifactFiles(location.artifact or Artifact(), reads)
-        top = "" if location.path == "." else location.path
-        if reads.add(top) != top or not (reads.root / top).exists():
-            raise AgentRejected(f"cannot include {location.path}: it doesn't exist")
-        names = [top] if (reads.root / top).is_file() else reads.list_files(top)
-        for name in filter(files.has, names):
-            relative = posixpath.relpath(name, location.path)
-            yield reads.root / name, posixpath.normpath(f"{directory}/{relative}")
+@dataclass(frozen=True, slots=True)
+class _Rule:
+    """A line in the syntax of `.gitignore`. The `globs` of `/apps/*.md` are "", `apps`, `*.md`."""
+
+    globs: Sequence[str]
+    excludes: bool
+    only_matches_directories: bool
+
+    def matches(self, names: Sequence[str], *, is_directory: bool) -> bool:
+        """Return whether the rule matches the path with these segments, or a directory above it."""
+        if self.only_matches_directories and not is_directory:
+            names = names[:-1]
+        if len(self.globs) == 1:  # a pattern without a slash matches at any depth
+            return any(matches_glob(name, self.globs[0]) for name in names)
+
+        # Each glob consumes one name. After `**`, it consumes all names up to its first match.
+        # Flux doesn't backtrack to try a later match.
+        remaining = iter(names)
+        may_skip = False
+        has_matched = False
+        for glob in filter(None, self.globs):
+            if glob == "**":
+                may_skip = True
+                continue
+            if "**" in glob:  # `a**b` never matches
+                return False
+
+            candidates = remaining if may_skip else islice(remaining, 1)
+            if not any(matches_glob(name, glob) for name in candidates):
+                return False
+            has_matched = True
+            may_skip = False
+        return has_matched
+
+
+def _parse_rules(text: str) -> list[_Rule]:
+    rules = []
+    for raw_line in text.split("\n"):
+        line = raw_line.removesuffix("\r")
+        if not line.strip() or line.startswith("#"):
+            continue
+
+        pattern = line.removeprefix("!")
+        if not pattern.endswith("\\ "):  # a trailing space counts only if it's escaped
+            pattern = pattern.rstrip(" ")
+        rule = _Rule(
+            globs=pattern.removesuffix("/").split("/"),
+            excludes=not line.startswith("!"),
+            only_matches_directories=pattern.endswith("/"),
+        )
+        rules.append(rule)
+    return rules
+
+
+def _find_last_match(
+    rules: Sequence[_Rule], directory: str, path: str, *, is_directory: bool
+) -> _Rule | None:
+    """Return the rule that applies to a path, among those of the ignore file in `directory`."""
+    names = path.removeprefix(directory).lstrip("/").split("/")
+    for rule in reversed(rules):
+        if rule.matches(names, is_directory=is_directory):
+            return rule
+    return None

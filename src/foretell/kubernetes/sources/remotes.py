@@ -1,25 +1,28 @@
-"""Decide which of the URLs in a repository's files may be opened."""
+"""Parse and compare the URLs of remote repositories, files and charts.
+
+Flux and Argo CD objects name their repository by URL, even if it's the *planned repository*, the
+one with the pull request. Its files must come from the local checkout, so it has to be recognized
+in every spelling, such as `git@github.com:shop/deploy.git` and `https://github.com/shop/deploy`.
+
+`allowed_sources.py` decides which URLs may be fetched.
+"""
 
 import posixpath
 import re
 from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
 from urllib.parse import parse_qsl
 
 from foretell.errors import InvalidRequest, NotRenderable
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
-from foretell.model.diagnostic import make_suggestion
 from foretell.model.evidence import RemoteVersion
 from foretell.model.revision import is_pinned
-from foretell.reasons import Reason
-from foretell.system.tree import join_without_links
 from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
 
-_NAME = r"\w[\w.-]*"
 _REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
+"""The start of a remote reference: `https://`, `git::`, `git@host:` or `github.com/`."""
 _INVALID_IN_QUERY = re.compile(r";|%(?![0-9a-fA-F]{2})")
 _HOST_ALIASES = {
     "www.github.com": "github.com",
@@ -37,10 +40,16 @@ Remote = GitPath | RemoteFile
 def parse_remote(reference: str) -> Remote | None:
     """Parse a remote base or file of a kustomization. Return None for a local path.
 
-    Source: kustomize's examples/remoteBuild.md. Raises NotRenderable for an invalid URL.
+    Mirrors `parsePathParts` and `parseQuery` in api/internal/git/repospec.go (Kustomize 5.8.1).
+    Raises NotRenderable for an invalid URL.
+
+    >>> base = parse_remote("github.com/shop/deploy//apps/web?ref=v1.2.3")
+    >>> base.url, base.path, base.revision
+    ('https://github.com/shop/deploy', 'apps/web', 'v1.2.3')
     """
     if not _REMOTE.match(reference):
         return None
+
     raw_url, _, query = reference.removeprefix("git::").partition("?")
     pairs = parse_qsl(query, keep_blank_values=True)
     parameters = dict(pairs)
@@ -49,11 +58,13 @@ def parse_remote(reference: str) -> Remote | None:
         raise NotRenderable(
             "a URL has a `#`, or a repeated or invalid parameter. Remove that part of the URL"
         )
+
     if raw_url.lower().startswith(("github.com/", "github.com:")):
         raw_url = f"https://github.com/{raw_url[len('github.com/') :]}"
-    url = _require_url(raw_url)
+    url = require_url(raw_url)
     if url.scheme in HTTP_SCHEMES and url.path.endswith((".yaml", ".yml", ".json")) and not query:
         return RemoteFile(str(url))
+
     path = _find_directory_in_url(url.path.lstrip("/"))
     revision = parameters.get("ref") or parameters.get("version", "")
     return GitPath(path or ".", raw_url.removesuffix(path).rstrip("/"), revision)
@@ -70,72 +81,32 @@ def _find_directory_in_url(path: str) -> str:
     return "/".join(path.split("/")[2:])
 
 
-def _find_pin(source: Remote) -> str:
-    """Return the commit or tag that the source is pinned to, or "". This is a guess."""
+def find_pin(source: Remote) -> str | None:
+    """Guess the commit or tag that a source is pinned to.
+
+    >>> find_pin(RemoteFile("https://example.com/releases/v1.2.3/install.yaml"))
+    'v1.2.3'
+    """
     if isinstance(source, GitPath):
-        return source.revision if is_pinned(source.revision) else ""
-    segments = _require_url(source.url).path.split("/")[:-1]
-    pins = filter(is_pinned, segments if _BRANCH_SEGMENTS.isdisjoint(segments) else ())
-    return next(pins, "")
+        return source.revision if is_pinned(source.revision) else None
+
+    directories = require_url(source.url).path.split("/")[:-1]
+    if _BRANCH_SEGMENTS.intersection(directories):
+        return None
+    return next(filter(is_pinned, directories), None)
 
 
 def describe_remote(source: Remote, resolved: str) -> RemoteVersion:
-    """Return the version of a fetched source. `resolved` counts if it isn't pinned."""
-    url = str(_require_url(source.url))
-    if pin := _find_pin(source):
+    """Return the name and version of a fetched source, for the report.
+
+    The version is the source's pin, or else `resolved`: the commit or digest that was fetched.
+    """
+    url = str(require_url(source.url))
+    if pin := find_pin(source):
+        # Without the pin, two versions of a file have the same name.
         return RemoteVersion(url.replace(pin, "") if isinstance(source, RemoteFile) else url, pin)
     revision = source.revision if isinstance(source, GitPath) else ""
     return RemoteVersion(url, resolved, follows=revision or "(latest)")
-
-
-def authorize_file(file: RemoteFile, config: DirectoryConfig, *, unlisted: bool) -> Url:
-    """Return the URL to download. Raises NotRenderable if the config doesn't allow it."""
-    if file.url not in config.allowed_sources and not (unlisted and _find_pin(file)):
-        raise NotRenderable(
-            f"it uses {file.url}. To download that, add it to allowedSources",
-            Reason.NOT_ALLOWED,
-            suggestion=make_suggestion(allowedSources=[file.url]),
-        )
-    return _require_url(file.url)
-
-
-def choose_repository(
-    location: GitPath, config: DirectoryConfig, *, unlisted: bool, root: Path
-) -> str | None:
-    """Return the URL to check out, or None if `location` is in the revision being planned.
-
-    Raises NotRenderable for a repository that the config doesn't list. With `unlisted`, it
-    can use an unlisted repository. But if that could be the planned one, whose checkout is `root`,
-    it needs a commit or tag: a checkout of its branch would miss the planned changes.
-    """
-    if not location.url or location.archive:
-        return location.url or None
-    url = _require_url(location.url)
-    planned_repo_urls = list_planned_urls(config)
-    if any(is_same_repository(url, candidate) for candidate in planned_repo_urls):
-        if not is_other_revision(location, config):
-            return None
-        if _find_pin(location):
-            return to_git_syntax(planned_repo_urls[0])
-        raise NotRenderable(
-            f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
-            "agent's config to its name",
-            Reason.OTHER_REVISION,
-            suggestion=make_suggestion(branch=location.revision.removeprefix("refs/heads/")),
-        )
-    for candidate in config.allowed_sources:
-        if is_same_repository(url, candidate):
-            return to_git_syntax(candidate)
-    is_other = url.scheme in HTTP_SCHEMES and _is_other_repository(location, config, root)
-    if unlisted and (_find_pin(location) or is_other):
-        return to_git_syntax(location.url)
-    key = "allowedSources" if _is_other_repository(location, config, root) else "repoAliases"
-    raise NotRenderable(
-        f"its files are in {url}. If that is the repository being planned, add the URL to "
-        "repoAliases. Otherwise, add it to allowedSources",
-        Reason.NOT_ALLOWED,
-        suggestion=make_suggestion(**{key: [str(url)]}),
-    )
 
 
 def is_other_revision(location: GitPath, config: DirectoryConfig) -> bool:
@@ -144,39 +115,45 @@ def is_other_revision(location: GitPath, config: DirectoryConfig) -> bool:
     if location.revision.removeprefix("refs/heads/") in ("", "HEAD", *branches):
         return False
     url = parse_source_url(location.url)
-    return bool(url and any(is_same_repository(url, x) for x in list_planned_urls(config)))
+    if url is None:
+        return False
+    return any(is_same_repository(url, planned) for planned in list_planned_urls(config))
 
 
 def is_sibling_repository(location: Remote, config: DirectoryConfig) -> bool:
-    """Return whether a path is on the planned repository's host, in one with another name.
+    """Return whether a repository has the planned repository's host, but another name.
 
-    Other unlisted URLs may be mirrors or forks of the planned repository.
+    If github.com/shop/deploy is planned, github.com/shop/charts is a sibling. A URL on another
+    host may be a mirror, and one with the same name may be a fork.
     """
     url = parse_source_url(location.url)
-    planned = list(filter(None, map(parse_source_url, list_planned_urls(config))))
+    planned = _parse_planned_urls(config)
     if url is None or url.host not in {other.host for other in planned}:
         return False
-    names = {posixpath.basename(other.repository) for other in planned}
-    return posixpath.basename(url.repository) not in names
+    names = {_repository_name(other) for other in planned}
+    return _repository_name(url) not in names
 
 
 def may_be_mirror(location: GitPath, config: DirectoryConfig) -> bool:
-    """Return whether a path is in a repository of the planned one's name, but on another host."""
+    """Return whether a repository has the planned repository's name, but another host."""
     url = parse_source_url(location.url)
     if url is None:
         return False
-    name = posixpath.basename(url.repository)
-    planned = filter(None, map(parse_source_url, list_planned_urls(config)))
-    return any(x.host != url.host and posixpath.basename(x.repository) == name for x in planned)
+    name = _repository_name(url)
+    planned = _parse_planned_urls(config)
+    return any(other.host != url.host and _repository_name(other) == name for other in planned)
 
 
 def is_named_after_repository(location: GitPath, config: DirectoryConfig) -> bool:
-    """Return whether a path is in an artifact whose URL has the planned repository's name."""
+    """Return whether an OCI artifact's URL suggests that it's built from the planned repository.
+
+    An example is oci://ghcr.io/shop/deploy-manifests, if github.com/shop/deploy is planned.
+    """
     if location.archive is None:
         return False
     address = f"{location.archive.url}/{location.archive.name}".lower()
-    planned = filter(None, map(parse_source_url, list_planned_urls(config)))
-    return any(f"/{posixpath.basename(url.repository).lower()}" in address for url in planned)
+    planned = _parse_planned_urls(config)
+    return any(f"/{_repository_name(url).lower()}" in address for url in planned)
 
 
 def list_planned_urls(config: DirectoryConfig) -> list[str]:
@@ -184,12 +161,12 @@ def list_planned_urls(config: DirectoryConfig) -> list[str]:
     return list(filter(None, (config.repo_url, *config.repo_aliases)))
 
 
-def _is_other_repository(location: GitPath, config: DirectoryConfig, root: Path) -> bool:
-    """Return whether the planned repository lacks the path. Every one has the top directory."""
-    if not location.path.strip("./"):
-        return is_sibling_repository(location, config)
-    path = join_without_links(root, location.path)
-    return bool(path and re.fullmatch(r"[\w./-]+", location.path) and not path.exists())
+def _parse_planned_urls(config: DirectoryConfig) -> list[Url]:
+    return list(filter(None, map(parse_source_url, list_planned_urls(config))))
+
+
+def _repository_name(url: Url) -> str:
+    return posixpath.basename(url.repository)
 
 
 def is_same_repository(url: Url, other_url: str) -> bool:
@@ -197,7 +174,9 @@ def is_same_repository(url: Url, other_url: str) -> bool:
     other = parse_source_url(other_url)
     if other is None:
         return False
-    url, other = _normalize_repository(url), _normalize_repository(other)
+    url = _normalize_repository(url)
+    other = _normalize_repository(other)
+
     # Compare ports only within one protocol: a server has different ports for SSH and HTTPS.
     is_same_protocol = (url.scheme in HTTP_SCHEMES) == (other.scheme in HTTP_SCHEMES)
     is_same_server = url.server == other.server if is_same_protocol else url.host == other.host
@@ -205,45 +184,24 @@ def is_same_repository(url: Url, other_url: str) -> bool:
 
 
 def _normalize_repository(url: Url) -> Url:
-    """Return a URL for comparisons. Some forges have other hosts or paths for SSH."""
-    host, path = _HOST_ALIASES.get(url.host), url.repository
-    if "dev.azure.com" in (host, url.host):
+    """Remove the differences in host and path between a repository's SSH and HTTPS URLs."""
+    path = url.repository
+    if url.host in _HOST_ALIASES:
+        url = replace(url, host=_HOST_ALIASES[url.host], port=None)
+
+    if url.host == "dev.azure.com":  # SSH: v3/ORG/PROJECT/NAME, HTTPS: ORG/PROJECT/_git/NAME
         path = path.removeprefix("v3/").replace("/_git/", "/")
     elif url.scheme in HTTP_SCHEMES and path.count("/") == 2:
-        path = path.removeprefix("scm/")  # Bitbucket Data Center
-    return replace(url, path=path, host=host or url.host, port=None if host else url.port)
+        path = path.removeprefix("scm/")  # Bitbucket Data Center: scm/PROJECT/NAME
+    return replace(url, path=path)
 
 
 def to_chart_reference(chart: RemoteChart) -> ChartReference:
     """Return the chart with a parsed URL."""
-    url = _require_url(chart.url)
+    url = require_url(chart.url)
     if url.scheme == "oci":
         return ChartReference(url.add_path(chart.name), "", chart.version, chart.choice)
     return ChartReference(url, chart.name, chart.version)
-
-
-def authorize_chart(
-    chart: ChartReference, config: DirectoryConfig, *, unlisted: bool
-) -> ChartReference | None:
-    """Return the chart with the URL and credentials from `allowedSources`, or None if unlisted.
-
-    Raises NotRenderable if its repository isn't listed there, unless `unlisted` allows that.
-    """
-    url, name = chart.url, chart.chart
-    if url.scheme == "oci" and re.fullmatch(f"(/{_NAME})+", url.path):
-        path, _, name = url.path.rpartition("/")
-        url = replace(url, path=path)
-    elif url.scheme not in HTTP_SCHEMES or not re.fullmatch(_NAME, name):
-        raise NotRenderable(f"{chart.name} isn't a chart in a chart repository or an OCI registry")
-    for allowed in map(parse_url_or_path, config.allowed_sources):
-        if isinstance(allowed, Url) and str(allowed).rstrip("/") == str(url).rstrip("/"):
-            return replace(chart, url=allowed if chart.chart else allowed.add_path(name))
-    if not unlisted:
-        raise NotRenderable(
-            f"a Foretell server pulls chart {name} only if you add {url} to allowedSources",
-            Reason.NOT_ALLOWED,
-        )
-    return None
 
 
 def parse_source_url(text: str) -> Url | None:
@@ -254,7 +212,8 @@ def parse_source_url(text: str) -> Url | None:
     return None
 
 
-def _require_url(text: str) -> Url:
+def require_url(text: str) -> Url:
+    """Parse the URL of a source. Raises NotRenderable if it's invalid or a local path."""
     if url := parse_source_url(text):
         return url
     raise NotRenderable("its source isn't the URL of a server")

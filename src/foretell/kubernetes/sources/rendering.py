@@ -25,17 +25,20 @@ from foretell.kubernetes.helm.config import ChartReference, PulledChart
 from foretell.kubernetes.helm.render import HelmOutput, HelmRenderer
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
-from foretell.kubernetes.sources.artifacts import IGNORE_FILE, copy_with_includes
+from foretell.kubernetes.sources.allowed_sources import (
+    authorize_chart,
+    authorize_file,
+    choose_repository,
+)
+from foretell.kubernetes.sources.artifacts import IGNORE_FILE
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.error_messages import describe_fetch_error
 from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.includes import copy_with_includes, find_includes
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.remotes import (
     Remote,
-    authorize_chart,
-    authorize_file,
-    choose_repository,
     describe_remote,
     is_named_after_repository,
     is_other_revision,
@@ -49,7 +52,6 @@ from foretell.kubernetes.sources.specs import (
     RemoteChart,
     RemoteFile,
     SourceSpec,
-    find_includes,
 )
 from foretell.model.context import Checkout
 from foretell.model.digest import digest

@@ -239,13 +239,6 @@ class ResourceSet:
     location: GitPath = GitPath(".")
 
 
-def find_includes(source: Directory | Release) -> GitPath | None:
-    """Return where a source is, if its Flux GitRepository includes other ones."""
-    location = source.location
-    artifact = location.artifact if isinstance(location, GitPath) else None
-    return location if isinstance(location, GitPath) and artifact and artifact.includes else None
-
-
 @dataclass(frozen=True, slots=True)
 class Variables:
     """Values for Flux's `${NAME}` variables.

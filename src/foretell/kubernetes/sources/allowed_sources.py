@@ -1,0 +1,133 @@
+"""Decide which of the URLs in a repository's files may be fetched.
+
+A plan runs before anyone has reviewed the pull request, so a URL in its files could point a server
+at its internal network (ADR 14). The agent's config therefore lists the permitted URLs:
+
+    repoAliases: [https://git.example.com/shop/deploy]  # other URLs of the planned repository
+    allowedSources: [https://charts.example.com]        # everything else, with any credentials
+
+The `unlisted` argument also permits some URLs that aren't listed. By default, it's true only for
+local plans. A refused URL raises NotRenderable.
+"""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+from foretell.errors import NotRenderable
+from foretell.kubernetes.helm.config import ChartReference
+from foretell.kubernetes.sources.config import DirectoryConfig
+from foretell.kubernetes.sources.remotes import (
+    find_pin,
+    is_other_revision,
+    is_same_repository,
+    is_sibling_repository,
+    list_planned_urls,
+    require_url,
+)
+from foretell.kubernetes.sources.specs import GitPath, RemoteFile
+from foretell.model.diagnostic import make_suggestion
+from foretell.reasons import Reason
+from foretell.system.tree import join_without_links
+from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
+
+_NAME = r"\w[\w.-]*"
+
+
+def choose_repository(
+    location: GitPath, config: DirectoryConfig, *, unlisted: bool, root: Path
+) -> str | None:
+    """Return the URL to fetch, or None if `location` is in `root`, the planned checkout.
+
+    For a listed repository, this is the config's URL, which may include credentials.
+    """
+    if not location.url:
+        return None
+    if location.archive:  # `authorize_chart` checks an OCI artifact when it's pulled
+        return location.url
+
+    # The planned repository comes first: fetching its branch would miss the pull request's changes.
+    url = require_url(location.url)
+    planned_repo_urls = list_planned_urls(config)
+    if any(is_same_repository(url, candidate) for candidate in planned_repo_urls):
+        if not is_other_revision(location, config):
+            return None
+        if find_pin(location):
+            return to_git_syntax(planned_repo_urls[0])
+        raise NotRenderable(
+            f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
+            "agent's config to its name",
+            Reason.OTHER_REVISION,
+            suggestion=make_suggestion(branch=location.revision.removeprefix("refs/heads/")),
+        )
+
+    for candidate in config.allowed_sources:
+        if is_same_repository(url, candidate):
+            return to_git_syntax(candidate)
+
+    # An unlisted URL may be a mirror of the planned repository, with the same risk. So fetch it
+    # only at a commit or tag, or if there is evidence that it's another repository.
+    is_other = url.scheme in HTTP_SCHEMES and _is_other_repository(location, config, root)
+    if unlisted and (find_pin(location) or is_other):
+        return to_git_syntax(location.url)
+
+    key = "allowedSources" if _is_other_repository(location, config, root) else "repoAliases"
+    raise NotRenderable(
+        f"its files are in {url}. If that is the repository being planned, add the URL to "
+        "repoAliases. Otherwise, add it to allowedSources",
+        Reason.NOT_ALLOWED,
+        suggestion=make_suggestion(**{key: [str(url)]}),
+    )
+
+
+def _is_other_repository(location: GitPath, config: DirectoryConfig, root: Path) -> bool:
+    """Return whether there is evidence that `location` isn't in the planned repository.
+
+    The usual evidence is that the planned checkout lacks the path.
+    """
+    if not location.path.strip("./"):  # every repository has a top directory, so compare the URLs
+        return is_sibling_repository(location, config)
+
+    path = join_without_links(root, location.path)
+    is_literal = re.fullmatch(r"[\w./-]+", location.path)  # not a pattern such as `apps/*`
+    return bool(path and is_literal and not path.exists())
+
+
+def authorize_file(file: RemoteFile, config: DirectoryConfig, *, unlisted: bool) -> Url:
+    """Return the URL to download. An unlisted one must contain a commit or tag."""
+    if file.url not in config.allowed_sources and not (unlisted and find_pin(file)):
+        raise NotRenderable(
+            f"it uses {file.url}. To download that, add it to allowedSources",
+            Reason.NOT_ALLOWED,
+            suggestion=make_suggestion(allowedSources=[file.url]),
+        )
+    return require_url(file.url)
+
+
+def authorize_chart(
+    chart: ChartReference, config: DirectoryConfig, *, unlisted: bool
+) -> ChartReference | None:
+    """Return the chart with the URL and credentials from `allowedSources`, or None if unlisted.
+
+    Raises NotRenderable if its repository isn't listed there, unless `unlisted` allows that.
+    """
+    # `allowedSources` lists repositories, but an OCI URL ends with the chart's name:
+    # oci://ghcr.io/shop/charts/web is the chart `web` in oci://ghcr.io/shop/charts.
+    url = chart.url
+    name = chart.chart
+    if url.scheme == "oci" and re.fullmatch(f"(/{_NAME})+", url.path):
+        path, _, name = url.path.rpartition("/")
+        url = replace(url, path=path)
+    elif url.scheme not in HTTP_SCHEMES or not re.fullmatch(_NAME, name):
+        raise NotRenderable(f"{chart.name} isn't a chart in a chart repository or an OCI registry")
+
+    # `str` omits the credentials of a URL.
+    for allowed in map(parse_url_or_path, config.allowed_sources):
+        if isinstance(allowed, Url) and str(allowed).rstrip("/") == str(url).rstrip("/"):
+            return replace(chart, url=allowed if chart.chart else allowed.add_path(name))
+    if not unlisted:
+        raise NotRenderable(
+            f"a Foretell server pulls chart {name} only if you add {url} to allowedSources",
+            Reason.NOT_ALLOWED,
+        )
+    return None
