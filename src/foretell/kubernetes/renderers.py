@@ -8,7 +8,7 @@ from foretell.kubernetes.argocd.renderers import ApplicationRenderer, Applicatio
 from foretell.kubernetes.flux.renderer import ResourceSetRenderer
 from foretell.kubernetes.kustomize.renderer import DirectoryRenderer
 from foretell.kubernetes.releases.renderer import ReleaseRenderer
-from foretell.kubernetes.sources.rendering import FileRenderer, Renderer
+from foretell.kubernetes.sources.renderer import FileRenderer, Renderer
 from foretell.model.file_formats import FILE_FORMATS, FileFormat, find_file_format
 
 

@@ -16,8 +16,10 @@ from foretell.cli import app
 from foretell.errors import AgentRejected
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.directories import RepositoryReader
+from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
-from foretell.kubernetes.sources.rendering import FileRenderer, RenderContext, SourceInspector
+from foretell.kubernetes.sources.renderer import FileRenderer
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import Directory, GitPath
 from foretell.model.file_formats import FILE_FORMATS, FileFormat
 from foretell.system.process import Limits, run

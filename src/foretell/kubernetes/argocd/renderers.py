@@ -18,13 +18,10 @@ from foretell.kubernetes.argocd.source import (
 )
 from foretell.kubernetes.argocd.step_runner import record_step, run_step
 from foretell.kubernetes.inputs import Inputs
+from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult
-from foretell.kubernetes.sources.rendering import (
-    RenderContext,
-    Renderer,
-    SourceInspector,
-    check_render_size,
-)
+from foretell.kubernetes.sources.renderer import Renderer
+from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoSource, RemoteChart
 
 

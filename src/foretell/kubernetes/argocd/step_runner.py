@@ -23,9 +23,11 @@ from foretell.kubernetes.argocd.steps import (
 )
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import Inputs
+from foretell.kubernetes.sources.fetching import MAX_REMOTES
+from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.remotes import Remote
-from foretell.kubernetes.sources.rendering import MAX_REMOTES, RenderContext, SourceInspector
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoSource, GitPath, RemoteChart
 from foretell.reasons import Reason
 from foretell.system.reads import Reads

@@ -7,8 +7,10 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.flux import resource_sets
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import Inputs
+from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult
-from foretell.kubernetes.sources.rendering import RenderContext, Renderer, SourceInspector
+from foretell.kubernetes.sources.renderer import Renderer
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import ResourceSet
 
 

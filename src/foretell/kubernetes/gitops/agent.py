@@ -39,7 +39,8 @@ from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RaisedError
-from foretell.kubernetes.sources.rendering import RenderContext, SharedRenderState
+from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.shared_state import SharedRenderState
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import Checkout, ComparisonMode, DispatchContext, Revisions
 from foretell.model.diagnostic import Diagnostic

@@ -11,8 +11,10 @@ from foretell.kubernetes.jsonnet.render import render_program
 from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.jsonnet.tanka import MAIN_FILE
 from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult
-from foretell.kubernetes.sources.rendering import FileRenderer, RenderContext, SourceInspector
+from foretell.kubernetes.sources.renderer import FileRenderer
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.secrets.names import get_name_patterns
 from foretell.system.reads import Reads

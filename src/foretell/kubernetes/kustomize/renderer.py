@@ -15,24 +15,17 @@ from pathlib import Path
 from foretell.engine.agent.errors import RendererError
 from foretell.errors import ForetellError, NotRenderable
 from foretell.kubernetes.inputs import Inputs
-from foretell.kubernetes.kustomize.build import (
-    ROOT_FILE,
-    KustomizeBuild,
-)
+from foretell.kubernetes.kustomize.build import ROOT_FILE, KustomizeBuild
 from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize
 from foretell.kubernetes.kustomize.deployer_patches import without_inline_patches
 from foretell.kubernetes.kustomize.prepare import prepare_directory
+from foretell.kubernetes.sources.fetching import MAX_REMOTES
+from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import Remote, is_sibling_repository
-from foretell.kubernetes.sources.rendering import (
-    MAX_REMOTES,
-    RenderContext,
-    Renderer,
-    SourceInspector,
-    add_ignore_files,
-    check_render_size,
-)
+from foretell.kubernetes.sources.renderer import Renderer
+from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import Directory, Release
 from foretell.model.digest import digest
 from foretell.reasons import Reason

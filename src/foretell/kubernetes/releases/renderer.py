@@ -30,10 +30,12 @@ from foretell.kubernetes.releases.flux_charts import build_chart, read_artifact
 from foretell.kubernetes.releases.objects import read_release_output
 from foretell.kubernetes.releases.placeholders import render_with_placeholders
 from foretell.kubernetes.releases.values import read_inputs
+from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import to_chart_reference
-from foretell.kubernetes.sources.rendering import RenderContext, Renderer, SourceInspector
+from foretell.kubernetes.sources.renderer import Renderer
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import (
     PLACEHOLDER_PREFIX,
     EncryptedValues,

@@ -1,6 +1,12 @@
-"""What Flux, Argo CD and Kustomize have in common: the sources to render, and their objects.
+"""The types and services that the Flux, Argo CD, Kustomize and Helm renderers share.
 
-A *source* is something that renders to Kubernetes objects, such as a directory or a Helm release.
-Start reading at `specs.py`, which describes the sources, and then at `rendering.py`, which has the
-interface of their renderers.
+A *source* is a directory, chart or file that renders to Kubernetes objects. `renderer.py` is the
+interface for rendering one. A source goes through these steps:
+
+1. `inspection.py` finds the files that it reads, so that a plan can skip it if they're unchanged.
+2. `rendering.py` calls its renderer, which gets a checkout from `fetching.py`, reads it with
+   `directories.py`, and returns YAML documents (`objects.py`) and any problems (`problems.py`).
+3. `reading.py` parses the documents into objects, and substitutes Flux's variables.
+
+Start reading at `specs.py`, which defines the types of sources.
 """

@@ -15,9 +15,9 @@ from foretell.kubernetes.gitops.pairs import Render
 from foretell.kubernetes.gitops.walk.selection import SourceEntry
 from foretell.kubernetes.gitops.walk.side import WalkedSide
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem, UnreadableDeployers
-from foretell.kubernetes.sources.rendering import SourceInspector, add_ignore_files
 from foretell.kubernetes.sources.specs import GitPath, Variables
 from foretell.text.nested import get_field
 from foretell.text.yaml import dump

@@ -1,0 +1,219 @@
+"""Fetch the git repositories, charts and files that a render needs.
+
+The *planned revision* is the base or the head of the pull request, whichever is being rendered. A
+path in it is read from the existing checkout. Any other URL is checked by `allowed_sources.py`,
+and fetched once per plan, so that the base and the head get the same commit of a remote branch.
+
+A failed fetch raises NotRenderable, which makes the result Unknown instead of an error: the
+cluster may have access that Foretell lacks.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import KW_ONLY, dataclass, field
+from functools import partial
+from hashlib import sha256
+from pathlib import Path
+from typing import TypeVar
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentError, NotRenderable
+from foretell.kubernetes.helm.cache import unpack_artifact
+from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
+from foretell.kubernetes.helm.config import ChartReference, PulledChart
+from foretell.kubernetes.sources.allowed_sources import (
+    authorize_chart,
+    authorize_file,
+    choose_repository,
+)
+from foretell.kubernetes.sources.config import DirectoryConfig
+from foretell.kubernetes.sources.error_messages import describe_fetch_error
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.remotes import (
+    Remote,
+    describe_remote,
+    is_other_revision,
+    to_chart_reference,
+)
+from foretell.kubernetes.sources.shared_state import SharedRenderState
+from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
+from foretell.model.context import Checkout
+from foretell.model.digest import digest
+from foretell.model.evidence import RemoteVersion
+from foretell.reasons import Reason
+from foretell.system.checkout_provider import CheckoutProvider
+from foretell.system.network import Network
+from foretell.text.urls import parse_url_or_path
+
+MAX_REMOTES = 50
+"""The most remote repositories and files that a renderer may fetch for one source."""
+F = TypeVar("F", Path, bytes, PulledChart)
+
+
+@dataclass(frozen=True, slots=True)
+class _AllowedChart:
+    """A chart that may be pulled. If it `is_listed`, this machine's credentials may be used."""
+
+    reference: ChartReference
+    is_listed: bool
+
+
+@dataclass(slots=True)
+class SourceFetcher:
+    """Provides the files for the renders of one revision. This is the base of `RenderContext`.
+
+    Attributes:
+        root: The checkout of the planned revision.
+        assumes_sources: Read other branches and tags of the planned repository from `root` too.
+        base: The revision before the pull request, if there is one.
+        own_chart: A chart that the agent's config names. It needs no entry in `allowedSources`.
+        _fetched: The version of each remote that was used, for the report.
+    """
+
+    tools: AgentTools
+    checkouts: CheckoutProvider
+    shared_state: SharedRenderState
+    config: DirectoryConfig
+    root: Path
+    plan_id: str = ""
+    _: KW_ONLY
+    assumes_sources: bool = False
+    base: Checkout | None = None
+    own_chart: ChartReference | None = field(default=None, repr=False)
+    _fetched: set[RemoteVersion] = field(default_factory=set)
+
+    async def fetch_checkout(self, source: Remote | RemoteChart) -> Path | bytes | RenderProblem:
+        """Return a checkout, a packed chart or a file's content, or a failed fetch's problem."""
+        try:
+            match source:
+                case GitPath():
+                    return await self.check_out(source)
+                case RemoteChart():
+                    return await self.pull(to_chart_reference(source))
+                case RemoteFile():
+                    return await self._download(source)
+        except NotRenderable as error:
+            return RenderProblem.from_error(error)
+
+    async def check_out(self, location: GitPath) -> Path:
+        """Return the checkout that has `location`. Raises NotRenderable if it can't be fetched."""
+        url = self._choose_repository(location)
+        revision = location.revision or "HEAD"
+        if url is None:
+            return self.root
+        if location.archive:
+            return await self._unpack(location.archive, location.path)
+
+        async def fetch() -> Path:
+            tree = await self.checkouts.find(
+                ".", repo_url=url, revision=revision, checkout=None, plan_id=self.plan_id
+            )
+            return tree.root
+
+        root = await self._fetch_once(str(parse_url_or_path(url)), [url, revision], fetch)
+        short_commit = root.name[:7]  # a checkout is named after its commit
+        self._fetched.add(describe_remote(location, short_commit))
+        return root
+
+    async def _unpack(self, artifact: RemoteChart, path: str) -> Path:
+        """Return a directory with the files of an OCI artifact, from which `path` will be read."""
+        archive = await self.pull(to_chart_reference(artifact))
+        root = await self.tools.isolation.run(unpack_artifact, archive)
+        if not (root / path).exists() and (self.root / path).exists():
+            raise NotRenderable(
+                f"its artifact lacks {path}, unless it's built from this change",
+                Reason.MISSING_SOURCE,
+            )
+        return root
+
+    def is_local(self, location: Remote | RemoteChart) -> bool:
+        """Like `is_in_planned_revision`, but return False for a URL that isn't allowed."""
+        try:
+            return isinstance(location, GitPath) and self.is_in_planned_revision(location)
+        except NotRenderable:
+            return False
+
+    def is_in_planned_revision(self, origin: GitPath | RemoteChart) -> bool:
+        """Return whether `origin` is in the repository and revision being planned.
+
+        Raises NotRenderable if the config doesn't allow its repository or branch.
+        """
+        return isinstance(origin, GitPath) and self._choose_repository(origin) is None
+
+    def _choose_repository(self, location: GitPath) -> str | None:
+        """Return the URL to fetch, or None if `location` is read from `root`."""
+        if self.assumes_sources and is_other_revision(location, self.config):
+            return None
+        unlisted = self.tools.settings.allows_unlisted_sources
+        return choose_repository(location, self.config, unlisted=unlisted, root=self.root)
+
+    async def pull(self, reference: ChartReference) -> Path:
+        """Return a packed chart. Raises NotRenderable if it can't be fetched."""
+        allowed = self._authorize_chart(reference)
+        chart = allowed.reference
+        key = [repr(chart), chart.url.user, chart.url.password]  # `repr` omits the credentials
+        name = f"a chart from {chart.url.server}"
+        pulled = await self._fetch_once(name, key, partial(self._pull, allowed))
+        self._fetched.add(pulled.version)
+        return pulled.path
+
+    async def pull_or_fail(self, reference: ChartReference) -> None:
+        """Put a chart into the cache. Raises AgentRejected or AgentUnavailable if that fails."""
+        await self._pull(self._authorize_chart(reference))
+
+    def _authorize_chart(self, reference: ChartReference) -> _AllowedChart:
+        """Add the config's credentials to a chart. Raises NotRenderable if it isn't allowed."""
+        configured = self.own_chart
+        if configured and (configured.name, configured.chart) == (reference.name, reference.chart):
+            # A pull request can point the config at any private chart, so that doesn't count as
+            # listing it. `pull_chart` still uses credentials if a file of the base names the URL.
+            return _AllowedChart(configured, is_listed=not self.base)
+
+        unlisted = self.tools.settings.allows_unlisted_sources
+        listed = authorize_chart(reference, self.config, unlisted=unlisted)
+        return _AllowedChart(listed or reference, is_listed=bool(listed))
+
+    async def _pull(self, chart: _AllowedChart) -> PulledChart:
+        from foretell.kubernetes.helm.pull.puller import pull_chart  # slow to import
+
+        return await pull_chart(
+            self.tools,
+            self.checkouts,
+            chart.reference,
+            plan_id=self.plan_id,
+            base=self.base,
+            is_listed=chart.is_listed,
+        )
+
+    async def _download(self, file: RemoteFile) -> bytes:
+        from foretell.system.download import Downloader  # slow to import
+
+        url = authorize_file(
+            file, self.config, unlisted=self.tools.settings.allows_unlisted_sources
+        )
+        downloader = Downloader(Network.from_settings(self.tools.settings), MAX_OUTPUT_BYTES)
+        name = f"files from {url.server}"
+        content = await self._fetch_once(name, [file.url], lambda: downloader.read(url))
+        self._fetched.add(describe_remote(file, f"sha256:{sha256(content).hexdigest()[:12]}"))
+        return content
+
+    async def _fetch_once(
+        self, name: str, key: Sequence[str], fetch: Callable[[], Awaitable[F]]
+    ) -> F:
+        """Call `fetch` once per plan and `key`. `name` describes the remote in error messages.
+
+        An AgentError is cached as its message, and raises NotRenderable for every caller. That
+        includes an outage that outlasts the retries, but not VersionNotFound or MachineFailure.
+        """
+
+        async def try_fetch() -> F | str:
+            try:
+                return await fetch()
+            except AgentError as error:
+                return describe_fetch_error(error, name)
+
+        fetched = await self.shared_state.fetches.get_or_create(
+            digest("fetch", self.plan_id, key), try_fetch
+        )
+        if isinstance(fetched, str):
+            raise NotRenderable(fetched, Reason.NOT_FETCHED)
+        return fetched

@@ -1,0 +1,119 @@
+"""Find the inputs of a source (a directory, chart or file) without rendering it.
+
+The *inputs* are the paths of the planned checkout that a render would read. A plan can skip a
+source whose inputs are unchanged (ADR 23). An extra input only costs a render, but a missing one
+hides a change. So where the exact files are unknown, this module records all *possible* inputs.
+"""
+
+import posixpath
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from foretell.errors import ForetellError, NotRenderable
+from foretell.kubernetes.inputs import InputFinder, Inputs
+from foretell.kubernetes.sources.artifacts import IGNORE_FILE
+from foretell.kubernetes.sources.includes import find_includes
+from foretell.kubernetes.sources.remotes import Remote, is_named_after_repository
+from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.specs import Directory, GitPath, Release, SourceSpec
+from foretell.system.reads import Reads
+from foretell.system.tree import list_entries
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class SourceInspector:
+    """Finds the inputs of the sources that `context` would render."""
+
+    finder: InputFinder
+    context: RenderContext
+
+    async def find_inputs(self, source: SourceSpec) -> Inputs:
+        """Return the inputs of a source."""
+        if isinstance(source, Directory | Release) and (location := find_includes(source)):
+            return await self._find_included_inputs(source, location)
+        return await self.context.shared_state.find_renderer(source).find_inputs(self, source)
+
+    async def record(self, step: Callable[..., T], *args: object) -> tuple[Inputs, T | None]:
+        """Run `step(reads, *args)` in the sandbox, and return the paths it read and its result.
+
+        If the step fails, the result is None, and the paths are those that it read until then.
+        """
+        return await self.finder.run(self.context.root, _run_ignoring_errors, step, *args)
+
+    async def find_possible_inputs(self, locations: Iterable[Remote]) -> Inputs:
+        """Return all files below these locations, and those that they refer to as `../…`."""
+        inputs = Inputs()
+        for location in locations:
+            if not isinstance(location, GitPath) or not self.may_be_local(location):
+                continue
+            at_path, _ = await self.record(Reads.add_possible_inputs, location.path)
+            inputs |= at_path
+            if is_named_after_repository(location, self.context.config):
+                in_subdirectories, _ = await self.record(
+                    _add_directories_ending_with, location.path
+                )
+                inputs |= in_subdirectories
+        return inputs
+
+    async def _find_included_inputs(self, source: Directory | Release, location: GitPath) -> Inputs:
+        """Return the possible inputs of a source whose Flux GitRepository has `spec.include`."""
+        assert location.artifact
+        if isinstance(source, Directory):
+            components = source.overrides.get("components", ())
+            paths = [f"{location.path}/{name}" for name in (".", *components)]
+        else:
+            paths = [location.path, *source.default_values]
+
+        locations = [replace(location, path=path) for path in paths]
+        locations += (included for _, included in location.artifact.includes)
+        inputs = Inputs(has_remote_files=not all(map(self.is_local, locations)))
+        return add_ignore_files(inputs | await self.find_possible_inputs(locations))
+
+    def is_local(self, location: Remote) -> bool:
+        """Return whether a path is in the planned revision."""
+        return self.context.is_local(location)
+
+    def may_be_local(self, location: GitPath) -> bool:
+        """Return whether a path is in the planned revision, or may get its files from there.
+
+        An unknown URL may be a mirror, and CI may build an artifact from this repository.
+        """
+        # Every repository has the path ".", so it's no evidence of a link to this one.
+        is_subpath = posixpath.normpath(location.path) != "."
+        if location.archive:
+            is_immutable = "sha256:" in location.archive.version
+            return is_subpath and not is_immutable
+        try:
+            return self.context.is_in_planned_revision(location)
+        except NotRenderable:
+            return is_subpath
+
+
+def add_ignore_files(inputs: Inputs) -> Inputs:
+    """Add the `.sourceignore` files that could hide one of the inputs from Flux."""
+    directories = {posixpath.dirname(path) for path in inputs.paths}
+    return inputs | Inputs(
+        frozenset(posixpath.join(directory, IGNORE_FILE) for directory in directories)
+    )
+
+
+def _add_directories_ending_with(reads: Reads, path: str) -> None:
+    """Record the directories from which CI may have built `path` of an OCI artifact.
+
+    After `flux push artifact --path deploy`, the artifact's `apps/web` is `deploy/apps/web` in git.
+    """
+    infix = f"/{posixpath.normpath(path)}/"
+    parents = {file.partition(infix)[0] for file in list_entries(reads.root, "") if infix in file}
+    for parent in parents:
+        reads.add_possible_inputs(f"{parent}/{path}")
+
+
+def _run_ignoring_errors(reads: Reads, step: Callable[..., T], *args: object) -> T | None:
+    """Run a step and ignore its failure, which the render will report."""
+    with suppress(ForetellError, OSError):
+        return step(reads, *args)
+    return None

@@ -1,0 +1,57 @@
+"""The renderers, caches and concurrency limit that all renders of an agent share."""
+
+import asyncio
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from foretell.kubernetes.helm.render import HelmRenderer
+from foretell.kubernetes.inputs import Inputs
+from foretell.kubernetes.sources.objects import RenderResult
+from foretell.kubernetes.sources.specs import (
+    SourceSpec,
+)
+from foretell.system.memory_cache import MemoryCache
+
+_MAX_CACHED_FETCHES = 10_000
+_MAX_CACHED_RENDERS = 2000
+_MAX_CACHED_RENDER_BYTES = 16 * 1024**2
+
+
+class _Renderer(Protocol):
+    """The shape of `Renderer` in `renderer.py`. Importing it or its arguments would be a cycle."""
+
+    source_type: type[Any]
+
+    async def find_inputs(self, inspector: Any, source: SourceSpec) -> Inputs: ...
+
+    async def render(self, context: Any, source: SourceSpec) -> RenderResult: ...
+
+
+@dataclass(frozen=True, slots=True)
+class SharedRenderState:
+    """State that lives as long as the agent, across clusters and plans.
+
+    Attributes:
+        fetches: Checkouts, charts and downloads. They have their own cache so that new renders
+            can't evict a checkout. The plan's other revision would then resolve the branch again,
+            and might get another commit.
+        tool_semaphore: Hold it while running an external tool, such as kustomize.
+    """
+
+    renderers: Sequence[_Renderer]
+    fetches: MemoryCache = field(default_factory=lambda: MemoryCache(_MAX_CACHED_FETCHES))
+    renders: MemoryCache = field(
+        default_factory=lambda: MemoryCache(
+            _MAX_CACHED_RENDERS, _MAX_CACHED_RENDER_BYTES, cancels_unused=True
+        )
+    )
+    helm: HelmRenderer = field(default_factory=HelmRenderer)
+    tool_semaphore: asyncio.Semaphore = field(
+        default_factory=lambda: asyncio.Semaphore(os.cpu_count() or 1)
+    )
+
+    def find_renderer(self, source: SourceSpec) -> _Renderer:
+        """Return the renderer for this type of source."""
+        return next(renderer for renderer in self.renderers if renderer.source_type is type(source))
