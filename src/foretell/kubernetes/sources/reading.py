@@ -1,8 +1,14 @@
-"""Split a render into objects, and edit and check them as Flux does after a build."""
+"""Parse rendered YAML into objects, and apply the edits that their deployer makes afterwards.
+
+A *deployer* is a Flux Kustomization, a HelmRelease or an Argo CD Application. It can substitute
+variables, set a default namespace, and add labels and annotations.
+
+Flux also refuses some objects, such as a Deployment without a namespace. Each refusal is recorded,
+and the object is kept as if Flux had accepted it, so that the plan can still show its diff.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.identity import (
@@ -23,76 +29,76 @@ from foretell.text.nested import get_map, is_equal
 from foretell.text.wording import join_names
 from foretell.text.yaml import dump
 
-_FLUX = "kustomize.toolkit.fluxcd.io"
+_SUBSTITUTE = "kustomize.toolkit.fluxcd.io/substitute"
+_DECRYPT = "kustomize.toolkit.fluxcd.io/decrypt"
 
 
 @dataclass(slots=True)
 class SourceObjects:
-    """The objects of one source, and what Flux would refuse.
+    """The objects of one directory, chart or file.
 
-    `variable_sources` is as `Substitution.sources`.
+    Attributes:
+        refusals: The errors with which Flux would refuse to apply them.
+        variable_sources: For each variable used, the titles of the objects that hide its value.
     """
 
     objects: list[RenderedObject] = field(default_factory=list)
     refusals: list[RenderProblem] = field(default_factory=list)
     variable_sources: Mapping[str, str] = field(default_factory=dict)
 
-    def refuse(self, check: FluxCheck, reason: str) -> None:
-        """Record a fault. The objects are read as if Flux accepted it."""
-        self.refusals.append(RenderProblem(reason, is_error=True, lacks_objects=False, cause=check))
+
+@dataclass(frozen=True, slots=True)
+class _Substituted:
+    """A document after variable substitution, with the placeholders left for hidden values."""
+
+    document: YamlDocument
+    placeholders: frozenset[Placeholder] = frozenset()
+    refusal: RenderProblem | None = None
 
 
 def read_objects(documents: Sequence[YamlDocument], deploy_spec: DeploySpec) -> SourceObjects:
     """Parse the objects, and apply the spec's variables, default namespace and common metadata."""
     result = SourceObjects()
-    expanded = [(document, frozenset[Placeholder]()) for document in documents]
     if deploy_spec.variables:
         substitution = Substitution(deploy_spec.variables, deploy_spec.placeholders)
-        expanded = [_substitute(item, substitution, result) for item in _split_documents(documents)]
+        entries = [_substitute(document, substitution) for document in _split_documents(documents)]
+        result.refusals += [entry.refusal for entry in entries if entry.refusal]
         result.variable_sources = substitution.sources
-    namespace = deploy_spec.namespace
-    renders = parse_renders(
-        [RawRender(item.text, item.file or "the render", namespace) for item, _ in expanded],
-        {item.text: item.value for item, _ in expanded if item.value},
-    )
-    scopes = read_crd_scopes(item.value for render in renders for item in render.manifests)
-    for (document, placeholders), render in zip(expanded, renders, strict=True):
+    else:
+        entries = [_Substituted(document) for document in documents]
+
+    documents = [entry.document for entry in entries]
+    raw_renders = [
+        RawRender(document.text, document.file or "the render", deploy_spec.namespace)
+        for document in documents
+    ]
+    already_parsed = {document.text: document.value for document in documents if document.value}
+    renders = parse_renders(raw_renders, already_parsed)
+    scopes = read_crd_scopes(manifest.value for render in renders for manifest in render.manifests)
+
+    identities = []
+    for entry, render in zip(entries, renders, strict=True):
+        # `overridden` has the earlier definitions of objects that the document repeats.
         for manifest in (*render.overridden, *render.manifests):
+            identities.append(manifest.identity)
             if deploy_spec.is_applied_by_flux:
-                is_cluster_scoped = scopes.get(manifest.identity.group_kind)
-                manifest = _prepare_for_flux(manifest, is_cluster_scoped, deploy_spec, result)
-            result.objects.append(_make_object(manifest, document, deploy_spec, placeholders))
+                manifest, refusals = _prepare_for_flux(
+                    manifest,
+                    is_cluster_scoped=scopes.get(manifest.identity.group_kind),
+                    decrypts=deploy_spec.decrypts,
+                )
+                result.refusals += refusals
+            result.objects.append(_make_object(manifest, entry, deploy_spec))
+
     if deploy_spec.is_applied_by_flux:
-        manifests = (item for render in renders for item in (*render.overridden, *render.manifests))
-        for title in _find_duplicates(item.identity for item in manifests):
-            result.refuse(FluxCheck.FILES, f"kustomize build failed: {title} is defined twice")
+        result.refusals += _refuse_duplicates(identities)
     return result
 
 
-def _make_object(
-    manifest: Manifest,
-    document: YamlDocument,
-    deploy_spec: DeploySpec,
-    placeholders: frozenset[Placeholder],
-) -> RenderedObject:
-    group, kind, namespace, name, _ = manifest.identity
-    metadata = merge_config(
-        manifest.value["metadata"], deploy_spec.metadata, {"namespace": namespace or None}
-    )
-    value = {**manifest.value, "metadata": metadata}
-    is_same = manifest.value is document.value and is_equal(metadata, manifest.value["metadata"])
-    text = document.text if is_same else dump(value)
-    is_hook = bool(read_hook_phases(manifest.value))
-    origin = document.file, is_hook, document.is_in_crds, document.cluster
-    used = placeholders.union(find_placeholders(deploy_spec.placeholders, text))
-    return RenderedObject(
-        group, kind, namespace, name, text, value, *origin, placeholders=(*sorted(used),)
-    )
-
-
 def _split_documents(documents: Iterable[YamlDocument]) -> Iterator[YamlDocument]:
-    """Yield one parsed document for each object that may have a variable."""
+    """Split the documents that may contain a variable, because Flux substitutes per object."""
     for document in documents:
+        # A backslash can hide a dollar sign: YAML reads "\x24{NAME}" as ${NAME}.
         if document.value or not ("$" in document.text or "\\" in document.text):
             yield document
         else:
@@ -100,64 +106,103 @@ def _split_documents(documents: Iterable[YamlDocument]) -> Iterator[YamlDocument
                 yield replace(document, text=dump(value), value=value)
 
 
-def _is_disabled(value: Any, action: str, *keys: str) -> bool:
-    return any(
-        get_map(value, "metadata", key).get(f"{_FLUX}/{action}") == "disabled" for key in keys
-    )
+def _substitute(document: YamlDocument, substitution: Substitution) -> _Substituted:
+    """Substitute the variables in one object, unless it opts out with a label or an annotation.
 
-
-def _substitute(
-    document: YamlDocument, substitution: Substitution, result: SourceObjects
-) -> tuple[YamlDocument, frozenset[Placeholder]]:
+    Mirrors `SubstituteVariables` in kustomize_varsub.go (fluxcd/pkg/kustomize 1.35.7).
+    """
     value = document.value
-    if value is None or _is_disabled(value, "substitute", "labels", "annotations"):
-        return document, frozenset()
+    if value is None:  # `_split_documents` found no variable
+        return _Substituted(document)
+    for key in ("labels", "annotations"):
+        if get_map(value, "metadata", key).get(_SUBSTITUTE) == "disabled":
+            return _Substituted(document)
+
     names = (str(get_map(value, "metadata").get(key) or "") for key in ("namespace", "name"))
     failure = f"post build failed for {format_object_title(value['kind'], *names)}"
     try:
         expansion = substitution.expand(document.text)
     except InvalidSubstitution as error:
         raise AgentRejected(f"{failure}: {error.message}. Write $${{ for a literal ${{") from None
+
+    refusal = None
     if expansion.unset:
         unset = join_names([f'"{name}"' for name in sorted(expansion.unset)])
-        result.refuse(
+        refusal = _make_refusal(
             FluxCheck.VARIABLES,
             f"{failure}: variable not set (strict mode): {unset}. Flux before 2.9 leaves it empty. "
             "Set it, or write $${ for a literal ${",
         )
     if expansion.text != document.text:
         document = replace(document, text=expansion.text, value=None)
-    return document, expansion.placeholders
+    return _Substituted(document, expansion.placeholders, refusal)
 
 
 def _prepare_for_flux(
-    manifest: Manifest,
-    is_cluster_scoped: bool | None,
-    deploy_spec: DeploySpec,
-    result: SourceObjects,
-) -> Manifest:
-    """Return the object as Flux applies it. `is_cluster_scoped` is None without a CRD."""
-    identity, value = manifest.identity, manifest.value
+    manifest: Manifest, *, is_cluster_scoped: bool | None, decrypts: bool
+) -> tuple[Manifest, list[RenderProblem]]:
+    """Return the object as Flux applies it, and the reasons why Flux would refuse it.
+
+    `is_cluster_scoped` comes from the object's CRD, and is None if the source has no such CRD.
+    """
+    refusals = []
+    identity = manifest.identity
     if is_cluster_scoped or identity.group_kind in CLUSTER_SCOPED:
         identity = identity._replace(namespace="")  # kustomize sets one for any custom kind
     elif not identity.namespace and (
         is_cluster_scoped is False or is_namespaced(identity.group_kind)
     ):
         reason = "namespace not specified. Set metadata.namespace or spec.targetNamespace"
-        result.refuse(FluxCheck.NAMESPACE, f"{identity.title} {reason}")
+        refusals.append(_make_refusal(FluxCheck.NAMESPACE, f"{identity.title} {reason}"))
         identity = identity._replace(namespace="default")
-    if "sops" in value and not _is_disabled(value, "decrypt", "annotations"):
-        if deploy_spec.decrypts:
-            value = {key: item for key, item in value.items() if key != "sops"}
+
+    value = manifest.value
+    if "sops" in value and get_map(value, "metadata", "annotations").get(_DECRYPT) != "disabled":
+        if decrypts:  # decryption removes the `sops` block, although a plan keeps the ciphertext
+            value = {key: content for key, content in value.items() if key != "sops"}
         elif identity.group_kind == ("", "Secret"):
             reason = "is SOPS encrypted, configuring decryption is required: set spec.decryption"
-            result.refuse(FluxCheck.DECRYPTION, f"{identity.title} {reason}")
-    return replace(manifest, identity=identity, value=value)
+            refusals.append(_make_refusal(FluxCheck.DECRYPTION, f"{identity.title} {reason}"))
+    return replace(manifest, identity=identity, value=value), refusals
 
 
-def _find_duplicates(identities: Iterable[Identity]) -> Iterator[str]:
+def _make_object(
+    manifest: Manifest, entry: _Substituted, deploy_spec: DeploySpec
+) -> RenderedObject:
+    document = entry.document
+    identity = manifest.identity
+    namespace = {"namespace": identity.namespace or None}  # None removes the key
+    metadata = merge_config(manifest.value["metadata"], deploy_spec.metadata, namespace)
+    value = {**manifest.value, "metadata": metadata}
+
+    is_unedited = manifest.value is document.value and is_equal(
+        metadata, manifest.value["metadata"]
+    )
+    text = document.text if is_unedited else dump(value)
+    placeholders = entry.placeholders.union(find_placeholders(deploy_spec.placeholders, text))
+    return RenderedObject(
+        group=identity.group,
+        kind=identity.kind,
+        namespace=identity.namespace,
+        name=identity.name,
+        text=text,
+        value=value,
+        file=document.file,
+        is_hook=bool(read_hook_phases(manifest.value)),
+        is_in_crds=document.is_in_crds,
+        cluster=document.cluster,
+        placeholders=tuple(sorted(placeholders)),
+    )
+
+
+def _refuse_duplicates(identities: Iterable[Identity]) -> Iterator[RenderProblem]:
     seen = set()
     for identity in identities:
         if identity in seen:
-            yield identity.title
+            message = f"kustomize build failed: {identity.title} is defined twice"
+            yield _make_refusal(FluxCheck.FILES, message)
         seen.add(identity)
+
+
+def _make_refusal(check: FluxCheck, message: str) -> RenderProblem:
+    return RenderProblem(message, is_error=True, lacks_objects=False, cause=check)

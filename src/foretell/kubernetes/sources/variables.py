@@ -1,34 +1,45 @@
-"""Substitute Flux's variables in the YAML text of an object.
+"""Substitute Flux's `postBuild` variables, such as `${DOMAIN}`, in the YAML text of an object.
 
-Source: Flux's docs, "Post build variable substitution", and the package `envsubst` of fluxcd/pkg.
-That package resembles a shell, but `${A:+b}` and `${A:?b}` set a default, and `${A-b}` is invalid.
+A plan can't read some values, and must not show those from a Secret. Such an expression stays in
+the text as a *placeholder*. With `APP: web` in a ConfigMap and `DOMAIN` in a Secret:
+
+    host: ${APP}.${DOMAIN}   ->   host: web.${DOMAIN}
+
+The result lists its placeholders, each with a digest that changes with the hidden value.
+
+Mirrors `parseFunc` in parse/parse.go and `evalFunc` in template.go (fluxcd/pkg/envsubst 1.7.1).
+The syntax resembles a shell's, but `${A:+b}` and `${A:?b}` set a default, and `${A-b}` is invalid.
 """
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.sources.specs import Placeholder, Variables
+from foretell.kubernetes.sources.variable_operators import LENGTH, apply_operator, estimate_cost
 from foretell.model.digest import digest
-from foretell.text.patterns import matches_glob
 
 _MAX_DEPTH = 20
 _MAX_ADDED_BYTES = 2 * 1024**2
 """For all objects of a source. Parsed as a list, text takes up to 50 times its size."""
 _MAX_STEPS = 20_000_000
-_START = re.compile(r"\$[${]")
+"""The number of characters that operators may process, for all objects of a source."""
+
+_START = re.compile(r"\$[${]")  # an expression, or the escape `$$`
 _NAME = re.compile(r"#\w++(?=\})|\w++")
 _OPERATOR = re.compile(r":[-=?+]|[:=]|[,^]{1,2}|/[/#%]?|##?|%%?|(?=\})")
 _DEFAULT_OPERATORS = ("=", ":=", ":-", ":?", ":+")
+
+# The literal text of an argument. Each pattern stops at its delimiter, or at a nested `${`.
 _WORD = re.compile(r"(?>[^}$]|\$(?!\{))++")
 _OFFSET = re.compile(r"(?>[^}:$]|\$(?!\{))++")
 _SEARCHED = re.compile(r"(?>\$\$|\\[/\\]|[^/$]|\$(?!\{))++")
 _REPLACEMENT = re.compile(r"(?>\$\$|\\[/\\]|[^}$]|\$(?!\{))++")
+
 _ESCAPE = re.compile(r"\$(\$)|\\([/\\])")
 _COLONS = re.compile(":++")
 _SLASHES = re.compile("/++")
-_INTEGER = re.compile(r"[-+]?[0-9]{1,18}")
 
 
 class InvalidSubstitution(AgentRejected):
@@ -44,137 +55,126 @@ class Expansion:
     unset: frozenset[str] = frozenset()
 
 
-def _join(parts: Sequence[Expansion]) -> Expansion:
-    return Expansion(
-        "".join(part.text for part in parts),
-        frozenset(item for part in parts for item in part.placeholders),
-        frozenset(name for part in parts for name in part.unset),
-    )
+@dataclass(frozen=True, slots=True)
+class _Expression:
+    """One `${…}`, whose `text` is as written, and whose `arguments` are already expanded."""
+
+    text: str = field(repr=False)
+    name: str
+    operator: str
+    arguments: Sequence[Expansion]
+
+    @property
+    def has_default(self) -> bool:
+        return self.operator in _DEFAULT_OPERATORS
 
 
 class Substitution:
-    """Substitutes the variables in the objects of one source, and limits the added text.
+    """Substitutes the variables in all objects of one source, within shared size and work limits.
 
-    `inherited` are the placeholders that the objects may already have. `sources` gets the name of
-    each variable that is used, with the objects that hide its value, or with "" if it's known.
+    Args:
+        inherited: The placeholders that a parent Kustomization's substitution has left in the
+            objects. They look like variables, but must not be reported as unset.
+
+    Attributes:
+        sources: For each variable used so far, the titles of the objects that hide its value, such
+            as `Secret/shop/vars`. The text is empty if there are none.
     """
 
     def __init__(self, variables: Variables, inherited: Iterable[Placeholder] = ()) -> None:
         self._variables = variables
         self._inherited = {placeholder.text for placeholder in inherited}
-        self._bytes_left, self._steps_left = _MAX_ADDED_BYTES, _MAX_STEPS
-        self._text, self._position = "", 0
+        self._bytes_left = _MAX_ADDED_BYTES
+        self._steps_left = _MAX_STEPS
         self.sources: dict[str, str] = {}
 
     def expand(self, text: str) -> Expansion:
-        """Raises InvalidSubstitution, or AgentRejected if the variables add too much text."""
-        parts: list[Expansion] = []
-        self._text, self._position = text, 0
-        while start := _START.search(text, self._position):
-            parts.append(Expansion(text[self._position : start.start()]))
-            self._position = start.end()
+        """Substitute a text. Raises InvalidSubstitution, or AgentRejected above a limit."""
+        # Unlike Flux, the config's `substitute` leaves `$$` and invalid expressions as they are.
+        is_flux = self._variables.is_complete
+        pieces: list[Expansion] = []
+        position = 0
+        while start := _START.search(text, position):
+            pieces.append(Expansion(text[position : start.start()]))
+            position = start.end()
             if start[0] == "$$":
-                parts.append(Expansion("$" if self._variables.is_complete else "$$"))
+                pieces.append(Expansion("$" if is_flux else "$$"))
                 continue
+
+            parser = _Parser(text, position, self._expand_expression)
             try:
-                parts.append(self._read_expression(depth=0))
+                pieces.append(parser.read_expression(depth=0))
+                position = parser.position
             except InvalidSubstitution:
-                if self._variables.is_complete:
+                if is_flux:
                     raise
-                parts.append(Expansion(start[0]))
-                self._position = start.end()
-        return _join([*parts, Expansion(text[self._position :])])
+                pieces.append(Expansion("${"))
+        return _join([*pieces, Expansion(text[position:])])
 
-    def _read(self, pattern: re.Pattern[str], error: str = "bad substitution") -> str:
-        if not (match := pattern.match(self._text, self._position)):
-            raise InvalidSubstitution(error)
-        self._position = match.end()
-        return match[0]
-
-    def _is_at(self, text: str) -> bool:
-        return self._text.startswith(text, self._position)
-
-    def _read_expression(self, depth: int) -> Expansion:
-        """Read from after `${` to after `}`, and return the value."""
-        if depth > _MAX_DEPTH:
-            raise InvalidSubstitution(f"variables are nested more than {_MAX_DEPTH} levels deep")
-        start = self._position - len("${")
-        name = self._read(_NAME, "unable to parse variable name")
-        operator = self._read(_OPERATOR, "missing closing brace")
-        arguments = self._read_arguments(operator, depth)
-        if not self._is_at("}"):
-            raise InvalidSubstitution("bad substitution")
-        self._position += 1
-        if name.startswith("#"):
-            name, operator = name[1:], "length"
-        result = self._evaluate(name, operator, arguments, self._text[start : self._position])
+    def _expand_expression(self, expression: _Expression) -> Expansion:
+        result = self._evaluate(expression)
         self._consume(size_bytes=len(result.text))
-        # Flux evaluates a default even if it doesn't use it.
-        return replace(result, unset=result.unset.union(*(item.unset for item in arguments)))
+        # Flux evaluates even an unused default, so `${APP:-${X}}` fails if X isn't set.
+        unset = result.unset.union(*(argument.unset for argument in expression.arguments))
+        return replace(result, unset=unset)
 
-    def _read_arguments(self, operator: str, depth: int) -> list[Expansion]:
-        arguments = []
-        if operator in _DEFAULT_OPERATORS:
-            while not self._is_at("}"):
-                arguments.append(self._read_argument(_WORD, depth))
-        elif operator == ":":
-            arguments.append(self._read_argument(_OFFSET, depth))
-            if not self._is_at("}"):
-                self._read(_COLONS)
-                arguments.append(self._read_argument(_WORD, depth))
-        elif operator.startswith("/"):
-            arguments.append(self._read_argument(_SEARCHED, depth))
-            self._read(_SLASHES)
-            if not self._is_at("}"):
-                arguments.append(self._read_argument(_REPLACEMENT, depth))
-        elif operator.startswith(("#", "%")):
-            arguments.append(self._read_argument(_WORD, depth))
-        return arguments
-
-    def _read_argument(self, pattern: re.Pattern[str], depth: int) -> Expansion:
-        if self._is_at("${"):
-            self._position += len("${")
-            return self._read_expression(depth + 1)
-        text = self._read(pattern, "unable to parse substitution within function")
-        has_escapes = pattern in (_SEARCHED, _REPLACEMENT)
-        return Expansion(_ESCAPE.sub(r"\1\2", text) if has_escapes else text)
-
-    def _evaluate(
-        self, name: str, operator: str, arguments: Sequence[Expansion], expression: str
-    ) -> Expansion:
-        variables, has_default = self._variables, operator in _DEFAULT_OPERATORS
-        if name not in variables.values and (
-            not variables.is_complete or expression in self._inherited
-        ):
-            return Expansion(expression)
-        value, is_unknown = self._look_up(name, has_default)
-        texts = [argument.text for argument in arguments]
-        if not is_unknown and has_default:
-            return value if value.text else _join(arguments)
-        if not is_unknown and not operator:
-            return value
-        hidden = value.placeholders.union(*(argument.placeholders for argument in arguments))
-        if not hidden:
-            self._consume(steps=_estimate_cost(value.text, operator, texts))
-            return replace(value, text=_apply(operator, value.text, texts))
-        text = f"${{{name}{operator}{''.join(texts)}}}" if has_default else expression
-        self._consume(steps=len(value.text))
-        version = digest("expression", value.text, texts, sorted(item.version for item in hidden))
-        return Expansion(text, frozenset(replace(x, text=text, version=version) for x in hidden))
-
-    def _look_up(self, name: str, has_default: bool) -> tuple[Expansion, bool]:
-        """Return a variable's value, and whether the whole expression must stay as it is."""
+    def _evaluate(self, expression: _Expression) -> Expansion:
         variables = self._variables
+        name = expression.name
         is_set = name in variables.values
-        placeholders = variables.placeholders.get(name, ())
-        if not is_set:
-            placeholders = variables.unreadable + (() if has_default else variables.optional)
-        self.sources[name] = self.sources.get(name) or ", ".join(x.source for x in placeholders)
+        if not is_set and (not variables.is_complete or expression.text in self._inherited):
+            return Expansion(expression.text)
+
+        text = variables.values.get(name, "")
+        placeholders = self._find_placeholders(expression)
+        if not self.sources.get(name):
+            self.sources[name] = ", ".join(placeholder.source for placeholder in placeholders)
+
+        # If the value is unknown, so is whether a default applies.
         if name in variables.hidden:
-            placeholders = placeholders or (Placeholder("", source=""),)
-        is_unknown = bool(placeholders) and (not is_set or name in variables.hidden)
-        unset = frozenset(() if is_set or is_unknown else (name,))
-        return Expansion(variables.values.get(name, ""), frozenset(placeholders), unset), is_unknown
+            return self._hide(expression, text, placeholders or (Placeholder("", source=""),))
+        if placeholders and not is_set:
+            return self._hide(expression, text, placeholders)
+
+        # A value with placeholders, such as `web.${DOMAIN}`, can be inserted but not transformed.
+        value = Expansion(text, frozenset(placeholders), unset=frozenset(() if is_set else (name,)))
+        if expression.has_default:
+            return value if text else _join(expression.arguments)
+        if not expression.operator:
+            return value
+        if placeholders or any(argument.placeholders for argument in expression.arguments):
+            return self._hide(expression, text, placeholders)
+
+        arguments = [argument.text for argument in expression.arguments]
+        self._consume(steps=estimate_cost(text, expression.operator, arguments))
+        return replace(value, text=apply_operator(expression.operator, text, arguments))
+
+    def _find_placeholders(self, expression: _Expression) -> tuple[Placeholder, ...]:
+        """Return the placeholders in a variable's value, or those of objects that may define it."""
+        variables = self._variables
+        if expression.name in variables.values:
+            return variables.placeholders.get(expression.name, ())
+        if expression.has_default:  # optional objects probably don't exist, so the default wins
+            return variables.unreadable
+        return variables.unreadable + variables.optional
+
+    def _hide(
+        self, expression: _Expression, value: str, placeholders: Iterable[Placeholder]
+    ) -> Expansion:
+        """Turn a whole expression into a placeholder, whose version covers all of its inputs."""
+        self._consume(steps=len(value))
+        arguments = [argument.text for argument in expression.arguments]
+        text = expression.text
+        if expression.has_default:  # show the expanded default: `${X:-${APP}}` becomes `${X:-web}`
+            text = "${" + expression.name + expression.operator + "".join(arguments) + "}"
+
+        hidden = set(placeholders).union(
+            *(argument.placeholders for argument in expression.arguments)
+        )
+        versions = sorted(placeholder.version for placeholder in hidden)
+        version = digest("expression", value, arguments, versions)
+        updated = (replace(placeholder, text=text, version=version) for placeholder in hidden)
+        return Expansion(text, frozenset(updated))
 
     def _consume(self, *, size_bytes: int = 0, steps: int = 0) -> None:
         self._bytes_left -= size_bytes
@@ -186,54 +186,75 @@ class Substitution:
             )
 
 
-def _estimate_cost(value: str, operator: str, arguments: Sequence[str]) -> int:
-    """Return how many characters an operator reads or writes at most."""
-    if operator == "//" and len(arguments) == 2:
-        return len(value) + value.count(arguments[0]) * len(arguments[1])
-    if operator.startswith(("#", "%")):
-        return len(value) * (len(value) + len(arguments[0]))
-    return len(value)
+class _Parser:
+    """Reads one `${…}`, and calls `expand` for each expression in it, from the inside out."""
+
+    def __init__(
+        self, text: str, position: int, expand: Callable[[_Expression], Expansion]
+    ) -> None:
+        self._text = text
+        self.position = position
+        self._expand = expand
+
+    def read_expression(self, depth: int) -> Expansion:
+        """Read from after `${` to after `}`, and return the value."""
+        if depth > _MAX_DEPTH:
+            raise InvalidSubstitution(f"variables are nested more than {_MAX_DEPTH} levels deep")
+
+        start = self.position - len("${")
+        name = self._read(_NAME, "unable to parse variable name")
+        operator = self._read(_OPERATOR, "missing closing brace")
+        arguments = self._read_arguments(operator, depth)
+        if not self._is_at("}"):
+            raise InvalidSubstitution("bad substitution")
+        self.position += 1
+
+        if name.startswith("#"):
+            name = name.removeprefix("#")
+            operator = LENGTH
+        text = self._text[start : self.position]
+        return self._expand(_Expression(text, name, operator, arguments))
+
+    def _read_arguments(self, operator: str, depth: int) -> list[Expansion]:
+        arguments = []
+        if operator in _DEFAULT_OPERATORS:  # ${NAME:-default}
+            while not self._is_at("}"):
+                arguments.append(self._read_argument(_WORD, depth))
+        elif operator == ":":  # ${NAME:offset:length}
+            arguments.append(self._read_argument(_OFFSET, depth))
+            if not self._is_at("}"):
+                self._read(_COLONS)
+                arguments.append(self._read_argument(_WORD, depth))
+        elif operator.startswith("/"):  # ${NAME/searched/replacement}
+            arguments.append(self._read_argument(_SEARCHED, depth))
+            self._read(_SLASHES)
+            if not self._is_at("}"):
+                arguments.append(self._read_argument(_REPLACEMENT, depth))
+        elif operator.startswith(("#", "%")):  # ${NAME#prefix}, ${NAME%suffix}
+            arguments.append(self._read_argument(_WORD, depth))
+        return arguments
+
+    def _read_argument(self, pattern: re.Pattern[str], depth: int) -> Expansion:
+        if self._is_at("${"):
+            self.position += len("${")
+            return self.read_expression(depth + 1)
+        text = self._read(pattern, "unable to parse substitution within function")
+        has_escapes = pattern in (_SEARCHED, _REPLACEMENT)
+        return Expansion(_ESCAPE.sub(r"\1\2", text) if has_escapes else text)
+
+    def _read(self, pattern: re.Pattern[str], error: str = "bad substitution") -> str:
+        if not (match := pattern.match(self._text, self.position)):
+            raise InvalidSubstitution(error)
+        self.position = match.end()
+        return match[0]
+
+    def _is_at(self, text: str) -> bool:
+        return self._text.startswith(text, self.position)
 
 
-def _apply(operator: str, value: str, arguments: Sequence[str]) -> str:
-    if operator.startswith("#"):
-        return _trim_start(value, arguments[0], longest=operator == "##")
-    if operator.startswith("%"):
-        return _trim_start(value[::-1], arguments[0][::-1], longest=operator == "%%")[::-1]
-    if operator.startswith("/"):
-        return _replace(operator, value, *arguments)
-    if operator == ":":
-        return _cut(value, arguments)
-    return _CONVERSIONS.get(operator, str)(value)
-
-
-_CONVERSIONS: Mapping[str, Callable[[str], str]] = {
-    "length": lambda value: str(len(value.encode())),
-    ",": lambda value: value[:1].lower() + value[1:],
-    "^": lambda value: value[:1].upper() + value[1:],
-    ",,": str.lower,
-    "^^": str.upper,
-}
-
-
-def _trim_start(value: str, glob: str, *, longest: bool) -> str:
-    lengths = range(len(value), 0, -1) if longest else range(1, len(value) + 1)
-    return value[next((size for size in lengths if matches_glob(value[:size], glob)), 0) :]
-
-
-def _replace(operator: str, value: str, old: str, new: str | None = None) -> str:
-    if operator in ("/", "//"):
-        return value.replace(old, new or "", 1 if operator == "/" else -1)
-    if new is not None and operator == "/#" and value.startswith(old):
-        return new + value.removeprefix(old)
-    if new is not None and operator == "/%" and value.endswith(old):
-        return value.removesuffix(old) + new
-    return value
-
-
-def _cut(value: str, arguments: Sequence[str]) -> str:
-    """Return the bytes at an offset, optionally with a length. Negative ones count from the end."""
-    if not all(map(_INTEGER.fullmatch, arguments)):
-        return value
-    offset, *length = map(int, arguments)
-    return value.encode()[offset:][: length[0] if length else None].decode(errors="replace")
+def _join(pieces: Sequence[Expansion]) -> Expansion:
+    return Expansion(
+        "".join(piece.text for piece in pieces),
+        frozenset(placeholder for piece in pieces for placeholder in piece.placeholders),
+        frozenset(name for piece in pieces for name in piece.unset),
+    )
