@@ -1,6 +1,9 @@
-"""Say for each field of a Flux or Argo CD object how Foretell treats it.
+"""Classify each field of a Flux or Argo CD object as implemented, irrelevant or unsupported.
 
-See docs/adr/0028-read-fields-by-an-allow-list.md.
+Foretell reimplements these controllers, so a field that it silently ignored could hide a change.
+Tests compare each list with the real CRD (ADR 28). An example:
+
+    AllowList("path prune", irrelevant="interval timeout", sourceRef=AllowList("kind name"))
 """
 
 from collections.abc import Iterator
@@ -9,11 +12,13 @@ from foretell.kubernetes.sources.fields import Fields
 
 
 class AllowList:
-    """The fields of one map in a CRD. Each text has field names, separated by spaces.
+    """The fields of one map in a CRD. Each string holds field names, separated by spaces.
 
-    `implemented` fields are read, or are passed whole to the tool that reads them. `irrelevant`
-    ones can't change what is deployed. `unsupported` ones make the result unknown if they're set.
-    `nested` has the list for each field that is a map, or a list of maps, with fields of its own.
+    Args:
+        implemented: Fields that Foretell reads, or passes whole to the tool that reads them.
+        irrelevant: Fields that can't change what is deployed.
+        unsupported: Fields that make the result Unknown if they're set.
+        **nested: The allow-list of each field that is itself a map or a list of maps.
     """
 
     def __init__(
@@ -40,7 +45,7 @@ class AllowList:
         undeclared = [
             f"{fields.prefix}{key}"
             for key in fields.value
-            if key in fields and key not in self.names
+            if key in fields and key not in self.names  # `in fields` is false for a null
         ]
         for key, allow_list in self.nested.items():
             for child in _list_children(fields, key):

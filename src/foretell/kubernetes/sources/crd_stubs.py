@@ -1,6 +1,7 @@
-"""Leave out the schemas of CRDs, for the steps that don't read them.
+"""Shrink a CRD to a *stub*, which has a digest in place of each schema.
 
-They're most of the bytes of a large render, and a step in the sandbox gets a copy of its input.
+Schemas are most of the bytes of a large render, and a function that runs in the sandbox process
+gets a copy of its arguments. So functions that don't read schemas get stubs.
 """
 
 from dataclasses import replace
@@ -18,19 +19,21 @@ T = TypeVar("T", YamlDocument, RenderedObject)
 _MIN_CHARACTERS = 10_000
 
 
-def make_crd_stub(item: T) -> T:
+def make_crd_stub(manifest: T) -> T:
     """Return a large CRD with a digest in place of each schema, and any other object as it is.
 
     Two CRD stubs are equal only if their objects are.
     """
-    if not item.value or len(item.text) < _MIN_CHARACTERS:
-        return item
-    value = dict(item.value)
+    if not manifest.value or len(manifest.text) < _MIN_CHARACTERS:
+        return manifest
+
+    value = dict(manifest.value)
     spec = get_map(value, "spec")
     if read_group_kind(value) != CRD or not isinstance(spec.get("versions"), list):
-        return item
+        return manifest
+
     value["spec"] = {**spec, "versions": list(map(_replace_schema, spec["versions"]))}
-    return replace(item, text=dump(value), value=value)
+    return replace(manifest, text=dump(value), value=value)
 
 
 def _replace_schema(version: Any) -> Any:

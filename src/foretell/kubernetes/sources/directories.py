@@ -1,4 +1,12 @@
-"""Find the manifests in a directory."""
+"""Read the files of a checkout for a render, and find the manifests in a directory.
+
+The files come from an unreviewed pull request. `RepositoryReader` therefore refuses paths and
+links that leave the checkout, and limits how much is read.
+
+It also records each path that it looks up as an *input* of the render. A plan skips a render whose
+inputs are unchanged (ADR 23), so a file that is read in another way can cause a false "No changes".
+Call `resolve` on a directory before you list it yourself.
+"""
 
 import os
 import posixpath
@@ -30,43 +38,25 @@ _KUSTOMIZE_ANNOTATIONS = ("config.kubernetes.io/", "config.k8s.io/")
 
 @dataclass(slots=True)
 class RepositoryReader:
-    """Reads a repository's files, and limits their number and total size.
+    """Reads one checkout, and collects the reasons why the render is incomplete in `problems`.
 
-    `root` must be a resolved path, without symbolic links. If `reads` is for that root, it gets
-    each path that the result depends on. Resolve a directory before you look into it in any other
-    way. With `artifact`, it reads as Flux does, and sees only the files that Flux sees.
+    Attributes:
+        root: The top of the checkout, as a path without symbolic links.
+        usage: The `bytes` and `files` read so far. Readers for remote bases share this counter.
+        reads: The record of the inputs, or None to record nothing.
+        artifact: The files that are visible to Flux, if Flux deploys them. Others can't be read.
+        needs_kustomize: Set by `list_resources` if it finds an object that kustomize may change.
+            Flux runs kustomize even on plain manifests, and a plan skips that only if it's safe.
     """
 
     root: Path
     problems: list[RenderProblem] = field(default_factory=list)
     usage: Counter[str] = field(default_factory=Counter)
-    """The `bytes` and `files` read so far. Readers for remote bases share this counter."""
     reads: Reads | None = None
     artifact: ArtifactFiles | None = None
     needs_kustomize: bool = field(default=False, init=False)
-    """Whether Flux's kustomize may change the objects of a file that `list_resources` has found."""
     _real_paths: dict[str, Path] = field(default_factory=dict, init=False)
-    _resolved: set[str] = field(default_factory=set, init=False)
-
-    def record_problem(self, problem: RenderProblem, source: Path) -> None:
-        """Record why some objects are missing. `source` is the path that they come from."""
-        self.problems.append(replace(problem, scope=ProblemScope.BUILD))
-        self.record_possible_inputs(source)
-
-    def record_submodule(self, directory: Path) -> None:
-        """Record a problem for an empty directory, which a checkout has in place of a submodule."""
-        message = f"{self.relative_path(directory)} is empty: submodules aren't read"
-        self.record_problem(RenderProblem(message, Reason.MISSING_SOURCE), directory)
-
-    def record_exclusion(self, path: Path) -> None:
-        """Record that the deployer's settings leave a file or a directory out on purpose."""
-        if self.reads and self.reads.root == self.root:
-            self.reads.excluded.add(self.relative_path(path))
-
-    def record_possible_inputs(self, path: Path) -> None:
-        """Record what a tool that Foretell doesn't run may read, if it starts at `path`."""
-        if self.reads and self.reads.root == self.root:
-            self.reads.add_possible_inputs(self.relative_path(path))
+    _validated_names: set[str] = field(default_factory=set, init=False)
 
     def relative_path(self, path: Path) -> str:
         """Return the path from the top of the repository."""
@@ -74,11 +64,14 @@ class RepositoryReader:
         return str(path)[len(str(self.root)) :].lstrip("/") or "."
 
     def find(self, name: str) -> Path:
-        """Return the real path, which may not exist. Raises AgentRejected if it's outside."""
+        """Return the real path for a name relative to `root`. The path doesn't have to exist.
+
+        Raises AgentRejected if it's outside the checkout.
+        """
         if (path := self._real_paths.get(name)) is None:
-            if self.reads and self.reads.root == self.root:
-                # Whatever the caller finds in a directory, it reads next. So that is recorded too.
-                self.reads.searched.add(self.reads.add(name) or "")
+            if reads := self._get_reads():
+                # The caller may list a directory next, so a file that is added there matters too.
+                reads.searched.add(reads.add(name) or "")
             path = join_without_links(self.root, name) or safe_join(self.root, name)
             self._real_paths[name] = self._real_paths[self.relative_path(path)] = path
         return path
@@ -87,8 +80,9 @@ class RepositoryReader:
         """Return the real path. Raises AgentRejected if it's missing or outside the repository."""
         name = self._join(directory, relative)
         path = self.find(name)
-        if name in self._resolved:
+        if name in self._validated_names:
             return path
+
         if not path.exists():
             self.reject_submodule(path)
             raise self._describe_missing_path(self.relative_path(path))
@@ -97,7 +91,7 @@ class RepositoryReader:
                 f"{posixpath.normpath(name)} isn't in Flux's artifact: it's a link, or excluded by "
                 "an ignore rule or by sparseCheckout"
             )
-        self._resolved.update((name, self.relative_path(path)))
+        self._validated_names.update((name, self.relative_path(path)))
         return path
 
     def _describe_missing_path(self, name: str) -> MissingPath:
@@ -109,16 +103,16 @@ class RepositoryReader:
         return error
 
     def reject_submodule(self, missing: Path) -> None:
-        """Raise NotRenderable if a path is in a submodule that the deployer checks out."""
+        """Raise NotRenderable if a missing path is in a submodule, where it may really exist."""
         directory = next(parent for parent in missing.parents if parent.exists())
-        has_submodules = self.artifact is None or self.artifact.settings.has_submodules
-        if has_submodules and directory != self.root and is_empty_directory(directory):
+        if self._deploys_submodules and directory != self.root and is_empty_directory(directory):
             message = f"{self.relative_path(missing)} is in a submodule: submodules aren't read"
             raise NotRenderable(message, Reason.MISSING_SOURCE)
 
     def exists(self, directory: Path, relative: str) -> bool:
         """Return whether `resolve` finds a path. Raises AgentRejected if it's outside."""
-        path = self.find(name := self._join(directory, relative))
+        name = self._join(directory, relative)
+        path = self.find(name)
         return path.exists() and self._is_in_artifact(name, path)
 
     def _join(self, directory: Path, relative: str) -> str:
@@ -128,7 +122,8 @@ class RepositoryReader:
         if self.artifact is None:
             return True
         real_name = self.relative_path(path)
-        return real_name == posixpath.normpath(name) and self.artifact.has(real_name)
+        follows_link = real_name != posixpath.normpath(name)
+        return not follows_link and self.artifact.has(real_name)
 
     def find_kustomization(self, directory: Path) -> Path | None:
         """Return the kustomization file of a directory. Raises AgentRejected if it has several."""
@@ -165,51 +160,93 @@ class RepositoryReader:
                 "plan a smaller directory"
             )
 
-    def list_resources(
-        self, base: Path, directory: Directory, subdirectory: Path = Path()
-    ) -> Iterator[Path]:
-        """Yield the files with manifests and the directories with a kustomization.
+    def skip_file(
+        self, problem: RenderProblem, path: Path, content: bytes, *, is_standalone: bool
+    ) -> None:
+        """Record why a file's objects are missing from the render.
 
-        `base` is the directory to search, and `directory` has the options, such as `exclude`.
-        Records a render problem for each empty directory, chart, link to a directory and Jsonnet
-        file, unless Flux reads it.
+        `is_standalone` means that no other file or patch affects these objects. The problem then
+        hides no change unless the pull request edits this file.
         """
+        scope = (
+            ProblemScope.FILE if is_standalone and not path.is_symlink() else ProblemScope.SOURCE
+        )
+        problem = replace(problem, file=self.relative_path(path), scope=scope)
+        self.problems.append(add_hidden_deployers(problem, content.decode(errors="replace")))
+        self.record_possible_inputs(path)
+
+    def record_problem(self, problem: RenderProblem, source: Path) -> None:
+        """Record why some objects are missing. `source` is the path that they come from."""
+        self.problems.append(replace(problem, scope=ProblemScope.BUILD))
+        self.record_possible_inputs(source)
+
+    def record_submodule(self, directory: Path) -> None:
+        """Record a problem for an empty directory, which a checkout has in place of a submodule."""
+        message = f"{self.relative_path(directory)} is empty: submodules aren't read"
+        self.record_problem(RenderProblem(message, Reason.MISSING_SOURCE), directory)
+
+    def record_exclusion(self, path: Path) -> None:
+        """Record that a setting, such as `exclude`, leaves a path out on purpose."""
+        if reads := self._get_reads():
+            reads.excluded.add(self.relative_path(path))
+
+    def record_possible_inputs(self, path: Path) -> None:
+        """Record all files below `path` as inputs, and those that they refer to as `../…`."""
+        if reads := self._get_reads():
+            reads.add_possible_inputs(self.relative_path(path))
+
+    def _get_reads(self) -> Reads | None:
+        """Return `reads`, unless this reader is a copy for another checkout: a remote base."""
+        return self.reads if self.reads and self.reads.root == self.root else None
+
+    @property
+    def _deploys_submodules(self) -> bool:
+        """Whether the real deployment has the files of submodules. In Flux, that is optional."""
+        return self.artifact is None or self.artifact.settings.has_submodules
+
+    def list_resources(self, base: Path, directory: Directory) -> Iterator[Path]:
+        """Yield the manifest files and kustomization directories below `base`, recursively.
+
+        `directory` has the options, such as `exclude`. For Flux, this mirrors `scanManifests` in
+        kustomize_generator.go (fluxcd/pkg/kustomize 1.35.7).
+        """
+        return self._search(base, Path(), directory)
+
+    def _search(self, base: Path, subdirectory: Path, directory: Directory) -> Iterator[Path]:
+        is_flux = self.artifact is not None
         paths = sorted((base / subdirectory).iterdir())
-        if not paths and (self.artifact is None or self.artifact.settings.has_submodules):
+        if not paths and self._deploys_submodules:
             self.record_submodule(base / subdirectory)
+
         for path in paths:
             name = subdirectory / path.name
             if path.name == ".git" or _matches_any(name, directory.exclude):
                 self.record_exclusion(path)
                 continue
-            if path.is_symlink() and self.artifact:
-                continue
             if path.is_symlink():
-                self.resolve(path.parent, path.name)
-            if path.is_dir():
-                yield from self._list_subdirectory(base, directory, name)
-            elif (
-                self._is_applied_by_flux(path)
-                if self.artifact
-                else self._has_manifests(path, directory)
-            ):
+                if is_flux:  # Flux's artifact has no links
+                    continue
+                self.resolve(path.parent, path.name)  # raises if it's broken or leads outside
+
+            if not path.is_dir():
+                has_objects = (
+                    self._scan_flux_file(path) if is_flux else self._scan_file(path, directory)
+                )
+                if has_objects:
+                    yield path
+            elif self.find_kustomization(path):
                 yield path
+            elif not is_flux and (path.is_symlink() or is_chart(path)):
+                reason = f"{self.relative_path(path)} is a chart or a link: plan it separately"
+                self.record_problem(RenderProblem(reason), path)
+            else:
+                yield from self._search(base, name, directory)
 
-    def _list_subdirectory(self, base: Path, directory: Directory, name: Path) -> Iterator[Path]:
-        path = base / name
-        if self.find_kustomization(path):
-            yield path
-        elif not self.artifact and (path.is_symlink() or is_chart(path)):
-            reason = f"{self.relative_path(path)} is a chart or a link: plan it separately"
-            self.record_problem(RenderProblem(reason), path)
-        else:
-            yield from self.list_resources(base, directory, name)
+    def _scan_file(self, path: Path, directory: Directory) -> bool:
+        """Return whether a file has objects for `kubectl apply`.
 
-    def _has_manifests(self, path: Path, directory: Directory) -> bool:
-        """Return whether the file has Kubernetes objects to deploy.
-
-        Records a render problem for Jsonnet and for an unreadable file, because kubectl applies the
-        others.
+        A file that is unreadable or needs another renderer is recorded as a problem. It doesn't
+        raise an error, because kubectl still applies the other files.
         """
         file_format = find_file_format(path.name)
         if file_format and path.suffix == file_format.suffix:
@@ -218,6 +255,7 @@ class RepositoryReader:
             )
         if not path.name.endswith((".yaml", ".yml", ".json")):
             return False
+
         content = replace(self, reads=None).read(path)  # it's an input only if it has manifests
         name = self.relative_path(path)
         try:
@@ -228,41 +266,29 @@ class RepositoryReader:
             problem = RenderProblem.from_error(error)
         except InvalidRequest as error:
             problem = RenderProblem(error.message, is_error=True)
-        self.skip_file(
-            problem, path, content, is_standalone=not (problem.is_error or directory.overrides)
-        )
+
+        is_standalone = not problem.is_error and not directory.overrides
+        self.skip_file(problem, path, content, is_standalone=is_standalone)
         return False
 
-    def skip_file(
-        self, problem: RenderProblem, path: Path, content: bytes, *, is_standalone: bool
-    ) -> None:
-        """Record the render problem of an unreadable file.
-
-        If it `is_standalone`, no other file affects it.
-        """
-        scope = (
-            ProblemScope.FILE if is_standalone and not path.is_symlink() else ProblemScope.SOURCE
-        )
-        problem = replace(problem, file=self.relative_path(path), scope=scope)
-        self.problems.append(add_hidden_deployers(problem, content.decode(errors="replace")))
-        self.record_possible_inputs(path)
-
-    def _is_applied_by_flux(self, path: Path) -> bool:
+    def _scan_flux_file(self, path: Path) -> bool:
         """Return whether Flux finds objects in the file. Records a problem if Flux refuses it."""
         if not path.name.endswith((".yaml", ".yml")):
             return False
         if not self.exists(path.parent, path.name):
             self.record_exclusion(path)
             return False
+
         content = self.read(path)
         try:
             documents = self._parse(path, content)
         except AmbiguousYaml as error:
             self.skip_file(RenderProblem.from_error(error), path, content, is_standalone=True)
             return False
+
         self.needs_kustomize |= any(map(may_change_in_kustomize, documents))
-        are_objects = list(map(_is_object, documents))
-        if are_objects and not any(are_objects):
+        has_objects = any(map(_is_object, documents))
+        if documents and not has_objects:  # for example, a Helm values file
             reason = (
                 f"failed to decode Kubernetes YAML from {self.relative_path(path)}: missing kind. "
                 "Add a kustomization.yaml without it, or list it in .sourceignore"
@@ -271,7 +297,7 @@ class RepositoryReader:
                 reason, is_error=True, lacks_objects=False, cause=FluxCheck.FILES
             )
             self.problems.append(problem)
-        return any(are_objects)
+        return has_objects
 
     def _parse(self, path: Path, content: bytes) -> list[LoadedDocument]:
         documents = load_plain_documents(content, source=self.relative_path(path))
@@ -284,7 +310,11 @@ def _is_object(document: LoadedDocument) -> bool:
 
 
 def may_change_in_kustomize(document: LoadedDocument) -> bool:
-    """Return False if kustomize surely prints the object as Foretell reads it."""
+    """Return whether `kustomize build` may change an object, even without any patches.
+
+    Kustomize parses some YAML differently (`no` is text), unpacks lists, converts annotation values
+    to text, and acts on its own annotations, such as `config.kubernetes.io/local-config`.
+    """
     annotations = get_map(document.value, "metadata", "annotations")
     return (
         not document.is_portable

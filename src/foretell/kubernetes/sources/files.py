@@ -1,6 +1,7 @@
-"""The files of one or two revisions of a repository, seen as one tree.
+"""List and read the files of a pull request's base and head revisions as one tree.
 
-Paths are relative to the top of the repository, which is "".
+Discovery searches this union, so it finds both the applications that the pull request adds and
+those that it deletes. Paths are relative to the top of the repository, which is "".
 """
 
 import os
@@ -41,10 +42,10 @@ class RevisionTree:
                     continue
                 if entry.is_dir(follow_symlinks=False):
                     yield from self._walk(path)
-                elif entry.is_file(follow_symlinks=False) or self._is_link_to_own_file(entry):
+                elif entry.is_file(follow_symlinks=False) or self._links_to_file_in_checkout(entry):
                     yield path
 
-    def _is_link_to_own_file(self, entry: os.DirEntry[str]) -> bool:
+    def _links_to_file_in_checkout(self, entry: os.DirEntry[str]) -> bool:
         return os.path.isfile(entry) and is_inside_any(Path(entry), [self.root])
 
     def read(self, path: str) -> bytes | None:
@@ -56,10 +57,13 @@ class RevisionTree:
 
 
 class RepositoryFiles:
-    """Everything that exists in any of the revisions."""
+    """The union of the revisions. `files` has their files, and `paths` also their directories."""
 
     def __init__(self, checkouts: Sequence[Path | RevisionTree]) -> None:
-        self.revisions = [RevisionTree(x) if isinstance(x, Path) else x for x in checkouts]
+        self.revisions = [
+            RevisionTree(checkout) if isinstance(checkout, Path) else checkout
+            for checkout in checkouts
+        ]
         self.files = frozenset[str]().union(*(revision.files for revision in self.revisions))
         self.paths = frozenset[str]().union(*(revision.paths for revision in self.revisions))
         self._children: dict[str, list[str]] = defaultdict(list)
@@ -77,7 +81,7 @@ class RepositoryFiles:
         for child in self.list_children(path):
             yield from self.list_files(child)
 
-    def list_revisions(self, path: str) -> frozenset[int]:
+    def list_revisions(self, path: str) -> frozenset[RevisionIndex]:
         """Return the positions of the revisions that have this file or directory."""
         return frozenset(i for i, revision in enumerate(self.revisions) if path in revision.paths)
 
@@ -87,24 +91,29 @@ class RepositoryFiles:
         return b"\n---\n".join(filter(None, versions)).decode(errors="replace")
 
     def has_changed(self, path: str) -> bool:
-        """Return whether the file, or a file in the directory, differs between the revisions."""
-        return any(
-            len({revision.read(file) for revision in self.revisions}) > 1
-            for file in self.list_files(path)
-        )
+        """Return whether the file, or a file in the directory, differs between the revisions.
+
+        Only the first `_MAX_BYTES` of each file are compared.
+        """
+        for file in self.list_files(path):
+            versions = {revision.read(file) for revision in self.revisions}
+            if len(versions) > 1:
+                return True
+        return False
 
     def expand(self, patterns: Iterable[str]) -> set[str]:
-        """Return the existing paths that patterns from Foretell's settings name."""
+        """Return the paths that match glob patterns from Foretell's own settings."""
         return {path for pattern in patterns for path in expand_pattern(pattern, self.paths)}
 
     def find(self, pattern: str) -> list[str]:
-        """Return the existing paths that a path from another tool's file may stand for.
+        """Return the paths that match a path or glob pattern from another tool's config.
 
-        `*` matches within one name. A pattern with `**` matches the directory in front of that.
+        `*` matches within one name. A pattern is cut off at `**`, so `apps/**/*.yaml` gives `apps`.
         """
         pattern = join(pattern.partition("**")[0])
         if "*" not in pattern:
             return [pattern] if pattern in self.paths else []
+
         paths = [""]
         for name in pattern.split("/"):
             children = (child for path in paths for child in self.list_children(path))
@@ -114,12 +123,12 @@ class RepositoryFiles:
 
 @lru_cache(maxsize=1)
 def open_checkouts(base: Path, head: Path) -> RepositoryFiles:
-    """Return the files of two checkouts that never change, once for all steps of a plan."""
+    """Return the files of two checkouts. The result is cached, so they must not change."""
     return RepositoryFiles([base, head])
 
 
 def is_within(path: str, directories: Container[str]) -> bool:
-    """Return whether a path is one of `directories`, or in one. The root contains nothing."""
+    """Return whether a path is one of `directories`, or below one other than the root ("")."""
     return path in directories or any(
         parent in directories for parent in list_parents(path) if parent
     )

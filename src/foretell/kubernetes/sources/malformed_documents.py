@@ -1,4 +1,10 @@
-"""Set aside the documents that deployers may read differently, so that the others can be shown."""
+"""Remove the ambiguous documents from a YAML stream, so that the others can still be compared.
+
+kubectl, Helm and kustomize disagree about some YAML, so a plan could show other objects than the
+cluster gets. Foretell refuses such *malformed* YAML with AmbiguousYaml (ADR 38). But one malformed
+ConfigMap shouldn't hide the rest of a chart. So it's replaced with a `RenderProblem`, whose
+fingerprint shows whether the pull request changes that document.
+"""
 
 import re
 from collections.abc import Sequence
@@ -20,9 +26,12 @@ _MAX_MALFORMED_DOCUMENTS = 20
 
 @dataclass(frozen=True, slots=True)
 class SplitStream:
-    """`text` has the plain documents, on their own lines. Each other one has a render problem.
+    """A YAML stream without its malformed documents.
 
-    `values` are the other documents as Foretell reads them, so that their secrets can be masked.
+    Attributes:
+        text: The stream, with blank lines in place of those documents to keep the line numbers.
+        problems: One for each removed document.
+        values: One possible reading of the removed documents, so that their secrets can be masked.
     """
 
     text: str = field(repr=False)
@@ -33,27 +42,34 @@ class SplitStream:
 def split_off_malformed_documents(
     text: str, source: str, options: Sequence[object] = ()
 ) -> SplitStream:
-    """Return a YAML stream without the documents that aren't plain.
+    """Replace each malformed document of a stream with a problem.
 
-    `options` are the settings that decide whether and where a document is deployed.
-    Raises AmbiguousYaml if there are many, or if they can't be told apart from the others.
+    Args:
+        source: The name of the stream in messages.
+        options: The settings that decide whether a document is deployed, such as skipping hooks.
+            They're in the fingerprint, because changing them affects an unchanged document.
+
+    Raises:
+        AmbiguousYaml: Too many documents are malformed, or one can't be parsed by itself.
     """
-    parts: list[str] = []
+    kept: list[str] = []
     problems: list[RenderProblem] = []
     values: list[dict[str, Any]] = []
-    line_count = 0
+    lines_before = 0
+
     for document in _DOCUMENT_START.split(text):
         try:
-            _check_document(document, source, line_count)
-            parts.append(document)
+            _check_document(document, source, lines_before)
+            kept.append(document)
         except AmbiguousYaml as error:
             if len(problems) == _MAX_MALFORMED_DOCUMENTS:
                 raise
             try:
-                loaded = [item.value for item in load_documents(document, source=source)]
+                loaded = [parsed.value for parsed in load_documents(document, source=source)]
             except InvalidRequest:
                 raise error from None
             values += (value for value in loaded if isinstance(value, dict))
+
             problem = RenderProblem(
                 error.message,
                 Reason.MALFORMED_YAML,
@@ -61,15 +77,16 @@ def split_off_malformed_documents(
                 fingerprint=digest("document", document, options),
             )
             problems.append(add_hidden_deployers(problem, document))
-            parts.append("\n" * document.count("\n"))
-        line_count += document.count("\n")
-    return SplitStream("".join(parts), tuple(problems), tuple(values))
+            kept.append("\n" * document.count("\n"))
+        lines_before += document.count("\n")
+    return SplitStream("".join(kept), tuple(problems), tuple(values))
 
 
 def add_hidden_deployers(problem: RenderProblem, text: str) -> RenderProblem:
-    """Return `problem` plus the Flux and Argo CD objects that a malformed text seems to have.
+    """Attach the Flux and Argo CD objects that a malformed text seems to contain to its problem.
 
-    What these deploy can change although the text doesn't.
+    The directory of an unreadable Application can change while its text stays the same. So such a
+    problem is no longer limited to that text.
     """
     deployers = []
     with suppress(InvalidRequest):
@@ -77,18 +94,18 @@ def add_hidden_deployers(problem: RenderProblem, text: str) -> RenderProblem:
             value = document.value
             if isinstance(value, dict) and _DEPLOYER_API.search(str(value.get("apiVersion"))):
                 deployers.append(value)
-    return (
-        replace(problem, cause=UnreadableDeployers(tuple(deployers)), scope=ProblemScope.SOURCE)
-        if deployers
-        else problem
-    )
+
+    if not deployers:
+        return problem
+    return replace(problem, cause=UnreadableDeployers(tuple(deployers)), scope=ProblemScope.SOURCE)
 
 
-def _check_document(document: str, source: str, line_count: int) -> None:
-    """Raise AmbiguousYaml with the line in the whole stream. Other errors are reported later."""
+def _check_document(document: str, source: str, lines_before: int) -> None:
+    """Raise AmbiguousYaml if a document is malformed. Other errors are reported later."""
     with suppress(InvalidRequest):
         try:
             parse_objects(document, source)
         except AmbiguousYaml:
-            parse_objects("\n" * line_count + document, source)
+            # Fail again with padding, so that the error has the line number in the whole stream.
+            parse_objects("\n" * lines_before + document, source)
             raise

@@ -1,4 +1,8 @@
-"""The documents and objects of a render."""
+"""The output of rendering a source: a directory, chart or file.
+
+A renderer returns a `RenderResult` with `YamlDocument`s. `reading.py` then turns these into one
+`RenderedObject` for each Kubernetes object.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -17,11 +21,14 @@ from foretell.text.yaml import dump
 
 @dataclass(frozen=True, slots=True)
 class YamlDocument:
-    """The text of one or more YAML documents. `file` is their source file, or "" if unknown.
+    """The text of one or more YAML documents.
 
-    `is_in_crds` means that they come from `crds/` of a chart that Helm itself installs. `value`
-    is set if `text` is the canonical YAML of one object, which then isn't parsed again. `cluster`
-    is set if the source itself says where the objects go.
+    Attributes:
+        file: The repository path that they come from, or "" if it's unknown or remote.
+        is_in_crds: They come from `crds/` of a chart that Helm itself installs.
+        value: The parsed object, if `text` is the canonical YAML of exactly one. It saves a parse.
+        cluster: The cluster that they go to, if the source itself specifies one.
+        skips_post_renderers: Helm doesn't pass them to post-renderers, as with files in `crds/`.
     """
 
     text: str = field(repr=False)
@@ -39,12 +46,18 @@ class YamlDocument:
 
 @dataclass(frozen=True, slots=True)
 class RenderResult:
-    """The objects rendered from one directory, Helm release or ApplicationSet.
+    """The output of one directory, Helm release or ApplicationSet.
 
-    Charts may be rendered twice to detect random values, such as generated passwords. If the two
-    renders differ, `second_render` has the objects of the second one. `values` are the charts'
-    Helm values. `generators` has the names of Kustomize's ConfigMap and Secret generators.
-    `variants` are other objects that the source can deploy. Only rules get them.
+    Attributes:
+        second_render: The output of rendering the same input again, if it differs. This reveals
+            random values, such as generated passwords.
+        problems: The reasons why `documents` is incomplete.
+        values: The Helm values of the charts, so that secrets in them can be masked.
+        generators: The names of Kustomize's ConfigMap and Secret generators.
+        name_affixes: The prefixes and suffixes that kustomize may have added to names.
+        remotes: The versions of the charts, repositories and files that were fetched.
+        variants: Other objects that the source can deploy, for example on a Helm install instead
+            of an upgrade. Policy rules check them, but the diff omits them.
     """
 
     documents: tuple[YamlDocument, ...] = ()
@@ -63,9 +76,14 @@ class RenderResult:
 class RenderedObject:
     """A Kubernetes object.
 
-    `deployers` is the chain of Flux and Argo CD objects that deploy it, such as
-    `("", "Kustomization/flux-system/apps", "HelmRelease/shop/web")`. The first entry, "", stands
-    for the path in the agent's config.
+    Attributes:
+        text: The canonical YAML of `value`, which is faster to compare.
+        value: The parsed object. Never change it in place, as `text` would no longer match.
+        deployers: The chain of Flux and Argo CD objects that deploy it, such as
+            `("", "Kustomization/flux-system/apps", "HelmRelease/shop/web")`. The first entry, "",
+            stands for the path in the agent's config.
+        name_affixes: The prefixes and suffixes that kustomize may have added to the name.
+        placeholders: The texts in it that stand for unreadable or secret values.
     """
 
     group: str
@@ -74,14 +92,12 @@ class RenderedObject:
     name: str
     text: str = field(repr=False)
     value: KubeObject = field(repr=False, compare=False)
-    """Never change it in place. `text` is its canonical YAML, which is faster to compare."""
     file: str = ""
     is_hook: bool = False
     is_in_crds: bool = False
     cluster: str = ""
     deployers: tuple[str, ...] = ()
     name_affixes: tuple[str, ...] = ()
-    """The prefixes and suffixes that kustomize may have added to the name."""
     placeholders: tuple[Placeholder, ...] = ()
 
     @property
@@ -101,7 +117,7 @@ class RenderedObject:
 
     @property
     def fields(self) -> Fields:
-        """Return the value. Field errors show only the field's path, without the object's title."""
+        """Return typed access to `value`. Its errors name the field, but not the object."""
         return Fields(self.value)
 
 

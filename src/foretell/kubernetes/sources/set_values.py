@@ -1,6 +1,6 @@
-"""Apply assignments in the syntax of `helm --set`.
+"""Apply assignments in the syntax of `helm --set`, where a backslash escapes any character.
 
-Source: Helm's docs, "The Format and Limitations of --set", and its package `strvals`.
+Mirrors pkg/strvals/parser.go (Helm 3.19.0).
 """
 
 import re
@@ -11,7 +11,8 @@ from foretell.errors import AgentRejected
 
 _MAX_SKIPPED_ITEMS = 100
 """Helm allows more, but then a short text could fill the memory with nulls."""
-_MAX_DEPTH = 30
+_MAX_DEPTH = 30  # `MaxNestedNameLevel` in Helm
+
 _KEY = re.compile(r"(?>\\.|[^\\=\[,.])*+", re.DOTALL)
 _INDEX = re.compile(r"\[([0-9]{1,9})\]")
 _SCALAR = re.compile(r"(?>\\.?|[^\\,])*+", re.DOTALL)
@@ -24,9 +25,14 @@ _KEYWORDS = {"true": True, "false": False, "null": None}
 def set_values(
     values: dict[str, Any], assignments: str, source: str, *, force_string: bool = False
 ) -> None:
-    """Edit `values` in place, as `helm --set` or `--set-string` does with `a.b[0]=x,c={y,z}`.
+    """Edit `values` in place, as `helm --set` does, or `--set-string` with `force_string`.
 
-    Raises AgentRejected with `source`. The message has no part of `assignments`.
+    Raises AgentRejected. Its message names `source`, and never quotes the possibly secret text.
+
+    >>> values = {}
+    >>> set_values(values, "ports[0].port=80,hosts={a,b}", "parameters")
+    >>> values
+    {'ports': [{'port': 80}], 'hosts': ['a', 'b']}
     """
     try:
         for path, text in _parse_assignments(assignments):
@@ -61,6 +67,7 @@ def _parse_path(text: str, position: int) -> tuple[list[str | int], int]:
         while index := _INDEX.match(text, position):
             path.append(int(index[1]))
             position = index.end()
+
         if text.startswith("=", position):
             return path, position + 1
         if not text.startswith(".", position):
@@ -74,13 +81,18 @@ def _parse_value(text: str, position: int) -> tuple[str | list[str], int]:
     if not text.startswith("{", position):
         scalar = _SCALAR.match(text, position)
         assert scalar, "it matches empty text"
-        return _unescape(scalar[0]), scalar.end() + 1
-    items, position = [], position + 1
+        return _unescape(scalar[0]), scalar.end() + len(",")
+
+    items = []
+    position += len("{")
     while item := _LIST_ITEM.match(text, position):
-        items.append(_unescape(item[1]))
+        value, delimiter = item.groups()
+        items.append(_unescape(value))
         position = item.end()
-        if item[2] == "}":
-            return items, position + text.startswith(",", position)
+        if delimiter == "}":
+            if text.startswith(",", position):
+                position += 1
+            return items, position
     raise ValueError("a list must end with }")
 
 
@@ -88,11 +100,13 @@ def _unescape(text: str) -> str:
     return _ESCAPE.sub(r"\1", text)
 
 
-def _convert(text: str) -> Any:
+def _convert(text: str) -> str | int | bool | None:
+    """Mirrors `typedVal`: `007` and `1.5` stay text. Unlike in Helm, so do 19-digit integers."""
     return int(text) if _INTEGER.fullmatch(text) else _KEYWORDS.get(text.lower(), text)
 
 
 def _set_value(parent: Any, path: list[str | int], value: Any) -> None:
+    """Set a nested value. Create missing maps and lists, and pad a short list with nulls."""
     key, *below = path
     match key, parent:
         case str(), dict():
@@ -103,9 +117,10 @@ def _set_value(parent: Any, path: list[str | int], value: Any) -> None:
             raise ValueError(f"an index skips more than {_MAX_SKIPPED_ITEMS} items")
         case _:
             raise ValueError("a path leads through a value of another type")
-    if below and parent[key] is None:
-        parent[key] = {} if isinstance(below[0], str) else []
-    if below:
-        _set_value(parent[key], below, value)
-    else:
+
+    if not below:
         parent[key] = value
+        return
+    if parent[key] is None:
+        parent[key] = {} if isinstance(below[0], str) else []
+    _set_value(parent[key], below, value)

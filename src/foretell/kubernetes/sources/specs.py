@@ -1,4 +1,15 @@
-"""Describe what to render, with the same classes for Flux, Argo CD and Kustomize."""
+"""Describe what to render, with the same classes for Flux, Argo CD, Kustomize and helmfile.
+
+A *source* is a directory, chart or file that renders to objects. A *deployer* is the Flux
+Kustomization, HelmRelease or Argo CD Application that deploys them. Each deployer is translated
+to a `DeploySpec` with its sources. For example, a HelmRelease becomes roughly:
+
+    chart = RemoteChart("https://charts.example.com", "web", "1.2.3")
+    DeploySpec(sources=(Release(chart, name="web", namespace="shop"),), namespace="shop")
+
+All fields of a source are in the cache key of its render. Those that may contain credentials or
+secret values have `repr=False`.
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -10,7 +21,7 @@ from foretell.kubernetes.helm.config import ChartReference, OciChoice
 from foretell.kubernetes.sources.problems import RenderProblem
 
 PLACEHOLDER_PREFIX = "placeholder-"
-"""Starts each text that stands for a value which a plan can't know."""
+"""The start of a made-up value, which replaces one that isn't available to a plan."""
 
 
 class UndeclaredField(AgentRejected):
@@ -19,10 +30,13 @@ class UndeclaredField(AgentRejected):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Placeholder:
-    """Text that stands for a value which Foretell can't read, or must not show.
+    """Text, such as `${DOMAIN}`, in place of a value that Foretell can't read or must not show.
 
-    `source` is the title of the object with the value. `version` changes if the value may, and must
-    never be shown. `is_defined` means that the files prove that the value exists.
+    Attributes:
+        text: The text in the render. It's empty if nothing was inserted for the value.
+        source: The title of the object with the value, such as `Secret/shop/vars`.
+        version: A digest that changes whenever the value may have. Never show it.
+        is_defined: The files in git prove that the value exists.
     """
 
     text: str
@@ -33,7 +47,9 @@ class Placeholder:
 
 def find_placeholders(placeholders: Iterable[Placeholder], text: str) -> tuple[Placeholder, ...]:
     """Return the placeholders that occur in a text."""
-    return tuple(item for item in placeholders if item.text and item.text in text)
+    return tuple(
+        placeholder for placeholder in placeholders if placeholder.text and placeholder.text in text
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,17 +84,22 @@ class RemoteChart:
     @classmethod
     def from_reference(cls, reference: ChartReference) -> Self:
         """Return the chart without the credentials of its URL."""
-        url, name = str(reference.url), reference.chart
-        if not name:
+        url = str(reference.url)
+        name = reference.chart
+        if not name:  # an OCI URL ends with the chart's name
             url, _, name = url.rpartition("/")
         return cls(url, name, reference.version)
 
 
 @dataclass(frozen=True, slots=True)
 class GitPath:
-    """A path in a git repository. Without `url`, it's in the planned repository.
+    """A path in a git repository, or in an OCI artifact that is used in place of one.
 
-    It has an `artifact` if Flux reads it. With `archive`, the files come from a registry instead.
+    Attributes:
+        url: The repository, or "" for the one being planned.
+        revision: A branch, tag or commit, or "" for the default.
+        artifact: The settings that filter the files, if Flux reads them.
+        archive: The OCI artifact with the files, if they don't come from git.
     """
 
     path: str
@@ -89,7 +110,7 @@ class GitPath:
 
 
 class SourceSpec(Protocol):
-    """What one renderer turns into objects. It's a frozen dataclass, with all its settings."""
+    """A source with all its settings. Each type is a frozen dataclass, and has one renderer."""
 
     @property
     def location(self) -> GitPath | RemoteChart:
@@ -114,13 +135,22 @@ class EncryptedValues:
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """A Helm release. `values` are files and maps: later ones override earlier ones.
+    """A Helm release.
 
-    `assignments` then edit the merged values. `default_values` are files that replace the chart's
-    own values, in the chart's repository or else in the packed chart.
-
-    `post_renderers` has the Kustomize `patches` and `images` to apply to helm's output.
-    `capabilities` has `kubeVersion` and `apiVersions`.
+    Attributes:
+        values: Values files and inline values. Later ones override earlier ones.
+        assignments: `--set` arguments, which are applied after `values` are merged.
+        default_values: Files that replace the chart's own `values.yaml`. The paths are in the
+            chart's git repository, or else in the packed chart.
+        post_renderers: Kustomize `patches` and `images` to apply to Helm's output.
+        goes_through_kustomize: Kustomize reads the output, so a repeated YAML key is ambiguous.
+        is_marked_for_kustomize: Add the annotation by which kustomize recognizes Helm's output.
+        capabilities: The `kubeVersion` and `apiVersions` for the chart's `.Capabilities`.
+        deployer_rules: How the objects are applied, for example by Helm or by `kubectl apply`.
+        is_install: Render an install instead of an upgrade. A deployer that only uses
+            `helm template`, such as Argo CD, always renders an install.
+        has_variants: Render both the install and the upgrade, so that policy rules check both.
+        is_installed_by_ci: No deployer or helmfile defines it, so CI may pass more values.
     """
 
     chart: GitPath | RemoteChart
@@ -140,16 +170,12 @@ class Release:
     post_renders_hooks: bool = True
     goes_through_kustomize: bool = False
     is_marked_for_kustomize: bool = False
-    """Whether its objects get the annotation by which kustomize recognizes Helm's output."""
     capabilities: Mapping[str, Any] = field(default_factory=dict)
     deployer_rules: DeployerRules = APPLY
     is_install: bool = False
-    """Whether a deployer that runs Helm installs it. Other deployers always render an install."""
     has_variants: bool = False
-    """Whether it's also rendered the other way, as an install or an upgrade, for the rules."""
     pulls_dependencies: bool = True
     is_installed_by_ci: bool = False
-    """True if no Flux, Argo CD or helmfile definition deploys it, so CI may pass more values."""
 
     @property
     def location(self) -> GitPath | RemoteChart:
@@ -158,7 +184,9 @@ class Release:
     @property
     def values_files(self) -> list[GitPath]:
         """The files among its `values`."""
-        layers = (item.file if isinstance(item, EncryptedValues) else item for item in self.values)
+        layers = (
+            layer.file if isinstance(layer, EncryptedValues) else layer for layer in self.values
+        )
         return [layer for layer in layers if isinstance(layer, GitPath)]
 
 
@@ -166,8 +194,11 @@ class Release:
 class Directory:
     """A directory to render: with kustomize if it has a kustomization, or else as plain manifests.
 
-    `overrides` are fields to set in the kustomization, and `capabilities` override those of its
-    charts. `exclude` has patterns for plain manifests.
+    Attributes:
+        overrides: Fields to set in the kustomization, such as `images` or `patches`.
+        needs_kustomization: Fail if there is no kustomization.
+        exclude: Glob patterns of plain manifests to leave out, relative to the directory.
+        capabilities: The `kubeVersion` and `apiVersions` that override those of its `helmCharts`.
     """
 
     location: GitPath
@@ -182,10 +213,13 @@ class Directory:
 class ArgoSource:
     """One source of an Argo CD Application. Its files decide which tool renders it.
 
-    `options` has its fields `helm`, `kustomize`, `directory` and `plugin`, and `prefix` their path
-    for messages. `refs` has the other sources by `$NAME`. `namespace` is that of the destination.
-    Argo CD renders it again if a commit changes one of `watched_paths`, where "" is every path.
-    `plugins` has the options that each plug-in is equivalent to.
+    Attributes:
+        options: Its fields `helm`, `kustomize`, `directory` and `plugin`.
+        prefix: The path of those fields in error messages, such as `spec.source.`.
+        namespace: The Application's `spec.destination.namespace`.
+        refs: The Application's other sources, by the `$NAME` that values files refer to.
+        watched_paths: Argo CD renders again if a commit changes one of these. "" is every path.
+        plugins: For each plug-in's name, the `options` that Foretell renders in its place.
     """
 
     location: GitPath | RemoteChart
@@ -203,9 +237,13 @@ class ArgoSource:
 
 @dataclass(frozen=True, slots=True)
 class ArgoCluster:
-    """A cluster that Argo CD deploys to. Without `server`, `name` is a Secret that can't be read.
+    """A cluster that Argo CD deploys to, as its cluster Secret or the inventory describes it.
 
-    Its Secret is in `namespace` of the cluster `host`. `host` is None if the inventory lists it.
+    Attributes:
+        server: The API server's URL. If the Secret is unreadable, this is "", and `name` names
+            the Secret.
+        namespace: The namespace of the Secret.
+        host: The cluster that contains the Secret, or None for an entry of the inventory.
     """
 
     name: str
@@ -241,11 +279,15 @@ class ResourceSet:
 
 @dataclass(frozen=True, slots=True)
 class Variables:
-    """Values for Flux's `${NAME}` variables.
+    """Values for `${NAME}`, from Flux's `postBuild` or from `substitute` in the agent's config.
 
-    Unless `is_complete`, any `${…}` without a value stays as it is. `placeholders` has those in
-    each value. A variable without a value may come from one of the `unreadable` objects, or from an
-    `optional` one that probably doesn't exist. The `hidden` variables become placeholders.
+    Attributes:
+        is_complete: Process every `${…}`, as Flux does. If false, those without a value remain.
+        placeholders: For a variable's name, the placeholders in its value.
+        unreadable: One for each `substituteFrom` object whose keys aren't all known. It may define
+            any variable that isn't in `values`.
+        optional: The same for optional objects that aren't in git, and so probably don't exist.
+        hidden: The variables that stay `${NAME}` even if they have a value.
     """
 
     values: Mapping[str, str] = field(repr=False)
@@ -258,12 +300,18 @@ class Variables:
 
 @dataclass(frozen=True, slots=True)
 class DeploySpec:
-    """The sources that one Flux or Argo CD object deploys, and their destination.
+    """The sources of one deployer, and the settings that apply to all their objects.
 
-    `namespace` is the default namespace. `cluster` is "" for the object's own cluster. `metadata`
-    has labels and annotations for all objects. `problems` are about fields of the object itself.
-    `placeholders` are those in the sources. If it `lacks_references`, an object that it names isn't
-    in git. If it `is_applied_by_flux`, Flux applies the objects itself, and not through Helm.
+    Attributes:
+        namespace: The namespace for objects that don't set one.
+        cluster: The cluster that the objects go to, or "" for the deployer's own.
+        metadata: Labels and annotations to add to every object.
+        problems: Problems with fields of the deployer itself.
+        placeholders: The placeholders in `sources`, for example in Helm values.
+        lacks_references: The deployer refers to a ConfigMap or Secret that isn't in git.
+        is_applied_by_flux: Flux applies the objects itself, and not through Helm.
+        decrypts: Flux decrypts objects with SOPS.
+        may_fail: The render may fail only in a plan, for example because of a placeholder.
     """
 
     sources: tuple[SourceSpec, ...]
@@ -278,4 +326,3 @@ class DeploySpec:
     is_applied_by_flux: bool = False
     decrypts: bool = False
     may_fail: bool = False
-    """Whether its render may fail only in a plan, for example because of a placeholder."""
