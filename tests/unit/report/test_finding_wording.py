@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
+from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
 from foretell.kubernetes.diff.identity import Identity, KubeObject
-from foretell.kubernetes.diff.releases import HELM, ChartVersion, ReleaseObjects, UnreadValue
+from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.validation.dry_run import (

@@ -11,7 +11,8 @@ from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
-from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects, split_crds_directory
+from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
+from foretell.kubernetes.diff.source_comments import split_crds_directory
 from foretell.model.change import format_object_title
 
 _CRD = "CustomResourceDefinition"

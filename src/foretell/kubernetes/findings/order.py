@@ -13,7 +13,8 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from foretell.kubernetes.diff.identity import CRD, GroupKind, KubeObject, read_crd_scopes
-from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, split_crds_directory
+from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.source_comments import split_crds_directory
 from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.links import (

@@ -10,7 +10,8 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from foretell.errors import InvalidRequest
-from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects, UnreadValue
+from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
+from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterObject, ComparedApplication, RawFinding
 from foretell.kubernetes.findings.pods import list_containers
 from foretell.kubernetes.findings.transition import Transition

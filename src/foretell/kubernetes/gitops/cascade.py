@@ -21,24 +21,20 @@ these fields of each deployer's `ReleaseObjects` (ADR 27), each with a reason fo
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
+from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.effects import (
     DeletedScope,
     DeployerChange,
     pair_deployers,
 )
-from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
+from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.changed_objects import (
     CascadeState,
     ChangedObjects,
     get_deployer_key,
     is_flux_source,
 )
-from foretell.kubernetes.gitops.pairs import (
-    DeployerKey,
-    Render,
-    SourcePairs,
-    list_objects,
-)
+from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePairs, list_objects
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import RemoteChart

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Self
 
-from foretell.kubernetes.diff.releases import ChartVersion, ReleaseObjects
+from foretell.kubernetes.diff.chart_versions import ChartVersion
+from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderedObject

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.diff.releases import ValuesFingerprint
+from foretell.kubernetes.diff.chart_versions import ValuesFingerprint
 from foretell.kubernetes.helm.apis import list_asked_apis
 from foretell.kubernetes.helm.archives import ChartReader
 from foretell.kubernetes.helm.fingerprint import (

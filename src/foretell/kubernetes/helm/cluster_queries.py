@@ -1,7 +1,7 @@
 """Find the `{{ … }}` actions that query the cluster with `lookup` or `.Capabilities`.
 
 A plan renders without a cluster, so the diff may not show the effect of a new query.
-`has_new_queries` in diff/releases.py compares the queries of two revisions to detect that.
+`has_new_queries` in diff/chart_versions.py detects that by comparing two revisions.
 """
 
 import re

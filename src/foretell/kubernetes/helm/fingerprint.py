@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from foretell.kubernetes.diff.releases import ValuesFingerprint
+from foretell.kubernetes.diff.chart_versions import ValuesFingerprint
 from foretell.kubernetes.helm.actions import remove_comments
 from foretell.kubernetes.helm.cluster_queries import find_queries, find_querying_helpers
 from foretell.kubernetes.helm.data_files import find_unused_data_files

@@ -19,7 +19,7 @@ from pathlib import Path
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.kubernetes.diff.releases import correct_source_comments, split_crds_directory
+from foretell.kubernetes.diff.source_comments import correct_source_comments, split_crds_directory
 from foretell.kubernetes.helm.apis import APIS_NOTE
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error, get_helm
 from foretell.kubernetes.helm.failures import TemplateFailure, read_failure

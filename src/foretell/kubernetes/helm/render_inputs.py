@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.kubernetes.diff.releases import ChartVersion
+from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.helm.apis import list_built_in_apis
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.client import RENDER_TIMEOUT, HelmBinary

@@ -10,7 +10,7 @@ from typing import Any
 
 from rapidfuzz.distance import OSA
 
-from foretell.kubernetes.diff.releases import UnreadValue
+from foretell.kubernetes.diff.chart_versions import UnreadValue
 from foretell.kubernetes.helm.value_reads import ValuePath, ValueReads, list_value_references
 from foretell.text.nested import find_strings, format_path
 

@@ -15,7 +15,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from foretell.kubernetes.diff.releases import ValueDependency
+from foretell.kubernetes.diff.chart_versions import ValueDependency
 from foretell.kubernetes.helm.actions import ACTION, remove_comments
 from foretell.kubernetes.helm.archives import read_loaded_files
 from foretell.kubernetes.helm.chart import Chart

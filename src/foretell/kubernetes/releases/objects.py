@@ -6,7 +6,7 @@ from typing import Any
 
 from foretell.errors import AmbiguousYaml
 from foretell.kubernetes.diff.identity import CRD, read_hook_phases
-from foretell.kubernetes.diff.releases import split_crds_directory
+from foretell.kubernetes.diff.source_comments import split_crds_directory
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.template_files import find_template_files
 from foretell.kubernetes.sources.fields import Fields

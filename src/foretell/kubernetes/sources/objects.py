@@ -8,9 +8,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Self
 
+from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
-from foretell.kubernetes.diff.releases import ChartVersion
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import Placeholder

@@ -9,8 +9,9 @@ import pytest
 
 from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.diff import Comparison, compare
+from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.deployers import Deployers
-from foretell.kubernetes.diff.releases import APPLY, ChartVersion, ReleaseObjects
+from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.flux import deployer as flux_rules
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.change import Impact

@@ -1,0 +1,118 @@
+"""Summaries of a rendered Helm chart and its values, for comparing two revisions.
+
+`describe_chart` in helm/render_inputs.py creates them. chart_updates.py and findings/values.py use
+them to detect problems that no rendered object shows, such as a misspelled value.
+"""
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class UnreadValue:
+    """A Helm value that is set, although no template refers to it.
+
+    Attributes:
+        path: For example, `image.tga`.
+        meant: A similar path that a template does read, such as `image.tag`, or "".
+        may_be_read: A template uses an enclosing map as a whole, as in `toYaml .Values.image`.
+    """
+
+    path: str
+    meant: str
+    may_be_read: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ValueDependency:
+    """A template that reads values which are missing in a plan, as CI passes them with `--set`.
+
+    Attributes:
+        template: Its path in the chart.
+        keys: The values, such as `image.tag`.
+        is_conditional: The values may decide which of its other lines are rendered.
+        digest: Covers the code whose output depends on the values.
+    """
+
+    template: str
+    keys: tuple[str, ...]
+    is_conditional: bool
+    digest: str
+
+
+@dataclass(frozen=True, slots=True)
+class ValuesFingerprint:
+    """Helm values, in a form that separates version updates from other edits. Never show it.
+
+    Attributes:
+        digest: Covers everything except the versions.
+        versions: Tags, images and other versions. If two fingerprints have the same `digest`,
+            the versions at the same index belong to the same key.
+    """
+
+    digest: str = field(default="", repr=False)
+    versions: tuple[str, ...] = field(default=(), repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class ChartVersion:
+    """A chart with the values of one release. Only `name` is set if the chart wasn't pulled.
+
+    `DeployerChange.delay` uses `==` to detect an edited chart, so a new field that also depends on
+    the release's values or the cluster needs `compare=False`.
+
+    Attributes:
+        known_values: Paths of the release's values for which the chart has a default.
+        unknown_values: Paths of the release's other values.
+        templates_digest: Covers the templates and the files that they may read.
+        code_digest: Like `templates_digest`, but ignores comments and NOTES.txt.
+        cluster_reads: Cluster data that the templates use and the plan lacks: "lookup", "APIs"
+            (`.Capabilities.APIVersions`) or "version" (`.Capabilities.KubeVersion`).
+        value_paths: Paths of all values that were checked for `unread_values`. For a chart in
+            git, this includes its own values.yaml.
+        repeated_keys: (values file, path) for each key that a file sets more than once.
+        cluster_queries: A digest of each use of `lookup` or `.Capabilities` in the chart.
+        value_queries: The same for the release's values, which `tpl` can evaluate.
+        values: The values that the release sets.
+        defaults: The default values of the chart and its dependencies.
+        is_random: Two renders of the same input differ.
+        tells_install_from_upgrade: It reads `IsInstall`, `IsUpgrade` or `Revision` of `.Release`.
+        asked_apis: The APIs whose presence it checks, or None if it may check any.
+    """
+
+    name: str = ""
+    version: str = ""
+    content_digest: str = ""
+    known_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    unknown_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    templates_digest: str = field(default="", compare=False)
+    code_digest: str = field(default="", compare=False)
+    cluster_reads: tuple[str, ...] = field(default=(), compare=False)
+    value_paths: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    unread_values: tuple[UnreadValue, ...] = field(default=(), repr=False)
+    repeated_keys: tuple[tuple[str, str], ...] = ()
+    cluster_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    value_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    values: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
+    defaults: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
+    is_random: bool = field(default=False, compare=False)
+    tells_install_from_upgrade: bool = field(default=False, compare=False)
+    is_rendered_by_helm_4: bool = field(default=False, compare=False)
+    asked_apis: tuple[str, ...] | None = field(default=None, repr=False, compare=False)
+    ci_dependencies: tuple[ValueDependency, ...] = field(default=(), repr=False, compare=False)
+
+    def reads_more_than(self, other: "ChartVersion") -> bool:
+        """Return whether this version needs a kind of cluster data that `other` doesn't."""
+        return not set(self.cluster_reads).issubset(other.cluster_reads)
+
+
+def has_new_queries(current: Iterable[ChartVersion], proposed: Iterable[ChartVersion]) -> bool:
+    """Return whether charts or their values have a new use of `lookup` or `.Capabilities`."""
+    return bool(_count_queries(proposed) - _count_queries(current))
+
+
+def _count_queries(charts: Iterable[ChartVersion]) -> Counter[str]:
+    return Counter(
+        query for chart in charts for query in (*chart.cluster_queries, *chart.value_queries)
+    )
