@@ -29,7 +29,7 @@ from foretell.kubernetes.diff import (
 )
 from foretell.kubernetes.diff.comparison import are_all_deleted
 from foretell.kubernetes.diff.deployers import Deployers
-from foretell.kubernetes.diff.object_rules import JqFilters
+from foretell.kubernetes.diff.ignored_fields import JqFilters
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.collect import collect_findings

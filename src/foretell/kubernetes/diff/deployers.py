@@ -16,7 +16,6 @@ from foretell.kubernetes.diff.effects import (
     decide_effect,
     find_scope,
     pair_deployers,
-    respects_ignored_fields,
 )
 from foretell.kubernetes.diff.identity import (
     CRD,
@@ -25,10 +24,12 @@ from foretell.kubernetes.diff.identity import (
     read_hook_phases,
     summarize_titles,
 )
-from foretell.kubernetes.diff.ignore import apply_ignore_rules
+from foretell.kubernetes.diff.ignored_fields import (
+    JqFilters,
+    remove_ignored_fields,
+    respects_ignored_fields,
+)
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
-from foretell.kubernetes.diff.object_rules import JqFilters, list_ignore_rules
-from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.releases import (
     DeployerRules,
     DeployTool,
@@ -169,15 +170,6 @@ class Deployers:
                 )
         case = replace(case, changes_immutable_field=bool(immutable))
         return _OwnedObject(diff, case, ignored, immutable)
-
-
-def remove_ignored_fields(pair: Pair, deployer_rules: DeployerRules, jq_filters: JqFilters) -> Pair:
-    """Return the pair without the differences that the deployer ignores, or else the same pair."""
-    rules = tuple(list_ignore_rules(deployer_rules, pair.after, jq_filters)) if pair.after else ()
-    filtered = apply_ignore_rules(pair.before, pair.after, pair.identity, rules)
-    if not filtered.has_ignored_changes:
-        return pair
-    return replace(pair, before=filtered.before, after=filtered.after)
 
 
 def _may_move(diff: ObjectDiff, old: "_Claims", new: "_Claims") -> bool:

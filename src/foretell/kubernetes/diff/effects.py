@@ -17,6 +17,7 @@ from foretell.kubernetes.diff.identity import (
     read_crd_scopes,
     read_group_kind,
 )
+from foretell.kubernetes.diff.ignored_fields import respects_ignored_fields
 from foretell.kubernetes.diff.object_rules import ObjectRules, read_object_rules
 from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.model.change import Effect
@@ -351,12 +352,6 @@ def _find_refusal(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
     is_selective = "ApplyOutOfSyncOnly=true" in deployer_rules.sync_options
     is_applied = has_sync and not is_selective
     return "" if is_applied else "ignored fields don't start a sync"
-
-
-def respects_ignored_fields(deployer_rules: DeployerRules) -> bool:
-    """Return whether an update of other fields leaves the ignored ones as they are."""
-    is_respected = "RespectIgnoreDifferences=true" in deployer_rules.sync_options
-    return is_respected or deployer_rules.tool is not DeployTool.ARGO_CD
 
 
 def _find_replacement(case: ObjectCase) -> str:

@@ -1,29 +1,40 @@
-"""Combine a deployer's rules with the annotations and labels of one of its objects."""
+"""Read the annotations and labels that control how a single object is applied and deleted.
 
-import re
-from collections.abc import Callable, Iterator, Mapping
+An object's *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys
+it. The meaning of an annotation depends on the deployer's tool: `helm.sh/resource-policy: keep`
+stops Helm from pruning an object, but not Flux's kustomize-controller. `read_object_rules`
+translates each tool's annotations to the same `ObjectRules`, which effects.py evaluates.
+"""
+
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any
 
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
-from foretell.kubernetes.diff.options import IgnoreRule
-from foretell.kubernetes.diff.releases import CrdPolicy, DeployerRules, DeployTool, IgnoredFields
+from foretell.kubernetes.diff.releases import CrdPolicy, DeployerRules, DeployTool
 from foretell.text.nested import get_map
-from foretell.text.patterns import has_match
-
-JqFilters = Mapping[str, Callable[[KubeObject], KubeObject]]
-"""For each jq path expression, a function that returns an object without the selected fields."""
 
 _HELM_HOOK = "helm.sh/hook"
 _RESOURCE_POLICY = "helm.sh/resource-policy"
+_SYNC_OPTIONS = "argocd.argoproj.io/sync-options"
 _KEEP = "resource-policy: keep"
-_SELECTOR_TERM = re.compile(r"(?>[^,(]|\([^()]*+\))++")
-_REQUIREMENT = re.compile(r"(!?)\s*+([\w./-]++)\s*+(?:(==?|!=|in\b|notin\b)(.*))?", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
 class ObjectRules:
-    """The rules for one object. The texts are reasons, as in `DeployerRules`."""
+    """The rules for one object.
+
+    A string is "" if the rule is off, and otherwise the explanation that reports show.
+
+    Attributes:
+        no_apply: The object is neither created nor updated.
+        no_update: It's created, but never updated.
+        no_prune: It stays in the cluster when it's no longer rendered.
+        no_cascade: It stays in the cluster when its deployer is deleted.
+        prune_delay, cascade_delay: That deletion happens later, such as "after confirmation".
+        force: It's recreated if an immutable field changes.
+        replacement: It's recreated whenever it's applied.
+        is_sync_hook: Argo CD creates it in each sync, but doesn't compare it.
+    """
 
     no_apply: str = ""
     no_update: str = ""
@@ -33,9 +44,7 @@ class ObjectRules:
     cascade_delay: str = ""
     force: str = ""
     replacement: str = ""
-    """Why each sync deletes the object and creates it again."""
     is_sync_hook: bool = False
-    """Argo CD creates it in each sync, but doesn't compare it."""
 
 
 def read_object_rules(
@@ -47,7 +56,9 @@ def read_object_rules(
 ) -> ObjectRules:
     """Return the rules for an object. Its annotations add to those of its deployer.
 
-    `is_install` and `is_in_crds` matter only for Helm.
+    Args:
+        is_install: Helm installs the release, instead of upgrading it.
+        is_in_crds: The object is in a chart's `crds/` directory. Only Helm treats it differently.
     """
     match deployer_rules.tool:
         case DeployTool.HELM if is_in_crds:
@@ -64,6 +75,7 @@ def read_object_rules(
             rules = _read_rules_of_any_tool(deployer_rules, manifest)
         case DeployTool.APPLICATION_SET:
             rules = ObjectRules()
+
     return replace(
         rules,
         no_update=rules.no_update or deployer_rules.no_update,
@@ -71,14 +83,6 @@ def read_object_rules(
         no_cascade=rules.no_cascade or deployer_rules.no_cascade,
         force=rules.force or deployer_rules.force,
     )
-
-
-def _get_annotation(manifest: KubeObject, key: str) -> str:
-    return str(get_map(manifest, "metadata", "annotations").get(key) or "")
-
-
-def _split_annotation(manifest: KubeObject, key: str) -> list[str]:
-    return [item.strip() for item in _get_annotation(manifest, key).split(",") if item.strip()]
 
 
 def _read_crd_rules(policy: CrdPolicy) -> ObjectRules:
@@ -94,7 +98,11 @@ def _read_crd_rules(policy: CrdPolicy) -> ObjectRules:
 def _read_helm_rules(
     deployer_rules: DeployerRules, manifest: KubeObject, *, is_install: bool
 ) -> ObjectRules:
-    """Read hooks and the resource policy (Helm's docs, "Chart Hooks")."""
+    """Read `helm.sh/resource-policy` and `helm.sh/hook`.
+
+    Mirrors `update` in pkg/kube/client.go and `filterManifestsToKeep` in
+    pkg/action/resource_policy.go (Helm 3.19.0).
+    """
     if _HELM_HOOK not in get_map(manifest, "metadata", "annotations"):
         # `helm upgrade` needs exactly `keep`. `helm uninstall` ignores case and spaces.
         policy = _get_annotation(manifest, _RESOURCE_POLICY)
@@ -102,15 +110,16 @@ def _read_helm_rules(
             no_prune=_KEEP if policy == "keep" else "",
             no_cascade=_KEEP if policy.strip().lower() == "keep" else "",
         )
-    actions = {
-        phase.lower().rpartition("-")[2] for phase in _split_annotation(manifest, _HELM_HOOK)
-    }
-    action = "install" if is_install else "upgrade"
-    runs_hooks = (
-        deployer_rules.runs_install_hooks if is_install else deployer_rules.runs_upgrade_hooks
-    )
+
+    phases = _split_annotation(manifest, _HELM_HOOK)
+    actions = {phase.lower().rpartition("-")[2] for phase in phases}  # pre-install -> install
+    if is_install:
+        is_disabled = "install" in actions and not deployer_rules.runs_install_hooks
+    else:
+        is_disabled = "upgrade" in actions and not deployer_rules.runs_upgrade_hooks
+
     no_apply = ""
-    if action in actions and not runs_hooks:
+    if is_disabled:
         no_apply = "hooks are disabled"
     elif actions == {"install"} and not is_install:
         no_apply = "the release is already installed"
@@ -118,122 +127,111 @@ def _read_helm_rules(
     return ObjectRules(no_apply=no_apply, no_prune=no_delete, no_cascade=no_delete)
 
 
-def _read_flux_rules(prefix: str, manifest: KubeObject) -> ObjectRules:
-    """Read the markers in Flux's docs, "Controlling the apply behavior of resources".
+def _read_flux_rules(tool: DeployTool, manifest: KubeObject) -> ObjectRules:
+    """Read markers such as `kustomize.toolkit.fluxcd.io/prune: disabled`.
 
-    Each may be a label or an annotation, and the case of its value doesn't matter.
+    Mirrors `apply` and `deleteObjects` in internal/controller/kustomization_controller.go
+    (kustomize-controller 1.9.6).
     """
 
-    def find(key: str, value: str) -> str:
-        maps = (get_map(manifest, "metadata", name) for name in ("labels", "annotations"))
-        texts = (str(item.get(f"{prefix}/{key}")).lower() for item in maps)
-        return f"{key}: {value}" if value.lower() in texts else ""
+    def find_marker(key: str, value: str) -> str:
+        # As in `AnyInMetadata` (fluxcd/pkg/ssa 0.76.2), labels count too, and case is ignored.
+        for section in ("labels", "annotations"):
+            actual = get_map(manifest, "metadata", section).get(f"{tool}/{key}")
+            if str(actual).lower() == value.lower():
+                return f"{key}: {value}"
+        return ""
 
-    no_apply = find("reconcile", "disabled") or find("ssa", "Ignore")
-    no_delete = find("prune", "disabled") or no_apply
+    no_apply = find_marker("reconcile", "disabled") or find_marker("ssa", "Ignore")
+    no_delete = find_marker("prune", "disabled") or no_apply
     return ObjectRules(
         no_apply=no_apply,
-        no_update=find("ssa", "IfNotPresent"),
+        no_update=find_marker("ssa", "IfNotPresent"),
         no_prune=no_delete,
         no_cascade=no_delete,
-        force=find("force", "enabled"),
+        force=find_marker("force", "enabled"),
     )
+
+
+@dataclass(frozen=True, slots=True)
+class _SyncOptions:
+    """Argo CD's sync options, such as `Prune=false`."""
+
+    of_object: Sequence[str]
+    of_application: Sequence[str]
+
+    def find(self, name: str, value: str) -> str:
+        """Return an explanation if the option has this value, or "". The object's value wins."""
+        option = f"{name}={value}"
+        if any(entry.startswith(f"{name}=") for entry in self.of_object):
+            return option if option in self.of_object else ""
+        return f"{option}, since Argo CD 3.4" if option in self.of_application else ""
 
 
 def _read_argo_rules(deployer_rules: DeployerRules, manifest: KubeObject) -> ObjectRules:
-    """Read the annotations in Argo CD's docs, "Sync Options", "Compare Options" and "Hooks"."""
-    options = _split_annotation(manifest, "argocd.argoproj.io/sync-options")
+    """Read Argo CD's hooks, sync options and compare options.
 
-    def find(name: str, value: str) -> str:
-        option = f"{name}={value}"
-        if any(item.startswith(f"{name}=") for item in options):
-            return option if option in options else ""
-        return f"{option}, since Argo CD 3.4" if option in deployer_rules.sync_options else ""
-
+    Mirrors `IsHook`, `pruneObject` and `applyObject` in gitops-engine/pkg/sync, and
+    `shouldBeDeleted` in controller/appcontroller.go (Argo CD 3.5.13).
+    """
     hook_types = _split_annotation(manifest, "argocd.argoproj.io/hook")
     if hook_types == ["Skip"]:
         return ObjectRules(no_apply="hook: Skip", no_prune="hook: Skip", no_cascade="hook: Skip")
+
+    # Argo CD also runs Helm's hooks, except for `crd-install`.
     is_hook = bool(hook_types) or _get_annotation(manifest, _HELM_HOOK) not in ("", "crd-install")
     kind = read_group_kind(manifest)
-    no_prune = "Argo CD doesn't prune hooks" if is_hook else find("Prune", "false")
-    no_cascade = find("Delete", "false")
+    options = _SyncOptions(_split_annotation(manifest, _SYNC_OPTIONS), deployer_rules.sync_options)
+
     if kind == CRD:  # it gets no tracking annotation, so no Application owns it
         no_prune = no_cascade = "Argo CD doesn't delete CRDs"
-    elif "keep" in _split_annotation(manifest, _RESOURCE_POLICY):
-        no_cascade = _KEEP
-    prune_delay = "after confirmation" if find("Prune", "confirm") else ""
-    if "IgnoreExtraneous" in _split_annotation(manifest, "argocd.argoproj.io/compare-options"):
-        prune_delay = prune_delay or "at the next sync"
-    # Only the annotation can force. Server-side apply refuses to, unless the object is replaced.
-    forces, replaces = (
-        "Force=true" in options,
-        "Replace=true" in (*options, *deployer_rules.sync_options),
-    )
-    is_server_side = bool(find("ServerSideApply", "true"))
-    is_replaced = forces and replaces and kind not in (CRD, NAMESPACE)
+    else:
+        no_prune = "Argo CD doesn't prune hooks" if is_hook else options.find("Prune", "false")
+        has_keep_policy = "keep" in _split_annotation(manifest, _RESOURCE_POLICY)
+        no_cascade = _KEEP if has_keep_policy else options.find("Delete", "false")
+
+    prune_delay = ""
+    if options.find("Prune", "confirm"):
+        prune_delay = "after confirmation"
+    elif "IgnoreExtraneous" in _split_annotation(manifest, "argocd.argoproj.io/compare-options"):
+        prune_delay = "at the next sync"  # the leftover object doesn't start a sync itself
+
+    force = replacement = ""
+    if "Force=true" in options.of_object:  # the Application's options can't force
+        if "Replace=true" in (*options.of_object, *options.of_application):
+            # CRDs and Namespaces are updated in place, as deleting one deletes its objects.
+            if kind not in (CRD, NAMESPACE) and not is_hook:
+                replacement = "Force=true and Replace=true"
+        elif not options.find("ServerSideApply", "true"):  # only client-side apply can force
+            force = "Force=true"
+
     return ObjectRules(
         no_prune=no_prune,
         no_cascade=no_cascade,
         prune_delay=prune_delay,
-        cascade_delay="after confirmation" if find("Delete", "confirm") else "",
-        force="Force=true" if forces and not (replaces or is_server_side) else "",
-        replacement="Force=true and Replace=true" if is_replaced and not is_hook else "",
+        cascade_delay="after confirmation" if options.find("Delete", "confirm") else "",
+        force=force,
+        replacement=replacement,
         is_sync_hook=is_hook,
     )
 
 
 def _read_rules_of_any_tool(deployer_rules: DeployerRules, manifest: KubeObject) -> ObjectRules:
-    """Keep an object if it has the annotation of a tool that may deploy it."""
-    options = _split_annotation(manifest, "argocd.argoproj.io/sync-options")
-    no_prune = "Prune=false" if "Prune=false" in options else ""
-    no_prune = no_prune or _read_flux_rules(DeployTool.FLUX, manifest).no_prune
-    is_kept_by_helm = _get_annotation(manifest, _RESOURCE_POLICY).strip().lower() == "keep"
-    no_cascade = no_prune or (_KEEP if is_kept_by_helm else "")
-    is_unknown = deployer_rules.tool is DeployTool.UNKNOWN
-    return ObjectRules(no_prune=no_cascade if is_unknown else no_prune, no_cascade=no_cascade)
+    """Keep an object if it has the annotation of any tool that may deploy it."""
+    if "Prune=false" in _split_annotation(manifest, _SYNC_OPTIONS):
+        return ObjectRules(no_prune="Prune=false", no_cascade="Prune=false")
+    if reason := _read_flux_rules(DeployTool.FLUX, manifest).no_prune:
+        return ObjectRules(no_prune=reason, no_cascade=reason)
+    if _get_annotation(manifest, _RESOURCE_POLICY).strip().lower() == "keep":
+        # Only Helm honors the policy when it prunes. Argo CD does when an Application is deleted.
+        may_be_helm = deployer_rules.tool is DeployTool.UNKNOWN
+        return ObjectRules(no_prune=_KEEP if may_be_helm else "", no_cascade=_KEEP)
+    return ObjectRules()
 
 
-def list_ignore_rules(
-    deployer_rules: DeployerRules, manifest: KubeObject, jq_filters: JqFilters
-) -> Iterator[IgnoreRule]:
-    """Yield the rules for the fields that the deployer ignores in an object.
-
-    A jq expression that `jq_filters` lacks ignores nothing.
-    """
-    for entry in deployer_rules.ignored:
-        if _is_selected(entry, manifest):
-            # For Flux and Argo CD, `*` in a pointer is an ordinary key.
-            yield IgnoreRule(tuple(item for item in entry.pointers if "*" not in item.split("/")))
-            yield from (IgnoreRule(transform=jq_filters[jq]) for jq in entry.jq if jq in jq_filters)
+def _get_annotation(manifest: KubeObject, key: str) -> str:
+    return str(get_map(manifest, "metadata", "annotations").get(key) or "")
 
 
-def _is_selected(entry: IgnoredFields, manifest: KubeObject) -> bool:
-    group, _, version = str(manifest["apiVersion"]).rpartition("/")
-    metadata = manifest["metadata"]
-    values = {**metadata, "group": group, "version": version, "kind": manifest["kind"]}
-    try:
-        is_match = all(
-            has_match(str(values.get(key) or ""), f"^(?:{pattern})$")
-            for key, pattern in entry.patterns.items()
-        )
-    except ValueError:
-        return False
-    return (
-        is_match
-        and _matches_selector(entry.labels, get_map(metadata, "labels"))
-        and _matches_selector(entry.annotations, get_map(metadata, "annotations"))
-    )
-
-
-def _matches_selector(selector: str, labels: Mapping[str, Any]) -> bool:
-    """Evaluate a selector such as `a=b,c notin (d,e),!f` (Kubernetes' docs, "Label selectors")."""
-    for term in _SELECTOR_TERM.findall(selector):
-        requirement = _REQUIREMENT.fullmatch(term.strip())
-        if requirement is None:
-            return False
-        negation, key, operator, operand = requirement.groups("")
-        values = [value.strip() for value in operand.strip(" ()").split(",")]
-        is_met = key in labels and (not operator or labels[key] in values)
-        if is_met == bool(negation or operator in ("!=", "notin")):
-            return False
-    return True
+def _split_annotation(manifest: KubeObject, key: str) -> list[str]:
+    return [word.strip() for word in _get_annotation(manifest, key).split(",") if word.strip()]

@@ -10,7 +10,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from foretell.kubernetes.diff.deployers import remove_ignored_fields
 from foretell.kubernetes.diff.effects import (
     Claim,
     DeletedScope,
@@ -21,6 +20,7 @@ from foretell.kubernetes.diff.effects import (
     find_scope,
 )
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE
+from foretell.kubernetes.diff.ignored_fields import remove_ignored_fields
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.gitops.incomparable import find_left_out_objects
 from foretell.kubernetes.gitops.pairs import (

@@ -7,9 +7,9 @@ For example, if a Namespace gets a stricter Pod Security level, all its workload
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from foretell.kubernetes.diff.effects import respects_ignored_fields
 from foretell.kubernetes.diff.identity import NAMESPACE, read_crd_scopes, read_hook_phases
-from foretell.kubernetes.diff.object_rules import list_ignore_rules, read_object_rules
+from foretell.kubernetes.diff.ignored_fields import list_ignore_rules, respects_ignored_fields
+from foretell.kubernetes.diff.object_rules import read_object_rules
 from foretell.kubernetes.findings.cluster import ClusterObject
 from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.refusals import asks_for_recreation
