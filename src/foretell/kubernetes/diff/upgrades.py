@@ -2,14 +2,26 @@
 
 Helm tracks the objects of a release in the release's manifest. These objects are called *managed*
 here. Hooks and objects from `crds/` are *unmanaged*: Helm creates them, but doesn't track them.
+So if a CRD moves from `templates/` to `crds/`, the rendered YAML is the same, but Helm deletes it.
+
+The result for a new hook follows from the order of an upgrade:
+
+1. Create the `pre-upgrade` hooks.
+2. Apply the managed objects. Delete those that are no longer managed, unless the live object has
+   `helm.sh/resource-policy: keep`. This also deletes a hook from step 1 that has the same name.
+3. Create the `post-upgrade` hooks.
+
+Mirrors `releasingUpgrade`, `execHook` and `deleteHookByPolicy` in pkg/action, and `update` in
+pkg/kube/client.go (Helm 3.19.0). Start at `find_moves`.
 """
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple
+from typing import NamedTuple, Self
 
 from foretell.errors import InvalidRequest
+from foretell.kubernetes.diff.identity import Identity
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
 from foretell.kubernetes.diff.source_comments import split_crds_directory
@@ -31,28 +43,34 @@ class ObjectKey(NamedTuple):
     namespace: str
     name: str
 
+    @classmethod
+    def from_identity(cls, identity: Identity) -> Self:
+        """Return the identity's key, which omits the API group."""
+        return cls(identity.kind, identity.namespace, identity.name)
+
 
 @dataclass(frozen=True, slots=True)
 class ReleaseMoves:
-    """Objects that are in the release on one side, and in `crds/` or a hook on the other.
+    """The objects that an upgrade turns from managed into unmanaged, or the reverse.
 
-    An upgrade deletes an object that leaves the release's manifest, even if the chart still has it.
-    It refuses to add an object to the manifest if that object already exists in the cluster.
+    Attributes:
+        leaving_release: Newly unmanaged objects to show as removed. This excludes hooks that the
+            upgrade creates and leaves in the cluster.
+        deleted: The `leaving_release` objects that the upgrade deletes. The others are kept.
+        replaced: Objects that the upgrade deletes, and then creates again as hooks.
+        conflicting: Objects that still exist when Helm creates them as hooks. Helm 3 fails, and
+            Helm 4's server-side apply updates them.
+        entering_release: Newly managed objects, to show as added.
+        may_block_upgrade: The `entering_release` objects that are probably still in the cluster.
+            Helm refuses to adopt them without its ownership metadata (`existingResourceConflict`).
     """
 
     leaving_release: frozenset[ObjectKey]
-    """Objects that become hooks or move to `crds/`, except hooks that the upgrade creates and
-    doesn't delete afterwards."""
     deleted: frozenset[ObjectKey]
-    """The `leaving_release` objects that the upgrade deletes. The others are kept."""
     replaced: frozenset[ObjectKey]
-    """Objects that the upgrade deletes, and then creates again as hooks."""
     conflicting: frozenset[ObjectKey]
-    """Objects that still exist when Helm creates them as hooks. Helm 3 fails, Helm 4 updates."""
     entering_release: frozenset[ObjectKey]
-    """Objects that were hooks or in `crds/`, and become part of the release."""
     may_block_upgrade: frozenset[ObjectKey]
-    """The `entering_release` objects that are probably still in the cluster."""
 
     def make_warnings(self, deployer_rules: DeployerRules) -> Iterator[str]:
         """Yield warnings about objects that move between the release, its hooks and `crds/`."""
@@ -79,10 +97,10 @@ def _join_titles(keys: Collection[ObjectKey]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _HelmObject:
-    """An object in helm's output."""
+    """An object in helm's output. `is_disabled` means that the upgrade runs without hooks."""
 
     key: ObjectKey
-    annotations: Mapping[str, Any]
+    annotations: Mapping[str, object]
     is_in_crds: bool
     is_disabled: bool = False
 
@@ -113,7 +131,7 @@ class _HelmObject:
 
     def _split_annotation(self, annotation: str) -> set[str]:
         text = str(self.annotations.get(annotation) or "")
-        return {item.strip().lower() for item in text.split(",")} - {""}
+        return {word.strip().lower() for word in text.split(",")} - {""}
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,65 +158,76 @@ class _Document:
             return []
         objects = []
         for manifest in render.manifests:
-            _, kind, namespace, name, _ = manifest.identity
+            key = ObjectKey.from_identity(manifest.identity)
             annotations = manifest.value["metadata"].get("annotations") or {}
-            objects.append(
-                _HelmObject(ObjectKey(kind, namespace, name), annotations, self.is_in_crds)
-            )
+            objects.append(_HelmObject(key, annotations, self.is_in_crds))
         return objects
 
 
-def find_moves(current: ReleaseObjects, proposed: ReleaseObjects) -> ReleaseMoves:
+def find_moves(base: ReleaseObjects, head: ReleaseObjects) -> ReleaseMoves:
     """Return the objects that an upgrade moves between the release, `crds/` and the hooks."""
-    before, after = _split_release(current), _split_release(proposed)
-    unmanaged_before, unmanaged_after = _find_changed_unmanaged_objects(before, after)
-    # A hook that is on both sides doesn't move, even if a managed object with its name is added or
+    old_documents = _split_release(base)
+    new_documents = _split_release(head)
+    candidates = _select_move_candidates(old_documents, new_documents)
+    old_unmanaged = _read_unmanaged(doc for doc in old_documents if doc in candidates)
+    new_unmanaged = _read_unmanaged(doc for doc in new_documents if doc in candidates)
+
+    # A hook of both revisions doesn't move, even if a managed object with its name is added or
     # removed. But a CRD that stays in `crds/` does move if `templates/` gains or loses a copy.
-    unmoved = {key for key in unmanaged_before.keys() & unmanaged_after if key.kind != _CRD}
-    entering = _find_managed_only_in(after, before, unmanaged_before.keys() - unmoved).keys()
-    # For each object that moves out of the release, `originals` has the old, managed object, and
-    # `successors` has the hook or `crds/` object that takes its place.
-    originals = _find_managed_only_in(before, after, unmanaged_after.keys() - unmoved)
-    are_disabled = not proposed.deployer_rules.runs_upgrade_hooks
-    successors = {key: replace(unmanaged_after[key], is_disabled=are_disabled) for key in originals}
-    conflicting = {
-        key for key in originals if _conflicts_with_hook(originals[key], successors[key])
-    }
-    surviving_hooks = {key for key in originals if _hook_survives_upgrade(successors[key])}
-    leaving = originals.keys() - surviving_hooks
-    updated_in_place = {
-        key
-        for key in conflicting
-        if successors[key].has_keep_policy or successors[key].upgrade_phases == {"post-upgrade"}
-    }
+    unmoved = {key for key in old_unmanaged.keys() & new_unmanaged if key.kind != _CRD}
+    newly_managed = _find_managed(
+        new_documents, old_unmanaged.keys() - unmoved, unless_in=old_documents
+    )
+    formerly_managed = _find_managed(
+        old_documents, new_unmanaged.keys() - unmoved, unless_in=new_documents
+    )
+
+    leaving = set()
+    deleted = set()
+    replaced = set()
+    conflicting = set()
+    for key, old in formerly_managed.items():
+        new = replace(new_unmanaged[key], is_disabled=not head.deployer_rules.runs_upgrade_hooks)
+        if _conflicts_with_hook(old, new):
+            conflicting.add(key)
+
+        if not _hook_survives_upgrade(new):
+            leaving.add(key)
+            # The old object's policy no longer protects it once a hook has taken its place.
+            if new.upgrade_phases or not old.has_keep_policy:
+                deleted.add(key)
+        elif _is_replaced_by_hook(old, new):
+            replaced.add(key)
+
     return ReleaseMoves(
         leaving_release=frozenset(leaving),
-        deleted=frozenset(
-            key
-            for key in leaving
-            if successors[key].upgrade_phases or not originals[key].has_keep_policy
-        ),
-        # If the old object and the hook both have `resource-policy: keep`, show an update although
-        # Helm recreates the object. A PVC still shows as replaced, because it may lose its data.
-        replaced=frozenset(
-            key
-            for key in surviving_hooks - updated_in_place
-            if key.kind == _PVC
-            or not (originals[key].has_keep_policy and successors[key].has_keep_policy)
-        ),
+        deleted=frozenset(deleted),
+        replaced=frozenset(replaced),
         conflicting=frozenset(conflicting),
-        entering_release=frozenset(entering),
+        entering_release=frozenset(newly_managed),
         may_block_upgrade=frozenset(
-            key for key in entering if not unmanaged_before[key].is_deleted_on_success
+            key for key in newly_managed if not old_unmanaged[key].is_deleted_on_success
         ),
     )
 
 
 def find_unmanaged_crds(release: ReleaseObjects, keys: Collection[ObjectKey]) -> set[ObjectKey]:
-    """Return those of the objects that the release has in `crds/`, and not in `templates/`."""
+    """Return the `keys` that the release has in `crds/`, and not in `templates/`."""
     documents = _split_release(release)
-    in_crds = {item.key for item in _find((item for item in documents if item.is_in_crds), keys)}
+    crd_documents = (document for document in documents if document.is_in_crds)
+    in_crds = {crd.key for crd in _find_objects(crd_documents, keys)}
     return in_crds.difference(_find_managed(documents, in_crds))
+
+
+def remove_objects(text: str, keys: Collection[ObjectKey], namespace: str) -> str:
+    """Remove the objects with these keys from a YAML stream."""
+
+    def is_removed(document: _Document) -> bool:
+        objects = document.parse() if document.may_have(keys) else []
+        return bool(objects) and all(obj.key in keys for obj in objects)
+
+    documents = _split_documents(text, namespace, is_in_crds=False)
+    return "".join(document.text for document in documents if not is_removed(document))
 
 
 def _conflicts_with_hook(existing: _HelmObject, hook: _HelmObject) -> bool:
@@ -209,16 +238,26 @@ def _conflicts_with_hook(existing: _HelmObject, hook: _HelmObject) -> bool:
 
 
 def _hook_survives_upgrade(hook: _HelmObject) -> bool:
-    """Return whether the upgrade creates this hook and doesn't delete it afterwards.
-
-    `hook` was a managed object before the upgrade. Helm first creates the `pre-upgrade` hooks. Then
-    it deletes the objects that are no longer in the release's manifest (`update` in Helm's
-    pkg/kube/client.go). That includes a `pre-upgrade` hook with the name of such an object, unless
-    the hook itself has `resource-policy: keep`. The `post-upgrade` hooks are created last.
-    """
+    """Return whether the upgrade creates this formerly managed object as a hook, and leaves it."""
     if not hook.upgrade_phases or hook.is_deleted_on_success:
         return False
+    # Step 2 of the upgrade deletes a `pre-upgrade` hook, unless the hook itself has the policy.
     return "post-upgrade" in hook.upgrade_phases or hook.has_keep_policy
+
+
+def _is_replaced_by_hook(existing: _HelmObject, hook: _HelmObject) -> bool:
+    """Return whether to show a hook that survives the upgrade as recreated, instead of updated."""
+    # Helm 4 applies a conflicting hook to the existing object. If that removes the keep policy
+    # in step 1, step 2 still deletes the object.
+    is_protected = hook.has_keep_policy or hook.upgrade_phases == {"post-upgrade"}
+    if _conflicts_with_hook(existing, hook) and is_protected:
+        return False
+
+    # If both have `resource-policy: keep`, show an update although Helm recreates the object.
+    # A PVC still shows as replaced, because it may lose its data.
+    if existing.has_keep_policy and hook.has_keep_policy:
+        return hook.key.kind == _PVC
+    return True
 
 
 def _split_release(release: ReleaseObjects) -> list[_Document]:
@@ -233,59 +272,35 @@ def _split_documents(text: str, namespace: str, *, is_in_crds: bool) -> list[_Do
     return [_Document(chunk, is_in_crds, namespace) for chunk in _DOCUMENT_START.split(text)]
 
 
-def _find_changed_unmanaged_objects(
-    before: list[_Document], after: list[_Document]
-) -> tuple[dict[ObjectKey, _HelmObject], dict[ObjectKey, _HelmObject]]:
-    """Return the hooks and `crds/` objects of each side that may enter or leave the release."""
-    changed = set(before).symmetric_difference(after)
+def _select_move_candidates(old: list[_Document], new: list[_Document]) -> set[_Document]:
+    """Return the documents that may have a moved, unmanaged object, to avoid parsing the rest."""
+    changed = set(old).symmetric_difference(new)
+    candidates = {document for document in changed if document.may_be_hook_or_in_crds}
     # An unchanged file in `crds/` matters if its copy in `templates/` is added or removed.
-    has_changed_crd_template = any(
-        _CRD in document.text and not document.is_in_crds for document in changed
+    if any(_CRD in document.text and not document.is_in_crds for document in changed):
+        candidates.update(document for document in old + new if document.is_in_crds)
+    return candidates
+
+
+def _read_unmanaged(documents: Iterable[_Document]) -> dict[ObjectKey, _HelmObject]:
+    objects = [obj for document in documents for obj in document.parse() if not obj.is_managed]
+    # If several hooks have the same key, the one that an upgrade creates last wins.
+    objects.sort(
+        key=lambda hook: ("post-upgrade" in hook.upgrade_phases, bool(hook.upgrade_phases))
     )
-
-    def read_unmanaged(documents: list[_Document]) -> dict[ObjectKey, _HelmObject]:
-        """Return the hooks and objects in `crds/`, which Helm doesn't track in the release."""
-        objects: list[_HelmObject] = []
-        for document in documents:
-            may_move = document in changed or (document.is_in_crds and has_changed_crd_template)
-            if may_move and document.may_be_hook_or_in_crds:
-                objects += (item for item in document.parse() if not item.is_managed)
-        # If several hooks have the same kind and name, use the hook that an upgrade creates last.
-        objects.sort(
-            key=lambda hook: ("post-upgrade" in hook.upgrade_phases, bool(hook.upgrade_phases))
-        )
-        return {unmanaged.key: unmanaged for unmanaged in objects}
-
-    return read_unmanaged(before), read_unmanaged(after)
-
-
-def _find(documents: Iterable[_Document], keys: Collection[ObjectKey]) -> list[_HelmObject]:
-    """Return the objects with these keys."""
-    candidates = (document for document in documents if document.may_have(keys))
-    return [item for document in candidates for item in document.parse() if item.key in keys]
+    return {obj.key: obj for obj in objects}
 
 
 def _find_managed(
-    documents: list[_Document], keys: Collection[ObjectKey]
+    documents: Sequence[_Document], keys: set[ObjectKey], *, unless_in: Sequence[_Document] = ()
 ) -> dict[ObjectKey, _HelmObject]:
-    """Return the objects with these keys that Helm tracks in the release."""
+    """Return the objects with these keys that are managed in `documents`, but not `unless_in`."""
+    if unless_in:
+        keys = keys - _find_managed(unless_in, keys).keys()
     templates = (document for document in documents if not document.is_in_crds)
-    return {item.key: item for item in _find(templates, keys) if item.is_managed}
+    return {obj.key: obj for obj in _find_objects(templates, keys) if obj.is_managed}
 
 
-def _find_managed_only_in(
-    side: list[_Document], other_side: list[_Document], keys: Collection[ObjectKey]
-) -> dict[ObjectKey, _HelmObject]:
-    """Return the objects with these keys that Helm tracks in `side`, but not in `other_side`."""
-    return _find_managed(side, set(keys).difference(_find_managed(other_side, keys)))
-
-
-def remove_objects(text: str, keys: Collection[ObjectKey], namespace: str) -> str:
-    """Remove the objects with these keys from a YAML stream."""
-
-    def is_removed(document: _Document) -> bool:
-        objects = document.parse() if document.may_have(keys) else []
-        return bool(objects) and all(item.key in keys for item in objects)
-
-    documents = _split_documents(text, namespace, is_in_crds=False)
-    return "".join(document.text for document in documents if not is_removed(document))
+def _find_objects(documents: Iterable[_Document], keys: Collection[ObjectKey]) -> list[_HelmObject]:
+    candidates = (document for document in documents if document.may_have(keys))
+    return [obj for document in candidates for obj in document.parse() if obj.key in keys]
