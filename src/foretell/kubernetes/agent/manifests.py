@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from foretell.kubernetes.diff.effects import DeletedScope
+from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.diff.upgrades import ObjectKey, remove_objects
 from foretell.kubernetes.inputs import encode

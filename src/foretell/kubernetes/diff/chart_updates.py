@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from foretell.kubernetes.diff.chart_versions import ChartVersion, ValuesFingerprint
-from foretell.kubernetes.diff.effects import DeployerChange
+from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic, make_suggestion

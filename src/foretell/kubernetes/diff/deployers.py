@@ -7,16 +7,9 @@ from dataclasses import dataclass, replace
 from msgspec import structs
 
 from foretell.kubernetes.diff.changes import Differ, ObjectDiff
-from foretell.kubernetes.diff.effects import (
-    Claim,
-    DeletedScope,
-    DeployerChange,
-    ObjectCase,
-    Prediction,
-    decide_effect,
-    find_scope,
-    pair_deployers,
-)
+from foretell.kubernetes.diff.deleted_scopes import DeletedScope, find_scope
+from foretell.kubernetes.diff.deployer_changes import DeployerChange, pair_deployers
+from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction, decide_effect
 from foretell.kubernetes.diff.identity import (
     CRD,
     NAMESPACE,
@@ -86,7 +79,7 @@ class Deployers:
         """Whether a Helm release is renamed, gets earlier edits, or takes over an object."""
         current = [deployer.current for deployer in self.changes if deployer.current]
         proposed = [deployer.proposed for deployer in self.changes if deployer.proposed]
-        has_changed = any(x.renamed_part or x.releases_earlier_edits for x in self.changes)
+        has_changed = any(x.changed_identity_key or x.releases_earlier_edits for x in self.changes)
         return has_changed or any(find_release_moves(current, proposed))
 
     def list_diagnostics(self) -> list[Diagnostic]:
@@ -291,8 +284,8 @@ def _describe_deployer(deployer: DeployerChange) -> Iterator[str]:
     if not (deployer.current and deployer.proposed):
         return
     before, after, title = deployer.current, deployer.proposed, deployer.proposed.deployer
-    if deployer.renamed_part:
-        yield _describe_new_identity(before, after, deployer.renamed_part)
+    if deployer.changed_identity_key:
+        yield _describe_new_identity(before, after, deployer.changed_identity_key)
     if after.is_recreated and not before.deployer_rules.no_cascade:
         yield f"{title} is {deployer.deletion}, which also deletes the objects that it deploys"
     if deployer.releases_earlier_edits:

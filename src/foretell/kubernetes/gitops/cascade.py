@@ -22,11 +22,8 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from foretell.kubernetes.diff.chart_versions import ChartVersion
-from foretell.kubernetes.diff.effects import (
-    DeletedScope,
-    DeployerChange,
-    pair_deployers,
-)
+from foretell.kubernetes.diff.deleted_scopes import DeletedScope
+from foretell.kubernetes.diff.deployer_changes import DeployerChange, pair_deployers
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.changed_objects import (
     CascadeState,

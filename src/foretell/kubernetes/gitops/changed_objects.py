@@ -10,15 +10,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from foretell.kubernetes.diff.effects import (
-    Claim,
-    DeletedScope,
-    DeployerChange,
-    ObjectCase,
-    Prediction,
-    decide_effect,
-    find_scope,
-)
+from foretell.kubernetes.diff.deleted_scopes import DeletedScope, find_scope
+from foretell.kubernetes.diff.deployer_changes import DeployerChange
+from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction, decide_effect
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE
 from foretell.kubernetes.diff.ignored_fields import remove_ignored_fields
 from foretell.kubernetes.diff.pairing import Pair

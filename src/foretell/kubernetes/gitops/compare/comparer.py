@@ -13,7 +13,7 @@ from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.kubernetes.agent.base import UNAFFECTED
-from foretell.kubernetes.diff.effects import find_scope
+from foretell.kubernetes.diff.deleted_scopes import find_scope
 from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.compare.application_names import choose_application_names
 from foretell.kubernetes.gitops.compare.applications import (

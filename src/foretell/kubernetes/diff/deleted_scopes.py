@@ -1,0 +1,60 @@
+"""Find the objects that Kubernetes deletes together with their Namespace or CRD."""
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import Self
+
+from foretell.kubernetes.diff.identity import (
+    CLUSTER_SCOPED,
+    CRD,
+    NAMESPACE,
+    GroupKind,
+    Identity,
+    KubeObject,
+    read_crd_scopes,
+    read_group_kind,
+)
+from foretell.model.change import Effect
+
+
+@dataclass(frozen=True, slots=True)
+class DeletedScope:
+    """A deleted Namespace or CRD.
+
+    Attributes:
+        namespace: The name of the Namespace, or "" for a CRD.
+        kind: The kind that the CRD defines, or None for a Namespace.
+        is_recreated: The Namespace or CRD comes back, so its objects can be created again.
+    """
+
+    namespace: str = ""
+    kind: GroupKind | None = None
+    is_recreated: bool = False
+
+    @classmethod
+    def find(cls, manifest: KubeObject, effect: Effect) -> Self | None:
+        """Return a scope if `manifest` is a Namespace or CRD, and `effect` deletes it."""
+        if effect not in (Effect.DELETED, Effect.RECREATED):
+            return None
+
+        kind = read_group_kind(manifest)
+        is_recreated = effect is Effect.RECREATED
+        if kind == NAMESPACE:
+            return cls(namespace=manifest["metadata"].get("name", ""), is_recreated=is_recreated)
+        if kind == CRD and (kinds := read_crd_scopes([manifest])):
+            return cls(kind=next(iter(kinds)), is_recreated=is_recreated)
+        return None
+
+    def contains(self, identity: Identity) -> bool:
+        """Return whether the object is deleted with the scope."""
+        if self.kind:
+            return identity.group_kind == self.kind
+        # A cluster-scoped object may have a namespace by mistake.
+        is_namespaced = bool(identity.namespace) and identity.group_kind not in CLUSTER_SCOPED
+        return is_namespaced and identity.namespace == self.namespace
+
+
+def find_scope(scopes: Collection[DeletedScope], identity: Identity) -> DeletedScope | None:
+    """Return a scope that contains the object. Prefer one that stays deleted, as that is worse."""
+    matches = (scope for scope in scopes if scope.contains(identity))
+    return min(matches, key=lambda scope: scope.is_recreated, default=None)
