@@ -8,6 +8,7 @@ its result into that of a plan. Start reading at `comparison.py`, which runs the
 2. `pairing.py` pairs the old and new version of each object, and detects renames.
 3. `changes.py` applies ignore rules, masks secrets and diffs each pair.
 4. `deployers.py` predicts how Flux, Argo CD or Helm applies each change, such as by pruning.
+   It finds each object's deployers (`claims.py`), and evaluates their rules (`effects.py`).
 """
 
 from foretell.kubernetes.diff.comparison import (

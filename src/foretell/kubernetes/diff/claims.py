@@ -1,0 +1,133 @@
+"""Find the deployers that render each compared object.
+
+A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. A
+comparison reads the objects of all deployers as one YAML stream, so this module restores the link,
+which is called a *claim*. An object has several claims if, say, two Kustomizations include it.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
+
+from foretell.kubernetes.diff.changes import ObjectDiff
+from foretell.kubernetes.diff.deployer_changes import DeployerChange
+from foretell.kubernetes.diff.effects import Claim
+from foretell.kubernetes.diff.identity import (
+    CRD,
+    Identity,
+)
+from foretell.kubernetes.diff.manifests import RawRender, parse_renders
+from foretell.kubernetes.diff.releases import (
+    DeployerRules,
+    DeployTool,
+    ReleaseObjects,
+)
+from foretell.kubernetes.diff.sides import Sides
+from foretell.kubernetes.diff.upgrades import ObjectKey, find_unmanaged_crds
+
+_UNKNOWN_RELEASE = ReleaseObjects(DeployerRules(DeployTool.UNKNOWN))
+_UNKNOWN_DEPLOYER = DeployerChange(_UNKNOWN_RELEASE, _UNKNOWN_RELEASE)
+
+_UnmanagedCrds = Mapping[DeployerChange, set[ObjectKey]]
+"""The CRDs that each Helm release has only in its chart's `crds/` directory."""
+
+
+class ObjectClaims(NamedTuple):
+    """The claims on one object at the base and at the head. Empty where it isn't rendered."""
+
+    old: Sequence[Claim]
+    new: Sequence[Claim]
+
+
+def find_claims(
+    deployers: Sequence[DeployerChange], diffs: Sequence[ObjectDiff], sides: Sides
+) -> dict[Identity, ObjectClaims]:
+    """Return the claims on the object of each diff."""
+    base = _DeployerIndex(
+        {deployer: deployer.current for deployer in deployers if deployer.current},
+        sides.old_identities,
+    )
+    head = _DeployerIndex(
+        {deployer: deployer.proposed for deployer in deployers if deployer.proposed},
+        sides.new_identities,
+    )
+
+    # Finding a CRD's directory means parsing it again. CRDs are large, so skip unaffected ones.
+    crds = [
+        ObjectKey.from_identity(diff.identity)
+        for diff in diffs
+        if diff.identity.group_kind == CRD
+        and (diff.change or _may_lose_deployer(diff.identity, base, head))
+    ]
+    old_crds = base.select_unmanaged(crds) if crds else {}
+    new_crds = head.select_unmanaged(crds) if crds else {}
+
+    claims = {}
+    for diff in diffs:
+        identity = diff.identity
+        claims[identity] = ObjectClaims(
+            old=base.list_claims(identity, old_crds) if identity in sides.old else (),
+            new=head.list_claims(identity, new_crds) if identity in sides.new else (),
+        )
+    return claims
+
+
+class _DeployerIndex:
+    """Looks up the deployers of an object at one revision.
+
+    The comparison renames some objects, such as those with random names. `rendered_identities`
+    maps their identities back to those in the deployers' YAML.
+    """
+
+    def __init__(
+        self,
+        releases: Mapping[DeployerChange, ReleaseObjects],
+        rendered_identities: Mapping[Identity, Identity],
+    ) -> None:
+        self._releases = releases
+        self._rendered_identities = rendered_identities
+        # A single deployer has all objects, so its YAML needn't be parsed.
+        self._default = list(releases) if len(releases) == 1 else [_UNKNOWN_DEPLOYER]
+        self._deployers = defaultdict[Identity, list[DeployerChange]](list)
+        if len(releases) > 1:
+            # The last claim takes precedence. The configured path has no title, and goes first.
+            for deployer in sorted(releases, key=lambda deployer: bool(deployer.title)):
+                for identity in _list_members(releases[deployer]):
+                    self._deployers[identity].append(deployer)
+
+    def find(self, identity: Identity) -> list[DeployerChange]:
+        rendered = self._rendered_identities.get(identity, identity)
+        return (
+            self._deployers.get(rendered)
+            # A cluster-scoped object gets a namespace if the other revision sets one by mistake.
+            or self._deployers.get(rendered._replace(namespace=""))
+            or self._default
+        )
+
+    def select_unmanaged(self, crds: Collection[ObjectKey]) -> _UnmanagedCrds:
+        return {
+            deployer: find_unmanaged_crds(release, crds)
+            for deployer, release in self._releases.items()
+            if release.deployer_rules.runs_helm
+        }
+
+    def list_claims(self, identity: Identity, unmanaged: _UnmanagedCrds) -> list[Claim]:
+        key = ObjectKey.from_identity(identity)
+        return [
+            Claim(deployer, is_in_crds=key in unmanaged.get(deployer, ()))
+            for deployer in self.find(identity)
+        ]
+
+
+def _may_lose_deployer(identity: Identity, base: _DeployerIndex, head: _DeployerIndex) -> bool:
+    old_deployers = base.find(identity)
+    if any(deployer.is_deleted or deployer.is_reinstalled for deployer in old_deployers):
+        return True
+    return old_deployers != head.find(identity)
+
+
+def _list_members(release: ReleaseObjects) -> Collection[Identity]:
+    if release.members is not None:
+        return set(release.members)
+    streams = [(text, "the render") for text in (release.crds_directory, release.text)]
+    return parse_renders([RawRender(streams, "the render", release.namespace)])[0].identities

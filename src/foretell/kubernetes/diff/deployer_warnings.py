@@ -1,0 +1,133 @@
+"""Warn about consequences of a change that no single object's diff shows.
+
+A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. If
+one is resumed, for example, it also applies every commit that was merged while it was suspended.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from foretell.kubernetes.diff.changes import ObjectDiff
+from foretell.kubernetes.diff.deployer_changes import DeployerChange
+from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction
+from foretell.kubernetes.diff.identity import (
+    Identity,
+    read_hook_phases,
+    summarize_titles,
+)
+from foretell.kubernetes.diff.releases import (
+    DeployTool,
+    ReleaseObjects,
+)
+from foretell.model.change import Impact
+from foretell.text.wording import join_names
+
+
+@dataclass(frozen=True, slots=True)
+class PredictedObject:
+    """The input and result of `decide_effect` for one object, and the diff that shows them."""
+
+    case: ObjectCase
+    prediction: Prediction
+    diff: ObjectDiff
+
+
+def list_deployer_warnings(deployer: DeployerChange) -> Iterator[str]:
+    """Yield warnings about changes to the deployer's own settings."""
+    old = deployer.current
+    new = deployer.proposed
+    if not (old and new):
+        return
+
+    title = deployer.title
+    if deployer.changed_identity_key:
+        yield _describe_new_identity(old, new, deployer.changed_identity_key)
+    if new.is_recreated and not old.deployer_rules.no_cascade:
+        yield f"{title} is {deployer.deletion}, which also deletes the objects that it deploys"
+    if deployer.releases_earlier_edits:
+        yield (
+            f"{title} gets a new version of its chart, which also releases all earlier edits of "
+            f"the chart since {old.chart.version}. This plan doesn't show those"
+        )
+
+    if deployer.is_resumed:
+        yield describe_resumption(title)
+    elif new.deployer_rules.suspension and not deployer.suspension:
+        yield f"{title} may apply this change before it's suspended: suspend it first"
+
+    is_argo = new.deployer_rules.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
+    if is_argo and old.deployer_rules.no_prune and not new.deployer_rules.no_prune:
+        yield f"{title} starts to prune, and also deletes the objects that it has kept so far"
+
+
+def describe_resumption(title: str) -> str:
+    """Return the text of both the warning and the diagnostic for a resumed deployer."""
+    return f"{title} is resumed, and also applies all changes since it was suspended"
+
+
+def _describe_new_identity(old: ReleaseObjects, new: ReleaseObjects, key: str) -> str:
+    if old.name != new.name:
+        change = f"the release changes from {old.name} to {new.name}"
+    else:
+        change = (
+            f"the {key} of release {new.name} changes "
+            f"from {old.identity[key]} to {new.identity[key]}"
+        )
+
+    if new.deployer_rules.reinstalls_for:
+        return f"{change}: Flux uninstalls the old release, which deletes all its objects"
+    return (
+        f"{change}: Helm installs a second release, and refuses objects that the old one owns. "
+        "Uninstalling the old one deletes all its objects"
+    )
+
+
+def list_object_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
+    """Yield warnings about delays, and then about objects that move or have several deployers."""
+    for obj in objects:
+        claims = obj.case.new_claims or obj.case.old_claims
+        reason = obj.prediction.reason
+        if claims and reason and reason == claims[-1].deployer.delay:
+            yield f"the {claims[-1].deployer.latest.kind} applies its changes {reason}"
+
+    # A move that loses data is reported as a finding, so don't also warn about its deployer.
+    reported_deployers = {
+        obj.prediction.old_deployer
+        for obj in objects
+        if obj.diff.change and obj.diff.change.impact is Impact.DATA_LOSS
+    }
+    identities_by_warning = defaultdict[str, list[Identity]](list)
+    for obj in objects:
+        old_deployer = obj.prediction.old_deployer
+        if old_deployer is not None and old_deployer not in reported_deployers:
+            new_deployers = join_names(_list_titles(obj.case.new_claims))
+            warning = (
+                f"{old_deployer or 'the old deployer'} can delete this before "
+                f"{new_deployers or 'the new deployer'} adopts it. Protect it from deletion in "
+                "an earlier commit"
+            )
+            identities_by_warning[warning].append(obj.diff.identity)
+        if conflict := _describe_existing_conflict(obj.case):
+            identities_by_warning[conflict].append(obj.diff.identity)
+
+    for warning, identities in identities_by_warning.items():
+        yield f"{summarize_titles(identities)}: {warning}"
+
+
+def _describe_existing_conflict(case: ObjectCase) -> str | None:
+    """Describe an object with several deployers at both revisions. A new conflict is a finding."""
+    old = _list_titles(case.old_claims)
+    new = _list_titles(case.new_claims)
+    stays_shared = len(old) > 1 and len(new) > 1
+    is_affected = case.is_changed or old != new
+    is_hook = case.after is not None and read_hook_phases(case.after)
+    if stays_shared and is_affected and not is_hook:
+        return f"{join_names(new[:-1])} and {new[-1]} both deploy this, and overwrite each other"
+    return None
+
+
+def _list_titles(claims: Sequence[Claim]) -> list[str]:
+    """Return the deployers' titles. Omit claims from `crds/`, which `helm upgrade` skips."""
+    titles = {claim.deployer.title for claim in claims if not claim.is_in_crds}
+    return sorted(title for title in titles if title)
