@@ -1,7 +1,11 @@
-"""Decide whether the changed objects show everything that changes in a release's chart or values.
+"""Decide whether the diff shows every effect of a change to a Helm chart or its values.
 
-A plan takes one branch of each template. The real deployment may take another, because it knows
-the cluster or gets more values. So equal objects prove little if the templates or values differ.
+A plan renders one branch of each template. The real deployment may take another, because it can
+query the cluster or gets more values. For example, an edit inside `{{ if lookup ... }}` changes no
+object in a plan, where `lookup` returns nothing.
+
+So this module compares digests of the templates and values. If they change and the objects don't,
+it looks for such a cause, and reports a *diagnostic*: something that the plan couldn't determine.
 """
 
 import re
@@ -17,20 +21,22 @@ from foretell.reasons import Reason
 from foretell.text.versions import is_image_update, is_minor_update
 from foretell.text.wording import join_names
 
+# Example settings for reports. Users replace the values with those of their cluster.
 APIS_SUGGESTION = make_suggestion(apiVersions=["v1"])
 KUBE_VERSION_SUGGESTION = make_suggestion(kubeVersion="1.34")
-"""These are examples. The comment above each says how to get the cluster's own value."""
+
 _DIGEST = re.compile(r"(?:sha256:)?[0-9a-f]{64}")
 
 
 @dataclass(frozen=True, slots=True)
 class ChartUpdates:
-    """What the charts of some releases add to their diff.
+    """The assessment of one or more charts.
 
-    `is_fully_shown` means that their templates stay the same, and that their values change only in
-    versions. Each of the `diagnostics` says why a change that shows in no object may still have an
-    effect. `has_unused_values` means that values change without such a diagnostic, and no object
-    does.
+    Attributes:
+        is_fully_shown: The templates stay the same, and the values get at most minor version
+            updates. report/risk.py requires this to rate a change as routine.
+        diagnostics: Reasons why a change that shows in no object may still have an effect.
+        has_unused_values: Values change, but no object does, and no diagnostic explains it.
     """
 
     is_fully_shown: bool
@@ -45,42 +51,29 @@ def assess_chart_updates(
     *,
     lacks_values: bool = False,
 ) -> ChartUpdates:
-    """Compare the charts and values of each release that both sides have with its `changes`.
+    """Check the charts and values of the releases against the `changes` of their objects.
 
-    If the target `lacks_values`, only the defaults of its own chart are known.
+    Args:
+        lacks_values: The chart that the user deploys directly was rendered with only its defaults.
     """
     old_releases = {release.deployer: release for release in current}
     updates = []
-    for release in proposed:
-        old_release = old_releases.get(release.deployer, release)
-        before = old_release.charts
-        has_earlier_edits = DeployerChange(old_release, release).releases_earlier_edits
-        if has_earlier_edits or len(before) != len(release.charts):
+    for head in proposed:
+        base = old_releases.get(head.deployer, head)  # a new release has no update to assess
+        has_earlier_edits = DeployerChange(base, head).releases_earlier_edits
+        if has_earlier_edits or len(base.charts) != len(head.charts):
             updates.append(ChartUpdates(is_fully_shown=False))
-        own_changes = [
+
+        release_changes = [
             change
             for change in changes
-            if change.deployer == release.deployer and change.action is not Action.NO_OP
+            if change.deployer == head.deployer and change.action is not Action.NO_OP
         ]
-        diff = "".join(change.diff or change.title for change in own_changes)
-        for old, new in zip(before, release.charts, strict=False):
-            if diagnostics := tuple(_diagnose_ci_values(old, new, own_changes)):
-                updates.append(ChartUpdates(is_fully_shown=False, diagnostics=diagnostics))
-            elif release.has_other_changes:
-                # The diff lacks the objects that other applications show.
-                updates.append(ChartUpdates(_changes_only_versions(old, new)))
-            elif (
-                lacks_values
-                and not (diff or release.deployer)
-                and old.code_digest != new.code_digest
-            ):
-                detail = (
-                    f"the templates of the chart {new.name} change, and no object does. But the "
-                    "plan knows only its default values, and yours may turn those templates on"
-                )
-                updates.append(ChartUpdates(False, (Diagnostic(Reason.UNSEEN_CHANGE, detail),)))
-            else:
-                updates.append(_assess_chart(old, new, diff, release.deployer))
+        for old, new in zip(base.charts, head.charts, strict=False):
+            updates.append(
+                _assess_chart(old, new, head, release_changes, lacks_values=lacks_values)
+            )
+
     return ChartUpdates(
         is_fully_shown=all(update.is_fully_shown for update in updates),
         diagnostics=tuple(diagnostic for update in updates for diagnostic in update.diagnostics),
@@ -88,12 +81,41 @@ def assess_chart_updates(
     )
 
 
+def _assess_chart(
+    old: ChartVersion,
+    new: ChartVersion,
+    release: ReleaseObjects,
+    changes: Sequence[ResourceChange],
+    *,
+    lacks_values: bool,
+) -> ChartUpdates:
+    """Assess one chart, given the changes of all objects of its release."""
+    # This check is per template, so it also applies if other objects change.
+    if diagnostics := tuple(_diagnose_ci_values(old, new, changes)):
+        return ChartUpdates(is_fully_shown=False, diagnostics=diagnostics)
+
+    # The checks below need all of the release's changes, but some are in another application.
+    if release.has_other_changes:
+        return ChartUpdates(is_fully_shown=_has_only_minor_updates(old, new))
+
+    if not changes:
+        if diagnostic := _diagnose_empty_diff(
+            old, new, release.deployer, lacks_values=lacks_values
+        ):
+            return ChartUpdates(is_fully_shown=False, diagnostics=(diagnostic,))
+        if _changes_values(old, new):
+            return ChartUpdates(is_fully_shown=False, has_unused_values=True)
+
+    shows_versions = _shows_new_versions(old, new, changes)
+    return ChartUpdates(is_fully_shown=shows_versions and _has_only_minor_updates(old, new))
+
+
 def _diagnose_ci_values(
     old: ChartVersion, new: ChartVersion, changes: Sequence[ResourceChange]
 ) -> Iterator[Diagnostic]:
     """Report each template whose change may only show with the values that CI sets."""
-    old_dependencies = {item.template: item for item in old.ci_dependencies}
-    new_dependencies = {item.template: item for item in new.ci_dependencies}
+    old_dependencies = {use.template: use for use in old.ci_dependencies}
+    new_dependencies = {use.template: use for use in new.ci_dependencies}
     has_unused_values = _changes_values(old, new) and not changes
 
     for template, dependency in sorted((old_dependencies | new_dependencies).items()):
@@ -115,33 +137,25 @@ def _diagnose_ci_values(
             yield Diagnostic(Reason.HIDDEN_VALUE, detail)
 
 
-def _assess_chart(old: ChartVersion, new: ChartVersion, diff: str, deployer: str) -> ChartUpdates:
-    """`diff` has the changes of all objects of the chart's release."""
-    if not diff:
-        if diagnostic := _find_diagnostic(old, new, deployer):
-            return ChartUpdates(is_fully_shown=False, diagnostics=(diagnostic,))
-        if _changes_values(old, new):
-            return ChartUpdates(is_fully_shown=False, has_unused_values=True)
-    shows_versions = all(_has_word(diff, version) for version in _list_chosen_versions(old, new))
-    return ChartUpdates(shows_versions and _changes_only_versions(old, new))
+def _diagnose_empty_diff(
+    old: ChartVersion, new: ChartVersion, deployer: str, *, lacks_values: bool
+) -> Diagnostic | None:
+    """Return why the real deployment may change, although no rendered object does."""
+    # A HelmRelease or Application has its values in git, so only other releases can lack them.
+    if lacks_values and not deployer and old.code_digest != new.code_digest:
+        detail = (
+            f"the templates of the chart {new.name} change, and no object does. But the "
+            "plan knows only its default values, and yours may turn those templates on"
+        )
+        return Diagnostic(Reason.UNSEEN_CHANGE, detail)
 
-
-def _has_word(diff: str, version: str) -> bool:
-    return bool(re.search(rf"(?<![\d.]){re.escape(version)}(?!\.?\d)", diff))
-
-
-def _changes_values(old: ChartVersion, new: ChartVersion) -> bool:
-    return (old.values, old.defaults) != (new.values, new.defaults)
-
-
-def _find_diagnostic(old: ChartVersion, new: ChartVersion, deployer: str) -> Diagnostic | None:
-    """Return why a change of the chart or its values may do more than change no object."""
     if _changes_values(old, new):
         subject = f"the values of the chart {new.name} change"
     elif old.templates_digest != new.templates_digest:
         subject = f"the templates of the chart {new.name} change"
     else:
         return None
+
     suggestion = ""
     if "lookup" in new.cluster_reads:
         reason = "it calls `lookup`, which returns nothing in a plan"
@@ -155,43 +169,66 @@ def _find_diagnostic(old: ChartVersion, new: ChartVersion, deployer: str) -> Dia
         reason = "a value may go into one of its random fields"
     else:
         return None
+
     detail = f"{subject}, and no object does. But {reason}"
     return Diagnostic(Reason.UNSEEN_CHANGE, detail, deployer, suggestion=suggestion)
 
 
-def _changes_only_versions(old: ChartVersion, new: ChartVersion) -> bool:
+def _changes_values(old: ChartVersion, new: ChartVersion) -> bool:
+    return (old.values, old.defaults) != (new.values, new.defaults)
+
+
+def _has_only_minor_updates(old: ChartVersion, new: ChartVersion) -> bool:
+    """Return whether the chart and its values are the same, except for minor version updates."""
     if old.templates_digest != new.templates_digest:
         return False
     if old.version != new.version and not is_minor_update(old.version, new.version):
         return False
-    for before, after in ((old.values, new.values), (old.defaults, new.defaults)):
-        if before.digest != after.digest:
+
+    for old_values, new_values in ((old.values, new.values), (old.defaults, new.defaults)):
+        if old_values.digest != new_values.digest:  # the digest omits versions
             return False
-        if not all(_is_update(*pair) for pair in _pair_changed_versions(before, after)):
-            return False
+        for old_version, new_version in _pair_changed_versions(old_values, new_values):
+            if not _is_minor_value_update(old_version, new_version):
+                return False
     return True
 
 
-def _list_chosen_versions(old: ChartVersion, new: ChartVersion) -> Iterator[str]:
-    """Yield the new versions in the values, except for those that come with a new chart."""
-    pairs = list(_pair_changed_versions(old.values, new.values))
+def _shows_new_versions(
+    old: ChartVersion, new: ChartVersion, changes: Sequence[ResourceChange]
+) -> bool:
+    """Return whether each version that the author changed in the values appears in a diff."""
+    pairs = _pair_changed_versions(old.values, new.values)
+    # Defaults that come with a new version of the chart don't count as the author's edits.
     if old.version == new.version:
         pairs += _pair_changed_versions(old.defaults, new.defaults)
-    for _, version in pairs:
-        yield version.rpartition(":")[2].removeprefix("v")
+
+    diff = "".join(change.diff or change.title for change in changes)
+    return all(_contains_version(diff, new_version) for _, new_version in pairs)
 
 
-def _pair_changed_versions(
-    before: ValuesFingerprint, after: ValuesFingerprint
-) -> Iterator[tuple[str, str]]:
-    for old, new in zip(before.versions, after.versions, strict=False):
-        if old != new:
-            yield old, new
+def _contains_version(text: str, version_or_image: str) -> bool:
+    """Search for a version or an image's tag, but not inside a longer version.
+
+    >>> _contains_version("tag: 1.2", "web:v1.2"), _contains_version("tag: 1.2.3", "1.2")
+    (True, False)
+    """
+    version = version_or_image.rpartition(":")[2].removeprefix("v")
+    return bool(re.search(rf"(?<![\d.]){re.escape(version)}(?!\.?\d)", text))
 
 
-def _is_update(old: str, new: str) -> bool:
-    """Return whether an image, a tag, a digest or a version gets a minor update."""
+def _pair_changed_versions(old: ValuesFingerprint, new: ValuesFingerprint) -> list[tuple[str, str]]:
+    return [
+        (old_version, new_version)
+        for old_version, new_version in zip(old.versions, new.versions, strict=False)
+        if old_version != new_version
+    ]
+
+
+def _is_minor_value_update(old: str, new: str) -> bool:
+    """Return whether an image, tag or version gets a minor update. A new digest counts as one."""
     if _DIGEST.fullmatch(old) and _DIGEST.fullmatch(new):
         return True
+    # A dummy name lets a tag such as `1.2.3@sha256:...` be parsed as an image.
     is_tag_update = is_image_update(f"image:{old}", f"image:{new}")
     return is_tag_update or is_image_update(old, new) or is_minor_update(old, new)

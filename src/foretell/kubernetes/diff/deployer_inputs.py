@@ -1,4 +1,4 @@
-"""Leave out the unchanged inputs of a source that wasn't rendered.
+"""Hide the unchanged values, variables and patches of a chart or directory that wasn't rendered.
 
 Only a render shows which values a chart puts into a Secret. If a change edits just the `timeout` of
 a HelmRelease, the chart is skipped, but the report still contains the HelmRelease with all of its
@@ -22,13 +22,26 @@ _INPUT_KEYS: Final = frozenset(
         "data",  # a ConfigMap in `valuesFrom` or `substituteFrom`
     }
 )
+"""All strings below these keys are inputs of a render, and may end up in a Secret."""
 _LOCATOR_KEYS: Final = ("apiVersion", "kind", "name", "namespace", "labelSelector", "path")
 """These identify a parameter or the target of a patch, which a reviewer needs to read a change."""
 _SETTING_LINE: Final = re.compile(r"([ \t-]*+([\w./-]++): ++)(.++)")
+"""A YAML line such as `  - key: value`. Captures the prefix `  - key: `, the key and the value."""
 
 
-def omit_unchanged_inputs(old: Any, new: Any, *, is_input: bool = False) -> tuple[Any, Any]:
-    """Return both versions of an object, with `OMITTED` for each unchanged input string."""
+def omit_unchanged_inputs(old: Any, new: Any) -> tuple[Any, Any]:
+    """Return copies of both versions of a manifest, with `OMITTED` for unchanged input strings.
+
+    >>> values = {"dsn": "db.internal/shop?key=s3same"}
+    >>> old, new = omit_unchanged_inputs({"values": values}, {"values": values, "timeout": "9m"})
+    >>> new
+    {'values': {'dsn': '(unchanged, not shown)'}, 'timeout': '9m'}
+    """
+    return _omit(old, new, is_input=False)
+
+
+def _omit(old: Any, new: Any, *, is_input: bool) -> tuple[Any, Any]:
+    """Walk two YAML values together. `is_input` means that they are below one of `_INPUT_KEYS`."""
     if isinstance(old, dict) and isinstance(new, dict):
         return _omit_in_maps(old, new, is_input=is_input)
     if isinstance(old, list) and isinstance(new, list):
@@ -47,7 +60,7 @@ def _omit_in_maps(old: dict[str, Any], new: dict[str, Any], *, is_input: bool) -
     for key in old.keys() & new.keys():
         if not _is_locator(key, old[key]):
             is_child_input = is_input or key in _INPUT_KEYS
-            old[key], new[key] = omit_unchanged_inputs(old[key], new[key], is_input=is_child_input)
+            old[key], new[key] = _omit(old[key], new[key], is_input=is_child_input)
     return old, new
 
 
@@ -55,7 +68,7 @@ def _omit_in_lists(old: list[Any], new: list[Any], *, is_input: bool) -> tuple[A
     old = list(old)
     new = list(new)
     for i, j in _pair_in_order(old, new):
-        old[i], new[j] = omit_unchanged_inputs(old[i], new[j], is_input=is_input)
+        old[i], new[j] = _omit(old[i], new[j], is_input=is_input)
     return old, new
 
 
@@ -72,15 +85,23 @@ def _omit_in_texts(old: str, new: str) -> tuple[str, str]:
 
 
 def _pair_in_order(old: list[Any], new: list[Any]) -> list[tuple[int, int]]:
-    """Return the indexes of corresponding items. One that has moved is a change, and is skipped."""
-    pairs: list[tuple[int, int]] = []
-    for i, j in sorted((i, j) for i, j in align(old, new) if i is not None and j is not None):
-        if not pairs or j > pairs[-1][1]:
-            pairs.append((i, j))
+    """Return (old index, new index) of corresponding items.
+
+    An item that has moved is skipped. Otherwise, two swapped items would both become `OMITTED`, and
+    the diff wouldn't show the new order.
+    """
+    matches = sorted((i, j) for i, j in align(old, new) if i is not None and j is not None)
+    pairs = []
+    last_new_index = -1
+    for old_index, new_index in matches:
+        if new_index > last_new_index:
+            pairs.append((old_index, new_index))
+            last_new_index = new_index
     return pairs
 
 
-def _is_locator(key: str, value: Any) -> bool:
+def _is_locator(key: str, value: object) -> bool:
+    """Return whether a field identifies an input, and has no random text that may be a secret."""
     return key in _LOCATOR_KEYS and isinstance(value, str) and not find_tokens(value)
 
 
