@@ -1,7 +1,12 @@
 """Find changes to immutable fields, which require deleting and recreating the object.
 
-Source: the update validation of Kubernetes 1.34 in `pkg/apis/<group>/validation/validation.go`. The
-API reference calls these fields "immutable" or says that they "cannot be updated".
+Mirrors the `Validate<Kind>Update` functions in pkg/apis/<group>/validation/validation.go
+(Kubernetes 1.34.3), for common fields. The server compares objects after it has added defaults, so
+adding `protocol: TCP` to a Job's port is no change. Here, both manifests lose their defaults.
+
+Add a field that can never change to `_IMMUTABLE`. A rule with a condition belongs in the `match` of
+`find_immutable_changes`. The live object isn't available, so rules that depend on its status are
+approximated: for example, every PVC is assumed to be bound.
 """
 
 from typing import Any
@@ -73,10 +78,6 @@ _IMMUTABLE: dict[GroupKind, tuple[str, ...]] = {
         "spec.names.plural",
     ),
 }
-_SERVER_ASSIGNED_FIELDS: dict[GroupKind, tuple[str, ...]] = {
-    ("", "Service"): ("spec.clusterIP", "spec.clusterIPs", "spec.healthCheckNodePort"),
-}
-"""If the manifest leaves these out, the server keeps its value. A different value is rejected."""
 _DEFAULTS = {
     "spec.podManagementPolicy": "OrderedReady",
     "spec.completionMode": "NonIndexed",
@@ -89,7 +90,8 @@ _DEFAULTS = {
     "spec.attachRequired": True,
     "spec.volumeLifecycleModes": ["Persistent"],
 }
-_NESTED_DEFAULTS: dict[str, Any] = {
+"""The defaults of the fields in `_IMMUTABLE`."""
+_NESTED_DEFAULTS: dict[str, object] = {
     "apiGroup": "rbac.authorization.k8s.io",
     "defaultMode": 0o644,
     "dnsPolicy": "ClusterFirst",
@@ -98,102 +100,119 @@ _NESTED_DEFAULTS: dict[str, Any] = {
     "terminationGracePeriodSeconds": 30,
     "terminationMessagePath": "/dev/termination-log",
     "terminationMessagePolicy": "File",
-    "type": "",
+    "type": "",  # of a hostPath volume
 }
 """Defaults that the server adds inside immutable fields, by field name."""
-_SCHEDULING: tuple[FieldPath, ...] = (
+_JOB_SCHEDULING_FIELDS: tuple[FieldPath, ...] = (
     ("metadata",),
-    *(("spec", key) for key in ("nodeSelector", "tolerations", "schedulingGates")),
+    ("spec", "nodeSelector"),
+    ("spec", "tolerations"),
+    ("spec", "schedulingGates"),
 )
+"""Fields of the pod template that a suspended Job may change until it first starts."""
 
 
-def find_immutable_changes(kind: GroupKind, before: KubeObject, after: KubeObject) -> list[str]:
-    """Return the changed fields, such as `spec.selector`, that Kubernetes refuses to update."""
-    before, after = (remove_defaults(remove_empty_fields(side, kind)) for side in (before, after))
-    fields = [
-        field
-        for field in _IMMUTABLE.get(kind, ())
-        if get_dotted(before, field) != get_dotted(after, field)
-        and not _only_adds_or_removes_default(before, after, field)
-        and not _is_allowed_completions_change(after, field)
-    ]
-    if get_dotted(before, "spec.type") != "ExternalName":
-        fields += [
-            field
-            for field in _SERVER_ASSIGNED_FIELDS.get(kind, ())
-            if get_dotted(after, field) not in (None, "", get_dotted(before, field))
-        ]
+def find_immutable_changes(kind: GroupKind, old: KubeObject, new: KubeObject) -> list[str]:
+    """Return the changed fields that Kubernetes refuses to update.
+
+    >>> find_immutable_changes(("", "Secret"), {}, {"type": "kubernetes.io/tls"})
+    ['type']
+    >>> find_immutable_changes(("", "Secret"), {}, {"type": "Opaque"})
+    []
+    """
+    old = remove_defaults(remove_empty_fields(old, kind))
+    new = remove_defaults(remove_empty_fields(new, kind))
+    fields = [field for field in _IMMUTABLE.get(kind, ()) if _is_changed(field, old, new)]
+
     match kind:
         case ("", "Service"):
-            fields += _find_load_balancer_changes(before, after)
-        case ("", "ConfigMap" | "Secret") if before.get("immutable") is True:
-            immutable_fields = ("data", "binaryData", "immutable")
-            fields += [field for field in immutable_fields if before.get(field) != after.get(field)]
-        case ("batch", "Job") if _is_only_rescheduled(before, after):
-            fields = [field for field in fields if field != "spec.template"]
+            fields += _find_service_changes(old, new)
+        case ("", "ConfigMap" | "Secret") if old.get("immutable") is True:
+            frozen_fields = ("data", "binaryData", "immutable")
+            fields += [field for field in frozen_fields if _is_changed(field, old, new)]
+        case ("batch", "Job"):
+            allowed = _find_allowed_job_changes(old, new)
+            fields = [field for field in fields if field not in allowed]
         case ("", "PersistentVolumeClaim"):
-            fields += _find_storage_decrease(before, after)
-        case ("", "Pod") if _select_immutable_pod_spec(before) != _select_immutable_pod_spec(after):
+            fields += _find_storage_decrease(old, new)
+        case ("", "Pod") if _select_immutable_pod_spec(old) != _select_immutable_pod_spec(new):
             fields.append("spec")
         case _:
             pass
     return fields
 
 
-def _only_adds_or_removes_default(before: KubeObject, after: KubeObject, field: str) -> bool:
-    """Return whether one side sets the field to its default, and the other side omits it."""
-    old, new, default = get_dotted(before, field), get_dotted(after, field), _DEFAULTS.get(field)
-    return (old, new) in ((None, default), (default, None))
+def _is_changed(field: str, old: KubeObject, new: KubeObject) -> bool:
+    old_value = get_dotted(old, field)
+    new_value = get_dotted(new, field)
+    defaults = (None, _DEFAULTS.get(field))
+    are_both_default = old_value in defaults and new_value in defaults
+    return old_value != new_value and not are_both_default
 
 
-def _is_allowed_completions_change(after: KubeObject, field: str) -> bool:
-    """Return whether `field` is `spec.completions` and the Job is allowed to change it.
+def _find_service_changes(old: KubeObject, new: KubeObject) -> list[str]:
+    fields = []
+    old_type = get_dotted(old, "spec.type")
+    # The server assigns these fields, and keeps their values if the manifest omits them. An
+    # ExternalName Service has none yet, so it can get any value.
+    if old_type != "ExternalName":
+        for field in ("spec.clusterIP", "spec.clusterIPs", "spec.healthCheckNodePort"):
+            is_set = get_dotted(new, field) not in (None, "")
+            if is_set and _is_changed(field, old, new):
+                fields.append(field)
 
-    Kubernetes allows that for an indexed Job if the new value equals its parallelism.
-    """
-    return (
-        field == "spec.completions"
-        and get_dotted(after, "spec.completionMode") == "Indexed"
-        and get_dotted(after, field) == get_dotted(after, "spec.parallelism")
-    )
-
-
-def _is_only_rescheduled(before: KubeObject, after: KubeObject) -> bool:
-    """Return whether a suspended Job changes only what it may until it first starts."""
-    templates = (get_dotted(side, "spec.template") for side in (before, after))
-    old, new = (replace_at(item, dict.fromkeys(_SCHEDULING, MISSING)) for item in templates)
-    return get_dotted(before, "spec.suspend") is True and old == new
-
-
-def _find_load_balancer_changes(before: KubeObject, after: KubeObject) -> list[str]:
-    """Return the path of `loadBalancerClass` if it changes and the type stays LoadBalancer."""
-    field = "spec.loadBalancerClass"
-    is_load_balancer = all(
-        get_dotted(side, "spec.type") == "LoadBalancer" for side in (before, after)
-    )
-    is_changed = get_dotted(before, field) != get_dotted(after, field)
-    return [field] if is_load_balancer and is_changed else []
+    # Mirrors `validateLoadBalancerClassField`.
+    stays_load_balancer = old_type == get_dotted(new, "spec.type") == "LoadBalancer"
+    if stays_load_balancer and _is_changed("spec.loadBalancerClass", old, new):
+        fields.append("spec.loadBalancerClass")
+    return fields
 
 
-def _find_storage_decrease(before: KubeObject, after: KubeObject) -> list[str]:
-    """Return the storage field if the volume gets smaller, which Kubernetes rejects."""
+def _find_allowed_job_changes(old: KubeObject, new: KubeObject) -> list[str]:
+    """Return the normally immutable fields that this update of a Job may change."""
+    allowed = []
+    # An indexed Job can scale both numbers together (`validateCompletions`).
+    is_indexed = get_dotted(new, "spec.completionMode") == "Indexed"
+    if is_indexed and get_dotted(new, "spec.completions") == get_dotted(new, "spec.parallelism"):
+        allowed.append("spec.completions")
+
+    # Assume that a suspended Job has never started. `validatePodTemplateUpdate` also allows a
+    # new `nodeAffinity`, which is still reported here.
+    if get_dotted(old, "spec.suspend") is True:
+        removals = dict.fromkeys(_JOB_SCHEDULING_FIELDS, MISSING)
+        old_template = replace_at(get_dotted(old, "spec.template"), removals)
+        new_template = replace_at(get_dotted(new, "spec.template"), removals)
+        if old_template == new_template:
+            allowed.append("spec.template")
+    return allowed
+
+
+def _find_storage_decrease(old: KubeObject, new: KubeObject) -> list[str]:
     field = "spec.resources.requests.storage"
-    old, new = parse_quantity(get_dotted(before, field)), parse_quantity(get_dotted(after, field))
-    return [field] if old is not None and new is not None and new < old else []
+    old_size = parse_quantity(get_dotted(old, field))
+    new_size = parse_quantity(get_dotted(new, field))
+    if old_size is None or new_size is None:
+        return []
+    return [field] if new_size < old_size else []
 
 
-def _select_immutable_pod_spec(pod: KubeObject) -> Any:
-    """Return the spec without its mutable fields: images, tolerations and activeDeadlineSeconds."""
+def _select_immutable_pod_spec(pod: KubeObject) -> object:
+    """Return the spec without its mutable fields: images, tolerations and activeDeadlineSeconds.
+
+    This simplifies `ValidatePodUpdate`, which only lets tolerations be added and the deadline be
+    shortened, and has more exceptions for Pods with `schedulingGates`.
+    """
     spec = pod.get("spec")
     if not isinstance(spec, dict):
         return spec
+
     mutable = ("activeDeadlineSeconds", "tolerations")
-    spec = {key: item for key, item in spec.items() if key not in mutable}
+    spec = {key: value for key, value in spec.items() if key not in mutable}
     for field in ("containers", "initContainers"):
         containers = spec.get(field)
         if isinstance(containers, list):
             spec[field] = [
-                {key: item for key, item in container.items() if key != "image"}
+                {key: value for key, value in container.items() if key != "image"}
                 if isinstance(container, dict)
                 else container
                 for container in containers
@@ -202,11 +221,16 @@ def _select_immutable_pod_spec(pod: KubeObject) -> Any:
 
 
 def remove_defaults(value: Any, parent_key: str = "") -> Any:
-    """Remove the server's default values, so that adding one explicitly isn't a change."""
+    """Remove the server's default values, so that adding one explicitly isn't a change.
+
+    Defaults are matched by field name at any depth. Free-form maps (`MAP_FIELDS`) are skipped, as
+    `protocol: TCP` in a ConfigMap's `data` is no default. `parent_key` is the key above `value`.
+    """
     if isinstance(value, list):
         return [remove_defaults(item, parent_key) for item in value]
     if not isinstance(value, dict) or parent_key in MAP_FIELDS:
         return value
+
     defaults = dict(_NESTED_DEFAULTS)
     if parent_key == "volumeClaimTemplates":
         defaults |= {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
@@ -222,6 +246,7 @@ def remove_defaults(value: Any, parent_key: str = "") -> Any:
 
 
 def _choose_default_pull_policy(image: str) -> str:
+    """Mirrors `SetDefaults_Container` in pkg/apis/core/v1/defaults.go."""
     name_and_tag = image.split("/")[-1].split("@")[0]
     _, _, tag = name_and_tag.partition(":")
     has_digest = "@" in image
