@@ -206,18 +206,18 @@ def _select_immutable_pod_spec(pod: KubeObject) -> object:
     if not isinstance(spec, dict):
         return spec
 
-    mutable = ("activeDeadlineSeconds", "tolerations")
-    spec = {key: value for key, value in spec.items() if key not in mutable}
+    spec = _without(spec, "activeDeadlineSeconds", "tolerations")
     for field in ("containers", "initContainers"):
-        containers = spec.get(field)
-        if isinstance(containers, list):
+        if isinstance(spec.get(field), list):
             spec[field] = [
-                {key: value for key, value in container.items() if key != "image"}
-                if isinstance(container, dict)
-                else container
-                for container in containers
+                _without(container, "image") if isinstance(container, dict) else container
+                for container in spec[field]
             ]
     return spec
+
+
+def _without(fields: dict[str, Any], *keys: str) -> dict[str, Any]:
+    return {key: value for key, value in fields.items() if key not in keys}
 
 
 def remove_defaults(value: Any, parent_key: str = "") -> Any:

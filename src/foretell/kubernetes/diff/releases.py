@@ -20,6 +20,8 @@ from enum import StrEnum
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.identity import Identity
 
+_NO_CHART = ChartVersion()
+
 
 class DeployTool(StrEnum):
     """The tool that applies a deployer's objects. It decides which annotations count."""
@@ -154,7 +156,7 @@ class ReleaseObjects:
     deployer: str = ""
     members: tuple[Identity, ...] | None = field(default=None, repr=False)
     storage_namespace: str = ""
-    chart: ChartVersion = ChartVersion()
+    chart: ChartVersion = _NO_CHART
     charts: tuple[ChartVersion, ...] = ()
 
     # gitops/cascade.py derives these from the whole cluster:
