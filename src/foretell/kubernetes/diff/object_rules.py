@@ -142,6 +142,17 @@ def _read_flux_rules(tool: DeployTool, manifest: KubeObject) -> ObjectRules:
                 return f"{key}: {value}"
         return ""
 
+    if tool is DeployTool.FLUX_OPERATOR:
+        # A ResourceSet has no `ssa` marker, and only `prune` prevents a deletion. See `apply` and
+        # `uninstall` in internal/controller/resourceset_controller.go (Flux Operator 0.59.0).
+        no_delete = find_marker("prune", "disabled")
+        return ObjectRules(
+            no_apply=find_marker("reconcile", "disabled"),
+            no_prune=no_delete,
+            no_cascade=no_delete,
+            force=find_marker("force", "enabled"),
+        )
+
     no_apply = find_marker("reconcile", "disabled") or find_marker("ssa", "Ignore")
     no_delete = find_marker("prune", "disabled") or no_apply
     return ObjectRules(

@@ -30,6 +30,7 @@ PRUNE = {"prune": True}
 _READERS = {
     "Kustomization": flux_rules.read_kustomization_rules,
     "HelmRelease": flux_rules.read_helm_release_rules,
+    "ResourceSet": flux_rules.read_resource_set_rules,
     "Application": argo_rules.read_application_rules,
     "ApplicationSet": argo_rules.read_application_set_rules,
 }
@@ -513,3 +514,18 @@ def test_a_recreated_secret_stays_masked() -> None:
     result = plan([(flux("a"), [secret])], [(flux("b"), [secret])])
     assert result.changes[0].effect == "recreated"
     assert_absent(canary, repr(result))
+
+
+def test_only_the_prune_marker_protects_an_object_of_a_resource_set() -> None:
+    deployer = read_deployer("ResourceSet")
+    protected = claim({"fluxcd.controlplane.io/prune": "disabled"})
+    ignored = claim({"fluxcd.controlplane.io/ssa": "Ignore"})
+    frozen = claim()
+    frozen["metadata"]["labels"] = {"fluxcd.controlplane.io/reconcile": "disabled"}
+
+    effects = [
+        describe(plan([(deployer, [pvc])], [(deployer, [])]))
+        for pvc in (protected, ignored, frozen)
+    ]
+
+    assert effects == ["kept: prune: disabled", "deleted", "deleted"]
