@@ -59,10 +59,8 @@ class ValuesFingerprint:
 class ChartVersion:
     """A chart with the values of one release. Only `name` is set if the chart wasn't pulled.
 
-    `DeployerChange.delay` uses `==` to detect an edited chart, so a new field that also depends on
-    the release's values or the cluster needs `compare=False`.
-
     Attributes:
+        content_digest: Covers the chart's files, but not the release's values.
         known_values: Paths of the release's values for which the chart has a default.
         unknown_values: Paths of the release's other values.
         templates_digest: Covers the templates and the files that they may read.

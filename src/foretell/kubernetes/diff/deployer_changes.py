@@ -77,7 +77,8 @@ class DeployerChange:
         if self.current and self.rules.needs_new_chart_version:
             old = self.current.chart
             new = self.latest.chart
-            if old != new and (old.name, old.version) == (new.name, new.version):
+            is_edited = old.content_digest != new.content_digest
+            if is_edited and (old.name, old.version) == (new.name, new.version):
                 return "when the version in Chart.yaml changes"
         return self.rules.delay
 

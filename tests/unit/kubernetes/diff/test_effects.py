@@ -9,7 +9,7 @@ import pytest
 
 from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.diff import Comparison, compare
-from foretell.kubernetes.diff.chart_versions import ChartVersion
+from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
 from foretell.kubernetes.diff.deployers import Deployers
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.flux import deployer as flux_rules
@@ -529,3 +529,15 @@ def test_only_the_prune_marker_protects_an_object_of_a_resource_set() -> None:
     ]
 
     assert effects == ["kept: prune: disabled", "deleted", "deleted"]
+
+
+def test_a_misspelled_value_does_not_wait_for_a_new_chart_version() -> None:
+    release = read_deployer("HelmRelease", chart={"spec": {"sourceRef": {"kind": "GitRepository"}}})
+    chart = ChartVersion("web", "1.0.0", "digest")
+    typo = UnreadValue("mdoe", meant="mode", may_be_read=False)
+    old = replace(release, chart=chart)
+    new = replace(release, chart=replace(chart, unread_values=(typo,)))
+
+    result = plan([(old, [settings("fast")])], [(new, [settings("default")])])
+
+    assert describe(result, "settings") == "updated"
