@@ -55,7 +55,7 @@ _IMMUTABLE: dict[GroupKind, tuple[str, ...]] = {
         "spec.fc",
     ),
     ("", "Secret"): ("type",),
-    ("", "ResourceQuota"): ("spec.scopes", "spec.scopeSelector"),
+    ("", "ResourceQuota"): ("spec.scopes",),
     ("storage.k8s.io", "StorageClass"): (
         "provisioner",
         "parameters",

@@ -315,6 +315,7 @@ def test_one_tag_is_enough_if_it_explains_the_change() -> None:
          {"requests": {"storage": "2Gi"}}, ()),
         ("v1 PersistentVolumeClaim", "resources", {"requests": {"storage": "1Gi"}},
          {"requests": {"storage": "1000Mi"}}, ("recreate: spec.resources.requests.storage",)),
+        ("v1 ResourceQuota", "scopeSelector", {"a": "b"}, {"a": "c"}, ()),
         ("acme.test/v1 Deployment", "selector", {"a": "b"}, {"a": "c"}, ()),
     ],
 )  # fmt: skip
