@@ -59,6 +59,9 @@ class ValuesFingerprint:
 class ChartVersion:
     """A chart with the values of one release. Only `name` is set if the chart wasn't pulled.
 
+    If two revisions are unequal, findings are collected even if no object changes
+    (`changes_deployers` in findings/cluster.py). Fields with `compare=False` don't trigger that.
+
     Attributes:
         content_digest: Covers the chart's files, but not the release's values.
         known_values: Paths of the release's values for which the chart has a default.

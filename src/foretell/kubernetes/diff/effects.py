@@ -124,6 +124,7 @@ def _decide_removal(case: ObjectCase, live: KubeObject) -> Prediction:
     of the base revision. An annotation that the same commit adds comes too late.
     """
     new_deployers = [claim.deployer for claim in case.new_claims]
+    # If a Flux or Argo CD object deploys the configured path (no title), only its rules count.
     titled_claims = [claim for claim in case.old_claims if claim.deployer.title]
 
     removals = []
