@@ -1,5 +1,6 @@
 """Compare two values field by field, and two texts line by line.
 
 Start reading at `fields.py` for values. It pairs the elements of lists with `align.py`. For texts,
-start at `unified.py`, which formats the equal and changed lines that `blocks.py` finds.
+start at `unified.py`, which formats the equal and changed lines that `matching.py` finds.
+`hunks.py` takes a formatted diff apart again, for reports.
 """

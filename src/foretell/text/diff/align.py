@@ -1,227 +1,202 @@
-"""Match the elements of two lists, so that an insertion doesn't mark later ones as changed."""
+"""Match the elements of two lists, so that an insertion doesn't mark later ones as changed.
 
-from bisect import bisect_left
+The lists come from Kubernetes objects and Terraform plans, without a schema, so the matching is
+heuristic. A matched pair is shown as an edit, and an unmatched element as added or removed.
+
+In this module, `i` is an index into the old list, and `j` into the new list.
+"""
+
 from collections import deque
 from typing import Any, Final
 
 from foretell.text.diff.matching import measure_common_ends
-from foretell.text.exact_json import dump_canonical, is_same_value, parse_json_container
+from foretell.text.diff.similarity import measure_similarity
+from foretell.text.diff.subsequence import find_longest_increasing
+from foretell.text.exact_json import dump_canonical, is_same_value
 
 Pairing = list[tuple[int | None, int | None]]
+"""(old index, new index) of each element. An added one has no old index, a removed one no new."""
+_Matches = dict[int, int]
+"""The old index of each matched element, by its new index."""
+_Unmatched = dict[int, Any]
+"""The elements of one list that have no match yet, by index."""
 
 NAME_FIELDS: Final = ("id", "name", "key", "sid", "Sid", "device_name")
+"""Fields that name an object. Objects with different names only match as a rename."""
 IDENTITY_FIELDS: Final = (*NAME_FIELDS, "cidr_block", "port")
-"""Fields that identify an object in a list."""
+"""Fields that identify an object in a list, in order of precedence."""
+_MIN_SIMILARITY: Final = 0.5
 _MIN_RENAME_SIMILARITY: Final = 0.75
 """Two objects with different names match only if this fraction of their other fields is equal."""
 _MAX_COMPARISONS: Final = 10_000
 """Matching by similarity is skipped if it would compare more pairs of elements than this."""
-_MAX_LINES: Final = 2000
-"""When two texts are compared, everything after this many lines counts as a single line."""
 
 
-def align(before: list[Any], after: list[Any]) -> Pairing:
-    """Return pairs (index before, index after), with None on the side that lacks the element.
+def align(old: list[Any], new: list[Any]) -> Pairing:
+    """Pair the elements of two lists, in the order of the new list.
 
-    For `["a", "b"]` and `["x", "a", "b"]`, the pairs are `(None, 0), (0, 1), (1, 2)`.
-
-    Elements are matched in four steps:
-
-    1. Equal elements.
-    2. Objects with the same value in an identifying field, such as `id` or `name`.
-    3. The most similar elements.
-    4. By position, if both lists have the same number of elements left. The two elements must
-       have a field or a line in common.
-
-    Steps 3 and 4 match objects with different names only if most of their other fields are equal.
-    If each list has only one element, the steps are skipped, and the elements usually match.
+    >>> align(["a", "b"], ["x", "a", "b"])
+    [(None, 0), (0, 1), (1, 2)]
     """
-    if not before or not after:
-        return [*((i, None) for i in range(len(before))), *((None, j) for j in range(len(after)))]
-    if len(before) == len(after) == 1:
-        has_single_field = isinstance(before[0], dict) and len(before[0]) == 1
-        if has_single_field or _may_match(before[0], after[0]):
+    if not old or not new:
+        return [(i, None) for i in range(len(old))] + [(None, j) for j in range(len(new))]
+    if len(old) == len(new) == 1:
+        # An object such as `{name: a}` has no other fields by which to recognize a rename.
+        has_single_field = isinstance(old[0], dict) and len(old[0]) == 1
+        if has_single_field or _are_names_compatible(old[0], new[0]):
             return [(0, 0)]
         return [(0, None), (None, 0)]
-    matches = _match_equal_elements(before, after)
-    _match_by_identity(before, after, matches)
-    common_fields = _find_common_fields([*before, *after])
-    stripped_before = [_remove_fields(item, common_fields) for item in before]
-    stripped_after = [_remove_fields(item, common_fields) for item in after]
-    _match_by_similarity(stripped_before, stripped_after, matches)
-    _match_by_position(before, after, matches, stripped_before, stripped_after)
-    return _list_pairs(len(before), len(after), matches)
+
+    # A field that is equal in all elements, such as `protocol: TCP`, is no evidence of a match.
+    constant_keys = _find_constant_keys([*old, *new])
+
+    # The strongest evidence comes first. Each step gets the elements that are still unmatched.
+    matches = _match_equal_elements(old, new)
+    matches |= _match_by_identity(*_find_unmatched(old, new, matches))
+    matches |= _match_by_similarity(*_find_unmatched(old, new, matches), constant_keys)
+    matches |= _match_by_position(*_find_unmatched(old, new, matches), constant_keys)
+    return _list_pairs(len(old), len(new), matches)
 
 
-def _match_equal_elements(before: list[Any], after: list[Any]) -> dict[int, int]:
-    """Return a map from the new index to the old index of each unchanged element.
+def find_moved_elements(pairs: Pairing) -> dict[int, int]:
+    """Return {new index: old index} for the fewest moves that turn the old order into the new.
 
-    The common prefix and suffix are matched first.
+    >>> find_moved_elements(align(["a", "b", "c"], ["c", "a", "b"]))
+    {0: 2}
     """
-    old = [dump_canonical(item) for item in before]
-    new = [dump_canonical(item) for item in after]
-    prefix, suffix = measure_common_ends(old, new)
-    matches = {i: i for i in range(prefix)}
-    matches |= {len(new) - 1 - i: len(old) - 1 - i for i in range(suffix)}
-    old_indexes: dict[str, list[int]] = {}
-    for i in reversed(range(prefix, len(old) - suffix)):
-        old_indexes.setdefault(old[i], []).append(i)
-    for j in range(prefix, len(new) - suffix):
-        if unmatched := old_indexes.get(new[j]):
-            matches[j] = unmatched.pop()
-    return matches
-
-
-def _match_by_identity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
-    """Match objects with the same identifying field. `matches` maps new indexes to old indexes."""
-    matched = set(matches.values())
-    old_indexes = {
-        identity: i
-        for i in reversed(range(len(before)))
-        if i not in matched and (identity := _find_identity(before[i])) is not None
-    }
-    for j, item in enumerate(after):
-        identity = None if j in matches else _find_identity(item)
-        if identity is not None and identity in old_indexes:
-            matches[j] = old_indexes.pop(identity)
-
-
-def _find_identity(item: Any) -> tuple[str, str] | None:
-    """Return the key and JSON value of the first field that identifies an object, or None."""
-    if not isinstance(item, dict):
-        return None
-    for key in IDENTITY_FIELDS:
-        if item.get(key) not in (None, ""):
-            return key, dump_canonical(item[key])
-    return None
-
-
-def _match_by_similarity(before: list[Any], after: list[Any], matches: dict[int, int]) -> None:
-    """Match the remaining elements that have at least half of their fields or lines in common."""
-    old_indexes, new_indexes = _find_unmatched(before, after, matches)
-    if len(old_indexes) * len(new_indexes) > _MAX_COMPARISONS:
-        return
-    candidates = sorted(
-        (-similarity, i, j)
-        for i in old_indexes
-        for j in new_indexes
-        if (similarity := _measure_similarity(before[i], after[j])) >= 0.5
-        and _may_match(before[i], after[j])
-    )
-    matched: set[int] = set()
-    for _, i, j in candidates:
-        if i not in matched and j not in matches:
-            matches[j] = i
-            matched.add(i)
-
-
-def _match_by_position(
-    before: list[Any],
-    after: list[Any],
-    matches: dict[int, int],
-    stripped_before: list[Any],
-    stripped_after: list[Any],
-) -> None:
-    """Match the remaining elements by position, if both lists have the same number left.
-
-    Skips pairs without a common field or line. The stripped lists omit the fields that all elements
-    have in common.
-    """
-    old_indexes, new_indexes = _find_unmatched(before, after, matches)
-    if len(old_indexes) == len(new_indexes):
-        matches.update(
-            (j, i)
-            for i, j in zip(old_indexes, new_indexes, strict=True)
-            if _measure_similarity(before[i], after[j])
-            and _may_match(stripped_before[i], stripped_after[j])
-        )
-
-
-def _may_match(first: Any, second: Any) -> bool:
-    """Return whether two elements can be the old and the new version of the same element.
-
-    They can't if they are objects with different names, and too few of their other fields are
-    equal.
-    """
-    if not (isinstance(first, dict) and isinstance(second, dict)):
-        return True
-    name_key = next((key for key in NAME_FIELDS if first.get(key) and second.get(key)), None)
-    if name_key is None or is_same_value(first[name_key], second[name_key]):
-        return True
-    without_names = [
-        {key: item for key, item in side.items() if key != name_key} for side in (first, second)
-    ]
-    return _measure_field_similarity(*without_names) >= _MIN_RENAME_SIMILARITY
-
-
-def _find_common_fields(elements: list[Any]) -> dict[str, Any]:
-    """Return the fields that all elements have, with equal values."""
-    first, *others = elements
-    if not all(isinstance(item, dict) for item in elements):
-        return {}
-    return {
-        key: value
-        for key, value in first.items()
-        if all(key in item and is_same_value(item[key], value) for item in others)
-    }
-
-
-def _remove_fields(item: Any, fields: dict[str, Any]) -> Any:
-    return {k: v for k, v in item.items() if k not in fields} if fields else item
+    matches = {j: i for i, j in pairs if i is not None and j is not None}
+    unmoved = dict(find_longest_increasing(matches.items()))
+    return {j: i for j, i in matches.items() if j not in unmoved}
 
 
 def _find_unmatched(
-    before: list[Any], after: list[Any], matches: dict[int, int]
-) -> tuple[list[int], list[int]]:
-    """Return the indexes of `before` and of `after` that have no match yet."""
-    matched = set(matches.values())
-    old_indexes = [i for i in range(len(before)) if i not in matched]
-    return old_indexes, [j for j in range(len(after)) if j not in matches]
-
-
-def _measure_similarity(first: Any, second: Any) -> float:
-    """Return the fraction of fields or lines that are equal, or 0 for scalars."""
-    match first, second:
-        case dict(), dict():
-            return _measure_field_similarity(first, second)
-        case str(), str():
-            return _measure_text_similarity(first, second)
-        case _:
-            return 0
-
-
-def _measure_text_similarity(first: str, second: str) -> float:
-    """Return the fraction of lines, or of JSON fields, that two strings have in common."""
-    if "\n" in first and "\n" in second:
-        first_lines = set(first.split("\n", _MAX_LINES)) - {""}
-        second_lines = set(second.split("\n", _MAX_LINES)) - {""}
-        return len(first_lines & second_lines) / max(len(first_lines), len(second_lines), 1)
-    first_json, second_json = parse_json_container(first), parse_json_container(second)
-    if isinstance(first_json, dict) and isinstance(second_json, dict):
-        return _measure_field_similarity(first_json, second_json)
-    return 0
-
-
-def _measure_field_similarity(first: dict[str, Any], second: dict[str, Any]) -> float:
-    """Return the fraction of non-empty fields that are equal in both objects.
-
-    A field with similar values, such as two partly equal maps, counts as partly equal.
-    """
-    first, second = _remove_empty_fields(first), _remove_empty_fields(second)
-    score = sum(
-        1 if is_same_value(value, second[key]) else _measure_similarity(value, second[key])
-        for key, value in first.items()
-        if key in second
+    old: list[Any], new: list[Any], matches: _Matches
+) -> tuple[_Unmatched, _Unmatched]:
+    matched_old = set(matches.values())
+    return (
+        {i: element for i, element in enumerate(old) if i not in matched_old},
+        {j: element for j, element in enumerate(new) if j not in matches},
     )
-    return score / max(len(first), len(second), 1)
 
 
-def _remove_empty_fields(mapping: dict[str, Any]) -> dict[str, Any]:
-    return {key: value for key, value in mapping.items() if value not in (None, "", [], {})}
+def _match_equal_elements(old: list[Any], new: list[Any]) -> _Matches:
+    """Match the common prefix and suffix, and then the equal elements between them."""
+    old_texts = [dump_canonical(element) for element in old]
+    new_texts = [dump_canonical(element) for element in new]
+    prefix, suffix = measure_common_ends(old_texts, new_texts)
+    matches = {index: index for index in range(prefix)}
+    matches |= {len(new) - offset: len(old) - offset for offset in range(1, suffix + 1)}
+
+    # Reversed, so that `pop` takes the earliest of several equal elements.
+    old_indexes: dict[str, list[int]] = {}
+    for i in reversed(range(prefix, len(old) - suffix)):
+        old_indexes.setdefault(old_texts[i], []).append(i)
+    for j in range(prefix, len(new) - suffix):
+        if candidates := old_indexes.get(new_texts[j]):
+            matches[j] = candidates.pop()
+    return matches
 
 
-def _list_pairs(old_length: int, new_length: int, matches: dict[int, int]) -> Pairing:
-    """Return all pairs (index before, index after), in the order of the new list.
+def _match_by_identity(old: _Unmatched, new: _Unmatched) -> _Matches:
+    """Match objects with the same identity, such as `name: web`. If it repeats, the first wins."""
+    old_indexes: dict[tuple[str, str], int] = {}
+    for i, element in old.items():
+        if identity := _find_identity(element):
+            old_indexes.setdefault(identity, i)
+
+    matches = {}
+    for j, element in new.items():
+        identity = _find_identity(element)
+        if identity in old_indexes:
+            matches[j] = old_indexes.pop(identity)
+    return matches
+
+
+def _find_identity(element: object) -> tuple[str, str] | None:
+    """Return the key and JSON value of the first field that identifies an object, or None."""
+    if not isinstance(element, dict):
+        return None
+    for key in IDENTITY_FIELDS:
+        if element.get(key) not in (None, ""):
+            return key, dump_canonical(element[key])
+    return None
+
+
+def _match_by_similarity(old: _Unmatched, new: _Unmatched, constant_keys: set[str]) -> _Matches:
+    """Match elements that share enough fields or lines, the most similar pair first."""
+    if len(old) * len(new) > _MAX_COMPARISONS:
+        return {}
+
+    old = {i: _omit_keys(element, constant_keys) for i, element in old.items()}
+    new = {j: _omit_keys(element, constant_keys) for j, element in new.items()}
+    candidates = []
+    for i, old_element in old.items():
+        for j, new_element in new.items():
+            similarity = measure_similarity(old_element, new_element)
+            if similarity >= _MIN_SIMILARITY and _are_names_compatible(old_element, new_element):
+                candidates.append((-similarity, i, j))
+
+    matches = {}
+    matched_old = set()
+    for _, i, j in sorted(candidates):
+        if i not in matched_old and j not in matches:
+            matches[j] = i
+            matched_old.add(i)
+    return matches
+
+
+def _match_by_position(old: _Unmatched, new: _Unmatched, constant_keys: set[str]) -> _Matches:
+    """Match the nth old element with the nth new one, if equally many are left.
+
+    The two must share a field or a line. A constant field is enough for that, but doesn't count
+    toward a rename.
+    """
+    if len(old) != len(new):
+        return {}
+
+    matches = {}
+    for i, j in zip(old, new, strict=True):
+        if measure_similarity(old[i], new[j]) == 0:
+            continue
+        if _are_names_compatible(
+            _omit_keys(old[i], constant_keys), _omit_keys(new[j], constant_keys)
+        ):
+            matches[j] = i
+    return matches
+
+
+def _are_names_compatible(old: object, new: object) -> bool:
+    """Return whether two elements have no names to compare, equal names, or look like a rename."""
+    if not (isinstance(old, dict) and isinstance(new, dict)):
+        return True
+    name_key = next((key for key in NAME_FIELDS if old.get(key) and new.get(key)), None)
+    if name_key is None or is_same_value(old[name_key], new[name_key]):
+        return True
+
+    similarity = measure_similarity(_omit_keys(old, {name_key}), _omit_keys(new, {name_key}))
+    return similarity >= _MIN_RENAME_SIMILARITY
+
+
+def _find_constant_keys(elements: list[Any]) -> set[str]:
+    """Return the keys that have the same value in every element."""
+    if not all(isinstance(element, dict) for element in elements):
+        return set()
+    first, *others = elements
+    return {
+        key
+        for key, value in first.items()
+        if all(key in other and is_same_value(other[key], value) for other in others)
+    }
+
+
+def _omit_keys(element: object, keys: set[str]) -> object:
+    if not keys or not isinstance(element, dict):
+        return element
+    return {key: value for key, value in element.items() if key not in keys}
+
+
+def _list_pairs(old_length: int, new_length: int, matches: _Matches) -> Pairing:
+    """Return the matched, added and removed elements, in the order of the new list.
 
     A removed element comes before the first matched element that followed it in the old list.
     """
@@ -234,26 +209,3 @@ def _list_pairs(old_length: int, new_length: int, matches: dict[int, int]) -> Pa
         pairs.append((i, j))
     pairs.extend((i, None) for i in removed)
     return pairs
-
-
-def find_moved_elements(pairs: Pairing) -> dict[int, int]:
-    """Return {new index: old index} for the fewest moves that turn the old order into the new."""
-    matched = [(old, new) for old, new in pairs if old is not None and new is not None]
-    in_order = _find_longest_increasing_subsequence([old for old, _ in matched])
-    return {new: old for old, new in matched if old not in in_order}
-
-
-def _find_longest_increasing_subsequence(numbers: list[int]) -> set[int]:
-    """Return the longest increasing subsequence of distinct numbers, by patience sorting."""
-    pile_tops: list[int] = []
-    previous: dict[int, int | None] = {}
-    for number in numbers:
-        position = bisect_left(pile_tops, number)
-        previous[number] = pile_tops[position - 1] if position else None
-        pile_tops[position : position + 1] = [number]
-    longest: set[int] = set()
-    last = pile_tops[-1] if pile_tops else None
-    while last is not None:
-        longest.add(last)
-        last = previous[last]
-    return longest

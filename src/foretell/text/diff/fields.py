@@ -1,4 +1,13 @@
-"""Compare two parsed values field by field."""
+"""Compare two parsed values field by field.
+
+The resulting changes, and not the text of a diff, determine a report's impact, titles and grouping.
+Maps are compared by key, lists by the element pairs of `align.py`, and multiline strings by line.
+
+>>> old = LocatedValue({"containers": [{"name": "web", "image": "web:1"}]})
+>>> new = LocatedValue({"containers": [{"name": "web", "image": "web:2"}]})
+>>> [(change.path, change.old, change.new) for change in find_field_changes(old, new)]
+[('containers[web].image', 'web:1', 'web:2')]
+"""
 
 import hashlib
 import json
@@ -18,11 +27,19 @@ from foretell.text.exact_json import dump_canonical
 from foretell.text.nested import MISSING, FieldPath
 
 _NAME_KEYS = ("name", "id", "key", "sid", "Sid")
-"""Keys whose value names an element of a list."""
+"""Keys whose value labels a list element in a path, in order of precedence."""
 _PLAIN_KEY = re.compile(r"[\w$@-]+")
 _PLAIN_NAME = re.compile(r"(?!\d+\Z)[\w$@./:*-]+")
+"""An element name that needs no quotes. A number needs them, or it would look like an index."""
 _MAX_PARENT_PATH_LENGTH = 600
-_SEGMENT = re.compile(r'\["(?>[^"\\]|\\.)*+"\]|\[[^\[\]]*+\]|\.?[^.\[]+')
+_SHORTENED_PREFIX_LENGTH = _MAX_PARENT_PATH_LENGTH // 2
+_NO_INDEX = -1
+"""The index of an element in the list that lacks it. A path through it has no line."""
+_SEGMENT = re.compile(
+    r'\["(?>[^"\\]|\\.)*+"\]'  # ["app.conf"]
+    r"|\[[^\[\]]*+\]"  # [web] or [0]
+    r"|\.?[^.\[]+"  # spec or .containers
+)
 
 
 class FieldAction(StrEnum):
@@ -93,132 +110,155 @@ def find_field_changes(
     differ. Changes at or below a path in `immutable` are marked as such.
     """
     walker = _Walker(old.lines, new.lines, immutable)
-    return tuple(walker.compare(_Place("", (), ()), old.value, new.value))
+    root = _Location(path="", old_path=(), new_path=())
+    return tuple(walker.compare(root, old.value, new.value))
 
 
-class _Place(NamedTuple):
-    """The path of a field as reports show it, and its keys and indexes on each side."""
+class _Location(NamedTuple):
+    """The position of a field in both documents.
+
+    Attributes:
+        path: The path for reports, such as `containers[web]`.
+        old_path: The keys and indexes in the old document, such as `("containers", 0)`.
+        new_path: The same in the new document, where a list element can have another index.
+        element_digest: The hash of the closest enclosing unnamed map in an old list, or "". It
+            distinguishes the same edit of `rules[0]` in a Role for pods and in one for secrets.
+    """
 
     path: str
-    old: FieldPath
-    new: FieldPath
+    old_path: FieldPath
+    new_path: FieldPath
     element_digest: str = ""
 
-    def shorten(self) -> "_Place":
+    def shorten(self) -> "_Location":
         """Replace the end of a very long path with its hash, because each child repeats it."""
         if len(self.path) <= _MAX_PARENT_PATH_LENGTH:
             return self
-        ends = accumulate(map(len, split_path(self.path)), initial=0)
-        start = self.path[: max(end for end in ends if end <= _MAX_PARENT_PATH_LENGTH // 2)]
-        return self._replace(path=append_key(start, f"…{_hash(self.path)}"))
+        segment_ends = accumulate(map(len, split_path(self.path)), initial=0)
+        prefix_end = max(end for end in segment_ends if end <= _SHORTENED_PREFIX_LENGTH)
+        return self._replace(path=append_key(self.path[:prefix_end], f"…{_hash(self.path)}"))
 
-    def enter_key(self, key: str) -> "_Place":
+    def enter_key(self, key: str) -> "_Location":
         path = append_key(self.path, key)
-        return _Place(path, (*self.old, key), (*self.new, key), self.element_digest)
+        return _Location(path, (*self.old_path, key), (*self.new_path, key), self.element_digest)
 
-    def enter_element(self, label: str, old_index: int | None, new_index: int | None) -> "_Place":
-        old, new = (-1 if index is None else index for index in (old_index, new_index))
-        return _Place(
-            f"{self.path}[{label}]", (*self.old, old), (*self.new, new), self.element_digest
-        )
+    def enter_element(
+        self, label: str, old_index: int | None, new_index: int | None
+    ) -> "_Location":
+        old_path = (*self.old_path, _NO_INDEX if old_index is None else old_index)
+        new_path = (*self.new_path, _NO_INDEX if new_index is None else new_index)
+        return _Location(f"{self.path}[{label}]", old_path, new_path, self.element_digest)
 
 
 @dataclass(frozen=True, slots=True)
 class _Walker:
+    """Compares two documents recursively, and adds lines and immutability to each change."""
+
     old_lines: Mapping[FieldPath, int]
     new_lines: Mapping[FieldPath, int]
     immutable: Collection[FieldPath]
 
-    def compare(self, place: _Place, old: Any, new: Any) -> Iterator[FieldChange]:
+    def compare(self, location: _Location, old: Any, new: Any) -> Iterator[FieldChange]:
         """Yield the changes between two values, either of which may be MISSING."""
         if old == new and repr(old) == repr(new):  # in Python, 1 == 1.0 == True
             return
-        match _fill_missing(old, new), _fill_missing(new, old):
-            case dict(old_map), dict(new_map):
-                place = place.shorten()
-                for key in sorted(old_map.keys() | new_map.keys()):
-                    items = old_map.get(key, MISSING), new_map.get(key, MISSING)
-                    yield from self.compare(place.enter_key(key), *items)
-            case list(old_list), list(new_list):
-                yield from self._compare_lists(place.shorten(), old_list, new_list)
+
+        # Compare an added or deleted map or list with an empty one, to get a change per scalar.
+        if old is MISSING and _has_children(new):
+            old = type(new)()
+        elif new is MISSING and _has_children(old):
+            new = type(old)()
+
+        match old, new:
+            case dict(), dict():
+                parent = location.shorten()
+                for key in sorted(old.keys() | new.keys()):
+                    yield from self.compare(
+                        parent.enter_key(key), old.get(key, MISSING), new.get(key, MISSING)
+                    )
+            case list(), list():
+                yield from self._compare_lists(location.shorten(), old, new)
             case str(), str() if _is_multiline(old) and _is_multiline(new):
-                yield from self._compare_texts(place.shorten(), old, new)
+                yield from self._compare_texts(location.shorten(), old, new)
             case _ if _has_children(old) or _has_children(new):
-                yield from self.compare(place, old, MISSING)
-                yield from self.compare(place, MISSING, new)
+                # The type changed, as from `80` to `[80, 443]`: delete one value and add the other.
+                yield from self.compare(location, old, MISSING)
+                yield from self.compare(location, MISSING, new)
             case _:
-                yield self._make_change(place, old, new)
+                yield self._make_change(location, old, new)
 
     def _compare_lists(
-        self, place: _Place, old: list[Any], new: list[Any]
+        self, parent: _Location, old: list[Any], new: list[Any]
     ) -> Iterator[FieldChange]:
         pairs = align(old, new)
         moves = find_moved_elements(pairs)
-        old_labels, new_labels = _label_elements(old), _label_elements(new)
-        for i, j in _pair_replaced_scalars(pairs, old, new):
-            label = new_labels[j] if j is not None else old_labels[i or 0]
-            element = place.enter_element(label, i, j)
-            if label.isdecimal() and i is not None and isinstance(old[i], dict):
-                element = element._replace(element_digest=_hash(dump_canonical(old[i])))
-            if j in moves:
-                yield self._make_change(element, i, j, FieldAction.MOVE)
-            yield from self.compare(
-                element, MISSING if i is None else old[i], MISSING if j is None else new[j]
+        old_labels = _label_elements(old)
+        new_labels = _label_elements(new)
+        for old_index, new_index in _pair_replaced_scalars(pairs, old, new):
+            old_element = new_element = MISSING
+            if old_index is not None:
+                old_element = old[old_index]
+                label = old_labels[old_index]
+            if new_index is not None:  # if both lists have the element, its new label wins
+                new_element = new[new_index]
+                label = new_labels[new_index]
+
+            location = parent.enter_element(label, old_index, new_index)
+            is_unnamed = label.isdecimal()
+            if is_unnamed and isinstance(old_element, dict):
+                location = location._replace(element_digest=_hash(dump_canonical(old_element)))
+
+            if new_index in moves:
+                index_change = self._make_change(location, old_index, new_index)
+                yield msgspec.structs.replace(index_change, action=FieldAction.MOVE)
+            yield from self.compare(location, old_element, new_element)
+
+    def _compare_texts(self, location: _Location, old: str, new: str) -> Iterator[FieldChange]:
+        old_lines = old.split("\n")
+        new_lines = new.split("\n")
+        for block in compare_lines(old_lines, new_lines):
+            if block.equal:
+                continue
+            removed = "\n".join(old_lines[i] for i in block.current) if block.current else MISSING
+            added = "\n".join(new_lines[j] for j in block.proposed) if block.proposed else MISSING
+            change = self._make_change(location, removed, added)
+
+            # The change points to the line of `key: |`. Line n of the string is n lines below it.
+            old_offset = block.current.start + 1
+            new_offset = block.proposed.start + 1
+            yield msgspec.structs.replace(
+                change,
+                text_line=old_offset,
+                old_line=None if change.old_line is None else change.old_line + old_offset,
+                new_line=None if change.new_line is None else change.new_line + new_offset,
             )
 
-    def _compare_texts(self, place: _Place, old: str, new: str) -> Iterator[FieldChange]:
-        old_lines, new_lines = old.split("\n"), new.split("\n")
-        for block in compare_lines(old_lines, new_lines):
-            if not block.equal:
-                removed = "\n".join(old_lines[i] for i in block.current)
-                added = "\n".join(new_lines[j] for j in block.proposed)
-                yield self._make_change(
-                    place,
-                    removed if block.current else MISSING,
-                    added if block.proposed else MISSING,
-                    text_lines=(block.current.start + 1, block.proposed.start + 1),
-                )
-
-    def _make_change(
-        self,
-        place: _Place,
-        old: Any,
-        new: Any,
-        action: FieldAction = FieldAction.MODIFY,
-        text_lines: tuple[int, int] = (0, 0),
-    ) -> FieldChange:
-        old_line = new_line = None
+    def _make_change(self, location: _Location, old: object, new: object) -> FieldChange:
         if old is MISSING:
-            old, action = None, FieldAction.ADD
-        elif place.old in self.old_lines:
-            old_line = self.old_lines[place.old] + text_lines[0]
-        if new is MISSING:
-            new, action = None, FieldAction.DELETE
-        elif place.new in self.new_lines:
-            new_line = self.new_lines[place.new] + text_lines[1]
+            action = FieldAction.ADD
+        elif new is MISSING:
+            action = FieldAction.DELETE
+        else:
+            action = FieldAction.MODIFY
+
         is_immutable = any(
-            path in (place.old[: len(path)], place.new[: len(path)]) for path in self.immutable
+            prefix in (location.old_path[: len(prefix)], location.new_path[: len(prefix)])
+            for prefix in self.immutable
         )
         return FieldChange(
-            place.path,
+            location.path,
             action,
-            old,
-            new,
-            is_immutable,
-            text_lines[0] or None,
-            old_line,
-            new_line,
-            place.element_digest,
+            old=None if old is MISSING else old,
+            new=None if new is MISSING else new,
+            is_immutable=is_immutable,
+            old_line=None if old is MISSING else self.old_lines.get(location.old_path),
+            new_line=None if new is MISSING else self.new_lines.get(location.new_path),
+            element_digest=location.element_digest,
         )
 
 
 def _hash(text: str) -> str:
     return hashlib.sha256(text.encode(errors="backslashreplace")).hexdigest()[:32]
-
-
-def _fill_missing(value: Any, other: Any) -> Any:
-    """Return an empty map or list in place of MISSING, if `other` has children to compare."""
-    return type(other)() if value is MISSING and _has_children(other) else value
 
 
 def _has_children(value: Any) -> bool:
@@ -230,28 +270,41 @@ def _is_multiline(text: str) -> bool:
 
 
 def _label_elements(elements: list[Any]) -> list[str]:
-    """Return the name of each element, or its index if it has no name of its own."""
+    """Return the name of each element, or its index if it has no unique name."""
     names = list(map(_find_name, elements))
     counts = Counter(names)
     return [name if name and counts[name] == 1 else str(i) for i, name in enumerate(names)]
 
 
-def _find_name(element: Any) -> str:
-    names = (element.get(key) for key in _NAME_KEYS) if isinstance(element, dict) else ()
-    name = next((name for name in names if name and isinstance(name, str)), "")
-    return name if not name or _PLAIN_NAME.fullmatch(name) else json.dumps(name, ensure_ascii=False)
+def _find_name(element: object) -> str | None:
+    """Return an element's name, in quotes if it could be mistaken for path syntax."""
+    if not isinstance(element, dict):
+        return None
+    for key in _NAME_KEYS:
+        name = element.get(key)
+        if name and isinstance(name, str):
+            return name if _PLAIN_NAME.fullmatch(name) else json.dumps(name, ensure_ascii=False)
+    return None
 
 
 def _pair_replaced_scalars(
     pairs: Pairing, old: list[Any], new: list[Any]
 ) -> Iterator[tuple[int | None, int | None]]:
-    """Yield the pairs, but match scalars that take the place of equally many others."""
+    """Yield the pairs, but match scalars that take the place of equally many others.
+
+    From `[run, --v=1]` to `[run, --v=2]`, `align` finds one removed and one added element. This
+    turns them into one modified element.
+    """
     for is_unmatched, group in groupby(pairs, key=lambda pair: None in pair):
-        run = list(group)
-        removed = [i for i, _ in run if i is not None]
-        added = [j for _, j in run if j is not None]
-        elements = [*(old[i] for i in removed), *(new[j] for j in added)]
-        if is_unmatched and len(removed) == len(added) and not any(map(_has_children, elements)):
+        if not is_unmatched:
+            yield from group
+            continue
+
+        unmatched = list(group)
+        removed = [i for i, _ in unmatched if i is not None]
+        added = [j for _, j in unmatched if j is not None]
+        elements = [old[i] for i in removed] + [new[j] for j in added]
+        if len(removed) == len(added) and not any(map(_has_children, elements)):
             yield from zip(removed, added, strict=True)
         else:
-            yield from run
+            yield from unmatched

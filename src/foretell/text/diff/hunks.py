@@ -7,7 +7,10 @@ from typing import NamedTuple
 
 from foretell.text.diff.fields import FieldChange
 
-_STARTS = re.compile(r"@@ -(\d{1,9})(,0)?\S* \+(\d{1,9})(,0)?")
+_HUNK_HEADER = re.compile(
+    r"@@ -(?P<old>\d{1,9})(?P<old_is_empty>,0)?\S* \+(?P<new>\d{1,9})(?P<new_is_empty>,0)?"
+)
+"""Matches the start of `@@ -12,7 +12,8 @@`, in which each range is `LINE,COUNT` or `LINE`."""
 
 
 class Hunk(NamedTuple):
@@ -30,7 +33,7 @@ def split_hunks(diff: str) -> tuple[str, list[str]]:
 
 
 def sort_hunks_by_line(diff: str) -> str:
-    """Return the diff of one file with its hunks in the order of that file."""
+    """Sort the hunks by their first line. A diff of several files is returned unchanged."""
     header, hunks = split_hunks(diff)
     is_one_file = not any("\n+++ " in hunk for hunk in hunks)
     return header + "".join(sorted(hunks, key=_read_starts)) if is_one_file else diff
@@ -49,24 +52,36 @@ def remove_header(diff: str) -> str:
 def assign_fields(hunks: Sequence[str], fields: Iterable[FieldChange]) -> list[Hunk]:
     """Return each hunk with the fields on its lines. The hunks must be in their original order.
 
-    A field belongs to the last hunk that starts at or before its line, so none is lost. A moved
-    element can be in two hunks.
+    A field belongs to the last hunk that starts at or before its line, or else to the first hunk,
+    so none is lost. A moved list element can be in two: at its old line and at its new line.
     """
     if len(hunks) < 2:
         return [Hunk(text, tuple(fields)) for text in hunks]
+
     old_starts, new_starts = zip(*map(_read_starts, hunks), strict=True)
     fields_by_hunk: list[list[FieldChange]] = [[] for _ in hunks]
     for field in fields:
-        sides = (old_starts, field.old_line), (new_starts, field.new_line)
-        indexes = {max(bisect_right(starts, line) - 1, 0) for starts, line in sides if line}
+        indexes = set()
+        if field.old_line:
+            indexes.add(_find_hunk_index(old_starts, field.old_line))
+        if field.new_line:
+            indexes.add(_find_hunk_index(new_starts, field.new_line))
         for index in indexes or {0}:
             fields_by_hunk[index].append(field)
-    return [Hunk(text, tuple(found)) for text, found in zip(hunks, fields_by_hunk, strict=True)]
+    return [Hunk(text, tuple(fields_by_hunk[index])) for index, text in enumerate(hunks)]
+
+
+def _find_hunk_index(hunk_starts: Sequence[int], line: int) -> int:
+    return max(bisect_right(hunk_starts, line) - 1, 0)
 
 
 def _read_starts(hunk: str) -> tuple[int, int]:
-    """Return a hunk's first line on each side. An empty range names the line before it."""
-    match = _STARTS.match(hunk)
-    if match is None:
+    """Return a hunk's first old line and first new line, or zeros if its header is malformed."""
+    header = _HUNK_HEADER.match(hunk)
+    if header is None:
         return 0, 0
-    return int(match[1]) + bool(match[2]), int(match[3]) + bool(match[4])
+
+    # An empty range has the number of the line above it: `-4,0` is an insertion at line 5.
+    old_start = int(header["old"]) + (1 if header["old_is_empty"] else 0)
+    new_start = int(header["new"]) + (1 if header["new_is_empty"] else 0)
+    return old_start, new_start

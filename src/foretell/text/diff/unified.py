@@ -16,16 +16,19 @@ from foretell.text.diff.matching import DiffLimits, find_equal_runs
 
 _NO_NEWLINE = "\n\\ No newline at end of file"
 _DEFAULT_LIMITS = DiffLimits()
-_HEADING_START, _HEADING_END = 40, 80
-"""The characters that are kept of a long path in a hunk's header."""
+# A long path in a hunk's header is shortened to this many characters from its start and its end.
+_HEADING_START = 40
+_HEADING_END = 80
 
 
 @dataclass(frozen=True, slots=True)
 class TextDiff:
-    """A unified diff, "" for equal texts, and its numbers of added and removed lines.
+    """A unified diff, and its numbers of added and removed lines.
 
-    If `approximate`, a smaller diff may exist. For texts over the limits, `text` only says that
-    they differ, and the numbers are lower bounds.
+    Attributes:
+        text: "" for equal texts. For texts over the size limits, a note replaces the hunks, and the
+            numbers are lower bounds.
+        approximate: Whether a limit prevented the exact search, so a smaller diff may exist.
     """
 
     text: str
@@ -45,23 +48,38 @@ def diff_texts(
 ) -> TextDiff:
     """Return the smallest diff that turns `current` into `proposed`.
 
-    `context` is the number of equal lines around each change. With `fields`, a hunk's header
-    says where its first change is, as in `@@ -12,7 +12,7 @@ spec.template.spec`. Raises
-    InvalidRequest if `context` is negative.
+    Args:
+        names: The labels of the `---` and `+++` lines.
+        context: The number of equal lines around each change.
+        fields: The field changes between the two texts. They add a path to the header of each hunk,
+            as in `@@ -12,7 +12,7 @@ spec.template.spec`.
+
+    Raises:
+        InvalidRequest: `context` is negative.
     """
     if context < 0:
         raise InvalidRequest(f"the number of context lines must be 0 or more, not {context}")
     if current == proposed:
         return TextDiff("", additions=0, deletions=0, approximate=False)
-    header = f"--- {_escape_newlines(names[0])}\n+++ {_escape_newlines(names[1])}\n"
-    old, new = split_lines(current), split_lines(proposed)
+
+    old_name, new_name = (name.replace("\n", "\\n") for name in names)
+    header = f"--- {old_name}\n+++ {new_name}\n"
+    old = split_lines(current)
+    new = split_lines(proposed)
     if note := _explain_too_large(current, proposed, limits):
         return _estimate_diff(header + note, old, new)
+
     runs, is_approximate = find_equal_runs(old, new, limits)
-    equal_count = sum(length for _, _, length in runs)
     hunks = [_format_hunk(blocks, old, new) for blocks in group_blocks(make_blocks(runs), context)]
     text = header + "".join(map(_add_heading, assign_fields(hunks, fields)))
-    return TextDiff(text, len(new) - equal_count, len(old) - equal_count, is_approximate)
+
+    equal_count = sum(run.length for run in runs)
+    return TextDiff(
+        text,
+        additions=len(new) - equal_count,
+        deletions=len(old) - equal_count,
+        approximate=is_approximate,
+    )
 
 
 def split_lines(text: str) -> list[str]:
@@ -77,18 +95,21 @@ def split_lines(text: str) -> list[str]:
 
 
 def _add_heading(hunk: Hunk) -> str:
-    """Return the hunk with the path of the map, list or text that has its first change."""
+    """Append to the `@@` line the path of the map, list or string around the first change."""
     if not hunk.fields:
         return hunk.text
+
     field = hunk.fields[0]
-    path = field.path if field.text_line else "".join(split_path(field.path)[:-1])
+    is_inside_string = bool(field.text_line)
+    path = field.path if is_inside_string else "".join(split_path(field.path)[:-1])
     if len(path) > _HEADING_START + _HEADING_END:
         path = f"{path[:_HEADING_START]}…{path[-_HEADING_END:]}"
     return hunk.text.replace("\n", f" {path}\n", 1) if path else hunk.text
 
 
 def _format_hunk(blocks: Sequence[Block], old: Sequence[str], new: Sequence[str]) -> str:
-    first, last = blocks[0], blocks[-1]
+    first = blocks[0]
+    last = blocks[-1]
     current = _format_range(first.current.start, last.current.stop)
     proposed = _format_range(first.proposed.start, last.proposed.stop)
     lines = [f"@@ -{current} +{proposed} @@\n"]
@@ -112,16 +133,12 @@ def _format_range(start: int, stop: int) -> str:
             return f"{start + 1},{count}"
 
 
-def _escape_newlines(name: str) -> str:
-    return name.replace("\n", "\\n")
-
-
-def _explain_too_large(current: str, proposed: str, limits: DiffLimits) -> str:
-    """Return a notice if the texts exceed the limits for a diff, else ""."""
+def _explain_too_large(current: str, proposed: str, limits: DiffLimits) -> str | None:
+    """Return a notice if the texts exceed the limits for a diff."""
     size = sum(len(text.encode("utf-8", "surrogatepass")) for text in (current, proposed))
     line_count = current.count("\n") + proposed.count("\n")
     if size <= limits.max_bytes and line_count <= limits.max_lines:
-        return ""
+        return None
     return (
         f"The texts differ and are too large to compare line by line: {size} bytes and {line_count}"
         f" lines together, the limits are {limits.max_bytes} bytes and {limits.max_lines} lines.\n"
@@ -130,7 +147,8 @@ def _explain_too_large(current: str, proposed: str, limits: DiffLimits) -> str:
 
 def _estimate_diff(text: str, old: Sequence[str], new: Sequence[str]) -> TextDiff:
     """Return `text` as the diff, with lower bounds for the added and removed lines."""
-    old_counts, new_counts = Counter(old), Counter(new)
+    old_counts = Counter(old)
+    new_counts = Counter(new)
     additions = (new_counts - old_counts).total()
     deletions = (old_counts - new_counts).total()
     if additions == deletions == 0:  # the same lines in another order
