@@ -24,8 +24,7 @@ from foretell.secrets.sensitivity import SensitiveFlags
 from foretell.system.tree import safe_join
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.unified import TextDiff, diff_texts
-from foretell.text.yaml import dump, load_documents
-from foretell.text.yaml.writing import Writer
+from foretell.text.yaml import dump, load_documents, locate_fields
 
 _MAX_FILES = 50
 _MAX_FILE_BYTES = 256 * 1024
@@ -220,7 +219,7 @@ def _diff_file(
     # header gets the path of its field.
     located: Sequence[FieldChange] = ()
     if are_both_yaml and len(old) == len(new) == 1:
-        located = find_field_changes(Writer().locate(old[0]), Writer().locate(new[0]))
+        located = find_field_changes(locate_fields(old[0]), locate_fields(new[0]))
     diff = diff_texts(_to_text(old), _to_text(new), names=(name, name), context=0, fields=located)
 
     if not are_both_yaml:

@@ -10,11 +10,11 @@ from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_chan
 from foretell.text.diff.hunks import assign_fields, split_hunks
 from foretell.text.diff.unified import diff_texts
 from foretell.text.nested import get_at, is_equal
-from foretell.text.yaml import Writer, dump
+from foretell.text.yaml import dump, locate_fields
 
 
 def compare(old: Any, new: Any) -> tuple[FieldChange, ...]:
-    return find_field_changes(Writer().locate(old), Writer().locate(new))
+    return find_field_changes(locate_fields(old), locate_fields(new))
 
 
 @pytest.mark.parametrize(
@@ -94,7 +94,7 @@ def test_values_are_equal_only_if_no_field_changes(old: Any, new: Any) -> None:
 @given(st.dictionaries(KEYS, VALUES))
 def test_each_field_is_located_on_its_line(value: Any) -> None:
     lines = dump(value).split("\n")
-    for path, line in Writer().locate(value).lines.items():
+    for path, line in locate_fields(value).lines.items():
         item = get_at(value, path)
         if not isinstance(item, dict | list | str):
             assert lines[line - 1].endswith(dump(item).strip())

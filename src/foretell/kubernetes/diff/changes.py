@@ -39,7 +39,7 @@ from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.encoded_text import decode_for_display, describe_encoding
 from foretell.text.line_endings import unify_line_endings
 from foretell.text.nested import FieldPath, find_differences, get_at, get_map, is_equal
-from foretell.text.yaml import Writer
+from foretell.text.yaml import dump, locate_fields
 
 _MASKED_NOTE = "a masked part changes"
 _DECODED_NOTE = "binaryData decoded"
@@ -90,7 +90,6 @@ class Differ:
         self._options = options
         self._unstable = sides.unstable
         self._secrets = sides.secrets
-        self._writer = Writer()
 
     def diff(self, original: Pair) -> ObjectDiff:
         """Compare both versions of an object."""
@@ -198,9 +197,8 @@ class Differ:
 
         fields: tuple[FieldChange, ...] = ()
         if shown.old and shown.new:
-            locate = self._writer.locate
             fields = find_field_changes(
-                locate(shown.old), locate(shown.new), list_immutable_paths(change)
+                locate_fields(shown.old), locate_fields(shown.new), list_immutable_paths(change)
             )
 
         old_title = self._secrets.mask_title((pair.renamed_from or pair.identity).title)
@@ -242,7 +240,7 @@ class Differ:
         return _MaskedPair(old, new, old_yaml=self._dump(old), new_yaml=self._dump(new))
 
     def _dump(self, manifest: KubeObject | None) -> str:
-        return "" if manifest is None else self._writer.dump(manifest)
+        return "" if manifest is None else dump(manifest)
 
     def _exposes_secret(self, pair: Pair) -> bool:
         if is_secret_manifest(pair.after):

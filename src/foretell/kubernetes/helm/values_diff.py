@@ -13,7 +13,7 @@ from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.text.diff.fields import find_field_changes
 from foretell.text.diff.unified import diff_texts
-from foretell.text.yaml import Writer, dump
+from foretell.text.yaml import dump, locate_fields
 
 Values = Mapping[str, Any]
 
@@ -70,7 +70,7 @@ def compare_values(
 
     old_text = _dump_values(old)
     new_text = _dump_values(new)
-    fields = find_field_changes(Writer().locate(old), Writer().locate(new)) if old and new else ()
+    fields = find_field_changes(locate_fields(old), locate_fields(new)) if old and new else ()
     diff = diff_texts(
         old_text, new_text, names=("values (current)", "values (proposed)"), fields=fields
     )

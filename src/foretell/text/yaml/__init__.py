@@ -1,28 +1,28 @@
 """Read and write YAML as Kubernetes does, which follows neither YAML 1.1 nor YAML 1.2.
 
-kubectl, Helm and the API server use `sigs.k8s.io/yaml`, a fork of go-yaml v2, and convert its
-values to JSON. `tests/real/text/test_yaml_oracle.py` compares this package with helm. Start reading
-at `reading.py`, or at `writing.py` for the output.
+kubectl, Helm and the API server use `sigs.k8s.io/yaml`, which parses with go-yaml v2 and converts
+the values to JSON. `tests/real/text/test_yaml_oracle.py` compares this package with Helm.
+
+- `load_documents` reads any YAML or JSON stream.
+- `load_plain_documents` and `load_plain_values` also reject syntax that deployment tools read
+  differently. Use them for manifests and Helm values.
+- `dump` writes canonical YAML.
+
+Start reading at `reading.py`, which leads to `parser.py` and `builder.py`, or at `writing.py`.
 """
 
-from foretell.text.yaml.parser import (
-    ParsedDocument,
-    ParseError,
-    PositionedScalar,
-    YamlLimits,
-    find_entry_lines,
-    parse_yaml,
-)
+from foretell.text.yaml.documents import ParsedDocument, ParseError, PositionedScalar, YamlLimits
+from foretell.text.yaml.entry_lines import find_entry_lines
+from foretell.text.yaml.parser import parse_yaml
 from foretell.text.yaml.plain import check_key_case, load_plain_documents, load_plain_values
 from foretell.text.yaml.reading import LoadedDocument, decode_text, load_documents
-from foretell.text.yaml.writing import Writer, dump
+from foretell.text.yaml.writing import dump, locate_fields
 
 __all__ = [
     "LoadedDocument",
     "ParseError",
     "ParsedDocument",
     "PositionedScalar",
-    "Writer",
     "YamlLimits",
     "check_key_case",
     "decode_text",
@@ -31,5 +31,6 @@ __all__ = [
     "load_documents",
     "load_plain_documents",
     "load_plain_values",
+    "locate_fields",
     "parse_yaml",
 ]

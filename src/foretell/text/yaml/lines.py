@@ -1,9 +1,11 @@
 """Find the line of a Kubernetes object's field in the file that defines it."""
 
 from collections.abc import Sequence
-from typing import Any
+from typing import NamedTuple
 
-from foretell.text.yaml.parser import ParseError, PositionedScalar, YamlLimits, parse_yaml
+from foretell.text.nested import get_field
+from foretell.text.yaml.documents import ParseError, PositionedScalar, YamlLimits
+from foretell.text.yaml.parser import parse_yaml
 
 
 class ManifestLines:
@@ -12,34 +14,55 @@ class ManifestLines:
     def __init__(self, text: str) -> None:
         self._text = text
         try:
-            values = [item.value for item in parse_yaml(text, YamlLimits(), with_positions=True)]
+            documents = list(parse_yaml(text, YamlLimits(), with_positions=True))
         except ParseError:
-            values = []
-        self._objects = [value for value in values if isinstance(value, dict)]
+            documents = []
+        self._objects = [doc.value for doc in documents if isinstance(doc.value, dict)]
 
     def find(self, kind: str, name: str, steps: Sequence[str]) -> int | None:
-        """Return the line, from 1, of the field or of its closest parent. None without the object.
+        r"""Return the line of a field, from 1, or None unless exactly one object matches.
 
-        A step is a key, or the name or index of a list's element. The only object of its kind
-        matches any name, because Kustomize may rename it.
+        A step is a key, or the name or index of a list element. For a missing field, the result is
+        the line of its closest parent, or else of `kind`.
+
+        >>> lines = ManifestLines("kind: Pod\nspec:\n  containers:\n  - name: app\n")
+        >>> lines.find("Pod", "web", ["spec", "containers", "app", "image"])
+        4
         """
-        of_kind = [item for item in self._objects if item.get("kind") == kind]
-        named = [item for item in of_kind if _enter(item.get("metadata"), "name")[1] == name]
-        if len(candidates := named or of_kind) != 1:
+        of_kind = [obj for obj in self._objects if obj.get("kind") == kind]
+        named = [obj for obj in of_kind if get_field(obj, "metadata", "name") == name]
+        # The only object of its kind matches any name, because Kustomize may rename it.
+        candidates = named or of_kind
+        if len(candidates) != 1:
             return None
-        value, position = candidates[0], candidates[0]["kind"]
+
+        value: object = candidates[0]
+        offset = candidates[0]["kind"].start
         for step in steps:
-            key, value = _enter(value, step)
-            if isinstance(key, PositionedScalar):
-                position = key
-        return self._text.count("\n", 0, position.start) + 1
+            child = _find_child(value, step)
+            if child is None:
+                break
+            value = child.value
+            if isinstance(child.first_node, PositionedScalar):  # only scalars have a position
+                offset = child.first_node.start
+        return self._text.count("\n", 0, offset) + 1
 
 
-def _enter(parent: Any, step: str) -> tuple[Any, Any]:
-    """Return the scalar with which a child starts, and the child. Both are None if it's missing."""
+class _Child(NamedTuple):
+    """A map entry or list element. `first_node` is the key that it starts with, or else itself."""
+
+    value: object
+    first_node: object
+
+
+def _find_child(parent: object, step: str) -> _Child | None:
     if isinstance(parent, dict):
-        return next((item for item in parent.items() if item[0] == step), (None, None))
-    for index, item in enumerate(parent if isinstance(parent, list) else ()):
-        if step in (str(index), _enter(item, "name")[1] if isinstance(item, dict) else None):
-            return (next(iter(item), None) if isinstance(item, dict) else item), item
-    return None, None
+        for key, value in parent.items():  # a lookup wouldn't return the key with its position
+            if key == step:
+                return _Child(value, first_node=key)
+    elif isinstance(parent, list):
+        for index, element in enumerate(parent):
+            if step in (str(index), get_field(element, "name")):
+                has_keys = isinstance(element, dict) and element
+                return _Child(element, first_node=next(iter(element)) if has_keys else element)
+    return None

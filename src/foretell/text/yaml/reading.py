@@ -1,60 +1,59 @@
 """Read a stream of YAML or JSON documents as Kubernetes does.
 
-Text that begins with `{` is JSON, possibly several documents in a row. Everything else is YAML. The
-last value of a repeated key wins.
+The stream is split into *chunks* at each `---` line, which are parsed and cached separately.
+Chunks repeat often, because overlays share their bases, and clusters share most of their objects.
+
+A chunk usually holds one document. If it begins with a JSON object, it's read as JSON, and can hold
+several in a row. In both formats, the last value of a repeated key wins.
 
 Error messages never include a value from the input, because the input may be a Secret.
 """
 
 import codecs
-import json
 import re
-from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import partial
-from itertools import islice, pairwise
+from itertools import pairwise
 from typing import Any
 
 from foretell.errors import InvalidRequest
-from foretell.text.yaml.parser import (
-    LITERAL_MERGE_KEY,
-    MAX_DUPLICATE_KEYS,
+from foretell.text.yaml.cache import RecentDocuments
+from foretell.text.yaml.documents import (
     AmbiguousConstruct,
     DuplicateKey,
     ParsedDocument,
     ParseError,
     YamlLimits,
-    parse_yaml,
 )
-from foretell.text.yaml.scalar import overflow_to_float, to_json_number
+from foretell.text.yaml.json_stream import parse_json_stream
+from foretell.text.yaml.parser import parse_yaml
 
 _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),
+    (codecs.BOM_UTF32_LE, "utf-32"),  # before UTF-16, whose mark is a prefix of this one
     (codecs.BOM_UTF32_BE, "utf-32"),
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
-_MAX_RECENT_CHARACTERS = 4 * 1024**2
-"""Up to twice as much text is kept. Parsed, it takes about six times its size."""
 _SEPARATOR = re.compile(r"\n---(?=[ \t\n]|\Z)")
 # Possessive quantifiers, because otherwise the match takes 300 bytes of memory for each line.
 _ONLY_COMMENTS_OR_BLANK = re.compile(
     r"(?>[ \t\ufeff]*+(?>#[^\n\x85\u2028\u2029]*+)?+\n)*+"
     r"[ \t\ufeff]*+(?>#[^\n\x85\u2028\u2029]*+)?+\Z"
 )
-_JSON_START = re.compile(r"(?:---(?=[ \t\n{]))?[ \t\n]*(?=\{)")
+_RECENT = RecentDocuments()
 
 
 @dataclass(frozen=True, slots=True)
 class LoadedDocument:
-    """One document.
+    """One document of a stream. All lines count from 1, from the start of the stream.
 
-    `number` is its position in the stream, starting at 1. `line` is the line where it starts.
-    Never change `value` in place: documents with the same text share it. `text` is the source text,
-    or "" if the document was parsed together with others, such as JSON objects without `---`
-    between them. The other fields are those of `ParsedDocument`.
+    Attributes:
+        value: Never modify it: through the cache, documents with the same text share it.
+        number: The position in the stream, from 1. Empty documents count.
+        text: The text of its chunk, or "" if that chunk has several documents.
+        ambiguity: The first construct that YAML libraries read differently.
+        is_portable: Whether Kustomize is certain to read the same value. See `ParsedDocument`.
     """
 
     value: Any
@@ -64,34 +63,6 @@ class LoadedDocument:
     duplicate_keys: tuple[DuplicateKey, ...] = ()
     ambiguity: AmbiguousConstruct | None = None
     is_portable: bool = True
-
-
-class _RecentDocuments:
-    """The documents that this process has parsed last, so that a text is parsed once.
-
-    Overlays share their bases, and clusters most of their objects. Threads may use it together.
-    """
-
-    def __init__(self) -> None:
-        self._new: dict[tuple[str, YamlLimits], list[ParsedDocument]] = {}
-        self._old = self._new.copy()
-        self._characters = 0
-
-    def get(self, text: str, limits: YamlLimits) -> list[ParsedDocument]:
-        """Return the documents of a text, or [] if they aren't kept."""
-        if not (documents := self._new.get((text, limits), [])):
-            self.add(text, limits, documents := self._old.get((text, limits), []))
-        return documents
-
-    def add(self, text: str, limits: YamlLimits, documents: list[ParsedDocument]) -> None:
-        if documents and len(text) <= _MAX_RECENT_CHARACTERS:
-            self._characters += len(text)
-            if self._characters > _MAX_RECENT_CHARACTERS:
-                self._old, self._new, self._characters = self._new, {}, len(text)
-            self._new[text, limits] = documents
-
-
-_RECENT = _RecentDocuments()
 
 
 def load_documents(
@@ -104,36 +75,42 @@ def load_documents(
 ) -> list[LoadedDocument]:
     """Return the documents that aren't empty.
 
-    `source` names the input in errors. Recent documents aren't parsed again, and neither are any
-    number of them in the same `cache`. With `unique_keys` a repeated key is an error.
+    Args:
+        source: The name of the input in error messages.
+        cache: Parsed chunks by their text, which this call reads and extends. It takes precedence
+            over the process-wide cache, and has no size limit.
+        unique_keys: Whether a repeated key is an error.
 
-    Raises InvalidRequest with `source`, the document's number and the line.
+    Raises:
+        InvalidRequest: The text is invalid, or exceeds a limit.
     """
     limits = limits or YamlLimits()
     cache = {} if cache is None else cache
     documents: list[LoadedDocument] = []
     number = 0
     for chunk in _split_stream(_normalize_text(text, source, limits)):
-        if not (parsed := cache.get(chunk.text) or _RECENT.get(chunk.text, limits)):
-            parsed = _parse_chunk(chunk, source, limits, number)
+        parsed = cache.get(chunk.text) or _RECENT.get(chunk.text, limits)
+        if not parsed:
+            parsed = _parse_chunk(chunk, source, limits, documents_before=number)
             _RECENT.add(chunk.text, limits, parsed)
         cache[chunk.text] = parsed
+
         document_text = chunk.text if len(parsed) == 1 else ""
-        for value, line, duplicates, ambiguity, is_portable in parsed:
+        for document in parsed:
             number += 1
-            keys = tuple(DuplicateKey(key.path, chunk.line + key.line) for key in duplicates)
-            if keys and unique_keys:
+            if document.value is None:
+                continue
+            loaded = _locate_in_stream(
+                document, number=number, chunk_line=chunk.line, text=document_text
+            )
+            if unique_keys and loaded.duplicate_keys:
+                key = loaded.duplicate_keys[0]
                 raise InvalidRequest(
-                    f"document {number} of {source}, line {keys[0].line}: the key {keys[0].path!r}"
+                    f"document {number} of {source}, line {key.line}: the key {key.path!r}"
                     " is repeated; remove one of the two"
                 )
-            if ambiguity:
-                ambiguity = ambiguity._replace(line=chunk.line + ambiguity.line)
-            if value is not None:
-                location = number, chunk.line + line
-                documents.append(
-                    LoadedDocument(value, *location, document_text, keys, ambiguity, is_portable)
-                )
+            documents.append(loaded)
+
         if len(documents) > limits.documents:
             raise InvalidRequest(f"{source} has more than {limits.documents:,} documents")
     return documents
@@ -175,12 +152,18 @@ def _split_stream(text: str) -> Iterator[_Chunk]:
     A stream with a directive (`%YAML`) isn't split, because the directive belongs to the `---`
     after it.
     """
-    lines = f"\n{text}"
-    starts = [] if "\n%" in lines else [match.start() for match in _SEPARATOR.finditer(lines)]
-    head = text[: starts[0]] if starts else text
-    if not _ONLY_COMMENTS_OR_BLANK.match(head):
-        yield _Chunk(head, 1)
-    line = 1 + head.count("\n")
+    # With a leading "\n", the first line matches like any other, and the offset of each "\n" in
+    # `padded` is the offset of the following line in `text`.
+    padded = f"\n{text}"
+    has_directive = "\n%" in padded
+    starts = [] if has_directive else [match.start() for match in _SEPARATOR.finditer(padded)]
+
+    # Comments above the first `---` don't count as a document.
+    first_chunk = text[: starts[0]] if starts else text
+    if not _ONLY_COMMENTS_OR_BLANK.match(first_chunk):
+        yield _Chunk(first_chunk, line=1)
+
+    line = 1 + first_chunk.count("\n")
     for start, end in pairwise([*starts, len(text)]):
         chunk = text[start:end]
         yield _Chunk(chunk, line)
@@ -190,130 +173,37 @@ def _split_stream(text: str) -> Iterator[_Chunk]:
 def _parse_chunk(
     chunk: _Chunk, source: str, limits: YamlLimits, documents_before: int
 ) -> list[ParsedDocument]:
-    """Parse the text between two `---` lines as JSON or YAML. Raises InvalidRequest."""
+    """Parse a chunk as JSON, or else as YAML. Raises InvalidRequest."""
+    # Collected one at a time, so that an error can name the number of the document that failed.
     documents: list[ParsedDocument] = []
     try:
-        start = _JSON_START.match(chunk.text)
-        parsed = _parse_json(chunk.text, start.end(), limits) if start else None
-        for document in parse_yaml(chunk.text, limits) if parsed is None else parsed:
+        for document in parse_json_stream(chunk.text, limits):
             documents.append(document)
+        if not documents:
+            for document in parse_yaml(chunk.text, limits):
+                documents.append(document)
     except ParseError as error:
-        number = documents_before + len(documents) + error.documents_before + 1
+        number = documents_before + len(documents) + 1
         raise InvalidRequest(
             f"document {number} of {source}, line {chunk.line + error.line}: {error.message}"
         ) from None
     return documents
 
 
-# JSON
-
-_WHITESPACE = re.compile(r"[ \t\n\r]*")
-_SURROGATES = re.compile("[\ud800-\udfff]")
-
-
-def _parse_json(text: str, start: int, limits: YamlLimits) -> list[ParsedDocument] | None:
-    """Parse concatenated JSON documents. Return None if the first one isn't JSON: it may be YAML.
-
-    A repeated key is reported at its document's first line: Python's decoder gives no positions.
-    """
-    objects_with_duplicates: list[_ObjectWithDuplicates] = []
-    merge_keys: list[Any] = []
-    decoder = json.JSONDecoder(
-        object_pairs_hook=partial(_build_json_object, objects_with_duplicates, merge_keys),
-        parse_int=_parse_integer,
-        parse_float=lambda number: to_json_number(float(number)),
-        parse_constant=_reject_constant,
+def _locate_in_stream(
+    document: ParsedDocument, *, number: int, chunk_line: int, text: str
+) -> LoadedDocument:
+    """Convert a document's lines, which count from the start of its chunk, to stream lines."""
+    duplicates = [DuplicateKey(key.path, chunk_line + key.line) for key in document.duplicate_keys]
+    ambiguity = document.ambiguity
+    if ambiguity:
+        ambiguity = ambiguity._replace(line=chunk_line + ambiguity.line)
+    return LoadedDocument(
+        document.value,
+        number,
+        chunk_line + document.line,
+        text,
+        duplicate_keys=tuple(duplicates),
+        ambiguity=ambiguity,
+        is_portable=document.is_portable,
     )
-    documents: list[ParsedDocument] = []
-    line, previous_start = 0, 0
-    while start < len(text):
-        line = line + text.count("\n", previous_start, start)
-        previous_start = start
-        try:
-            value, end = decoder.raw_decode(text, start)
-            sanitized = _sanitize_json(value, limits.depth, line, limits)
-        except ParseError as error:
-            raise ParseError(line, error.message, documents_before=len(documents)) from None
-        except RecursionError:
-            message = f"nested deeper than {limits.depth} levels"
-            raise ParseError(line, message, documents_before=len(documents)) from None
-        except json.JSONDecodeError as error:
-            if not documents:
-                return None
-            # The error for NaN or Infinity always says line 1. Use the document's first line then.
-            error_line = max(line, error.lineno - 1)
-            raise ParseError(
-                error_line, f"invalid JSON: {error.msg}", documents_before=len(documents)
-            ) from None
-        paths = _find_duplicate_keys(value) if objects_with_duplicates else ()
-        duplicates = tuple(DuplicateKey(path, line) for path in islice(paths, MAX_DUPLICATE_KEYS))
-        ambiguity = AmbiguousConstruct(LITERAL_MERGE_KEY, line) if merge_keys else None
-        is_portable = not (duplicates or documents)
-        documents.append(ParsedDocument(sanitized, line, duplicates, ambiguity, is_portable))
-        whitespace = _WHITESPACE.match(text, end)
-        start = whitespace.end() if whitespace else end
-    return documents
-
-
-class _ObjectWithDuplicates(dict[str, Any]):
-    """A JSON object with repeated keys."""
-
-    duplicates: Sequence[str] = ()
-
-
-def _build_json_object(
-    objects_with_duplicates: list[_ObjectWithDuplicates],
-    merge_keys: list[Any],
-    pairs: list[tuple[str, Any]],
-) -> dict[str, Any]:
-    """Build a JSON object. Add it to the lists if it has duplicate keys, or the key `<<`."""
-    value = dict(pairs)
-    if "<<" in value:
-        merge_keys.append(value)
-    if len(value) == len(pairs):
-        return value
-    value = _ObjectWithDuplicates(value)
-    value.duplicates = [key for key, count in Counter(key for key, _ in pairs).items() if count > 1]
-    objects_with_duplicates.append(value)
-    return value
-
-
-def _find_duplicate_keys(value: Any, path: str = "") -> Iterator[str]:
-    """Yield the paths of the repeated keys in `value`."""
-    if isinstance(value, _ObjectWithDuplicates):
-        yield from (path + key for key in value.duplicates)
-    if isinstance(value, dict | list):
-        children = value.items() if isinstance(value, dict) else enumerate(value)
-        for segment, item in children:
-            yield from _find_duplicate_keys(item, f"{path}{segment}.")
-
-
-def _parse_integer(text: str) -> int | float:
-    if len(text) > 20:  # beyond 64 bits, and int() rejects very long numbers
-        return to_json_number(float(text))
-    return overflow_to_float(int(text))
-
-
-def _reject_constant(name: str) -> None:
-    raise json.JSONDecodeError(f"{name} is not a JSON number", "", 0)
-
-
-def _sanitize_json(value: Any, depth_left: int, line: int, limits: YamlLimits) -> Any:
-    """Return `value` with U+FFFD in place of lone surrogates, as in Go.
-
-    Raises ParseError if it's nested too deeply or has an infinite number.
-    """
-    if depth_left < 0:
-        raise ParseError(line, f"nested deeper than {limits.depth} levels")
-    if isinstance(value, dict):
-        return {
-            _SURROGATES.sub("\ufffd", key): _sanitize_json(item, depth_left - 1, line, limits)
-            for key, item in value.items()
-        }
-    if isinstance(value, list):
-        return [_sanitize_json(item, depth_left - 1, line, limits) for item in value]
-    if isinstance(value, str):
-        return _SURROGATES.sub("\ufffd", value)
-    if isinstance(value, float) and value in (float("inf"), float("-inf")):
-        raise ParseError(line, "a number is too large for JSON")
-    return value

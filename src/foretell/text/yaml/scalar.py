@@ -1,8 +1,10 @@
 """Resolve unquoted YAML scalars to the values that Kubernetes reads.
 
-Sources: `resolve.go` of go-yaml v2 as forked in `sigs.k8s.io/yaml/goyaml.v2`, and the numbers of
-Go's `encoding/json`. A whole float under 1e21 becomes an integer there, so `replicas: 1.0` and
-`replicas: 1e0` mean `replicas: 1`.
+Kubernetes parses YAML with go-yaml v2, and then converts it to JSON. Both steps affect the value:
+the first reads `no` as false and `0644` as 420, and the second turns `1.0` into `1`.
+
+Mirrors `resolve` in resolve.go (go-yaml 2.4.3), and for keys `convertToJSONableObject` in yaml.go
+(sigs.k8s.io/yaml 1.6.0).
 """
 
 import math
@@ -23,32 +25,48 @@ _KEYWORDS: dict[str, Scalar] = {
     **dict.fromkeys([".inf", ".Inf", ".INF", "+.inf", "+.Inf", "+.INF"], math.inf),
     **dict.fromkeys(["-.inf", "-.Inf", "-.INF"], -math.inf),
 }
+MAX_INTEGER_DIGITS = 20
+"""A longer decimal exceeds 64 bits. Check this first, as `int()` raises above 4,300 digits."""
 _INTEGER = re.compile(
-    r"([-+]?)(?:0[xX]([0-9a-fA-F]+)|0[bB]([01]+)|0(?:[oO]([0-7]+)|([0-7]*))|([1-9][0-9]*))"
+    r"(?P<sign>[-+]?)"
+    r"(?:0[xX](?P<hex>[0-9a-fA-F]+)"
+    r"|0[bB](?P<binary>[01]+)"
+    r"|0[oO]?(?P<octal>[0-7]+)"
+    r"|(?P<decimal>0|[1-9][0-9]*))"
 )
-_BASES = (16, 2, 8, 8, 10)
-"""The bases of the groups in `_INTEGER` after the sign."""
+_BASE_BY_GROUP = {"hex": 16, "binary": 2, "octal": 8, "decimal": 10}
 _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 _FLOAT_WITH_LEADING_DOT = re.compile(r"\.[0-9]+(?:_[0-9]+)*(?:[eE][-+]?[0-9]+(?:_[0-9]+)*)?")
+"""After a leading dot, `_` is only valid between digits. Other numbers ignore every `_`."""
 _VERSION_DEPENDENT = re.compile(r"(?i:y|yes|on|n|no|off)\Z|[0-9]{4}-[0-9]{1,2}-[0-9]")
 _INT64 = range(-(2**63), 2**63)
 _UINT64 = range(2**64)
 
 
 def resolve_scalar(text: str) -> Scalar:
-    """Return the value of an unquoted scalar without a tag. `1.0` stays a float."""
+    """Return the value of an unquoted scalar without a tag.
+
+    >>> [resolve_scalar(text) for text in ("no", "0644", "1_000", "1.0", "1.2.3")]
+    [False, 420, 1000, 1.0, '1.2.3']
+    """
     if text in _KEYWORDS:
         return _KEYWORDS[text]
+
     first = text[0]
     if first == ".":
-        return _parse_float(text, text) if _FLOAT_WITH_LEADING_DOT.fullmatch(text) else text
+        return (
+            _parse_float(text, on_overflow=text)
+            if _FLOAT_WITH_LEADING_DOT.fullmatch(text)
+            else text
+        )
     if first not in "+-0123456789":
         return text
+
     digits = text.replace("_", "")
     integer = _parse_integer(digits)
     if integer is not None:
         return integer
-    return _parse_float(digits, text) if _FLOAT.fullmatch(digits) else text
+    return _parse_float(digits, on_overflow=text) if _FLOAT.fullmatch(digits) else text
 
 
 def depends_on_version(text: str) -> bool:
@@ -59,24 +77,23 @@ def depends_on_version(text: str) -> bool:
 def _parse_integer(digits: str) -> int | None:
     """Parse a YAML integer in any base. Return None if it isn't one or exceeds 64 bits."""
     match = _INTEGER.fullmatch(digits)
-    if match is None:
+    if match is None or match.lastgroup is None:
         return None
-    sign, *groups = match.groups()  # one group for each base; exactly one of them matches
-    text = next(group for group in groups if group is not None)
-    base = _BASES[groups.index(text)]
-    if base == 10 and len(text) > 20:
-        return None  # beyond 64 bits, and Python refuses more than 4,300 digits
-    value = int(text or "0", base)
-    signed = -value if sign == "-" else value
-    if signed in _INT64:
-        return signed
-    return value if not sign and value in _UINT64 else None
+
+    base = _BASE_BY_GROUP[match.lastgroup]
+    magnitude = match[match.lastgroup]
+    if base == 10 and len(magnitude) > MAX_INTEGER_DIGITS:
+        return None
+
+    # go-yaml tries int64 and then uint64, which allows no sign, not even `+`.
+    sign = match["sign"]
+    value = int(sign + magnitude, base)
+    return value if value in (_INT64 if sign else _UINT64) else None
 
 
-def _parse_float(digits: str, text: str) -> float | str:
-    """Return the number, or `text` if the number is too large, as in Go."""
+def _parse_float(digits: str, *, on_overflow: str) -> float | str:
     value = float(digits)
-    return text if math.isinf(value) else value
+    return on_overflow if math.isinf(value) else value
 
 
 def to_json_number(value: float) -> int | float:
@@ -115,10 +132,12 @@ def _format_float_key(value: float) -> str:
         return ".nan"
     if math.isinf(float32):
         return "-.inf" if float32 < 0 else ".inf"
+
+    # Use the fewest digits that identify the float32. Nine significant digits always do.
     candidates = (f"{float32:.{precision}e}" for precision in range(9))
     text = next(text for text in candidates if _round_to_float32(float(text)) == float32)
     mantissa, exponent = text.split("e")
-    if -4 <= int(exponent) < 6:
+    if -4 <= int(exponent) < 6:  # the range in which Go's format 'g' writes no exponent
         return _expand_exponent(mantissa, int(exponent))
     return text
 
@@ -137,5 +156,6 @@ def _expand_exponent(mantissa: str, exponent: int) -> str:
     digits = mantissa.removeprefix("-").replace(".", "")
     if exponent < 0:
         return f"{sign}0.{'0' * (-exponent - 1)}{digits}"
-    whole, fraction = digits[: exponent + 1].ljust(exponent + 1, "0"), digits[exponent + 1 :]
+    whole = digits[: exponent + 1].ljust(exponent + 1, "0")
+    fraction = digits[exponent + 1 :]
     return f"{sign}{whole}.{fraction}" if fraction else f"{sign}{whole}"
