@@ -251,6 +251,13 @@ def test_size_of_a_stream_is_limited() -> None:
         load_documents("a: 1\n---\nb: 1", source="here", limits=YamlLimits(documents=1))
 
 
+def test_alias_of_a_float_is_converted_to_a_json_number() -> None:
+    (document,) = load_documents("a: &x 1.0\nb: *x\n", source="here")
+    assert dump(document.value) == "a: 1\nb: 1\n"
+    with pytest.raises(InvalidRequest, match="JSON has no such number"):
+        load_documents("&x .inf: 1\nb: *x\n", source="here")
+
+
 def test_errors_quote_no_value() -> None:
     for text in (
         "a: 's3cr3t",

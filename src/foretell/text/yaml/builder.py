@@ -188,10 +188,6 @@ class DocumentBuilder:
 
         if value is None and self._stack[-1].is_flow:
             self._is_portable = False  # Kustomize turns `{a: }` into `{a: ""}`
-        if type(value) is float:
-            if not math.isfinite(value):
-                raise ParseError(line, ".inf and .nan need quotes, because JSON has no such number")
-            value = to_json_number(value)
         self._add_value(value, size, line)
 
     def _read_scalar(self, event: yaml.ScalarEvent, line: int) -> Scalar:
@@ -248,6 +244,11 @@ class DocumentBuilder:
         mapping.written_keys.add(key)
 
     def _add_value(self, value: object, size: int, line: int) -> None:
+        if type(value) is float:
+            if not math.isfinite(value):
+                raise ParseError(line, ".inf and .nan need quotes, because JSON has no such number")
+            value = to_json_number(value)
+
         parent = self._stack[-1]
         parent.size += size
         if not isinstance(parent, _OpenMapping):
