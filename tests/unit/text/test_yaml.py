@@ -258,6 +258,11 @@ def test_alias_of_a_float_is_converted_to_a_json_number() -> None:
         load_documents("&x .inf: 1\nb: *x\n", source="here")
 
 
+def test_control_character_after_non_ascii_text_is_reported_on_its_line() -> None:
+    with pytest.raises(InvalidRequest, match="line 2: invalid YAML"):
+        load_documents("a: éééééééééééé\nb: \x01\nc: 1\nd: 1\n", source="here")
+
+
 def test_errors_quote_no_value() -> None:
     for text in (
         "a: 's3cr3t",

@@ -36,7 +36,8 @@ def parse_yaml(
     except yaml.MarkedYAMLError as error:
         raise _explain_syntax_error(error, text) from None
     except yaml.reader.ReaderError as error:
-        line = text.count("\n", 0, error.position if isinstance(error.position, int) else 0)
+        byte_offset = error.position if isinstance(error.position, int) else 0
+        line = text.encode().count(b"\n", 0, byte_offset)
         raise ParseError(line, f"invalid YAML: {error.reason}") from None
     except UnicodeDecodeError:  # libyaml accepts an escape such as `!%C0%80`, but Python doesn't
         raise ParseError(0, "invalid YAML: a tag has an escape that is not UTF-8") from None
