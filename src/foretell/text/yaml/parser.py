@@ -6,7 +6,6 @@ follows YAML 1.1, and expands aliases without limits.
 
 import re
 from collections.abc import Iterator
-from typing import Any
 
 import yaml
 from yaml.cyaml import CParser  # type: ignore[attr-defined]
@@ -28,10 +27,11 @@ def parse_yaml(
     If `with_positions` is set, each scalar stays a string, as a `PositionedScalar`.
     """
     builder_class = PositionTrackingBuilder if with_positions else DocumentBuilder
-    parser: Any = CParser(text)  # PyYAML's type stubs make every position optional
+    parser = CParser(text)
     try:
         while (event := parser.get_event()) is not None:
             if type(event) is yaml.DocumentStartEvent:
+                assert event.start_mark is not None
                 yield builder_class(limits).build(parser, event.start_mark.line)
     except yaml.MarkedYAMLError as error:
         raise _explain_syntax_error(error, text) from None
