@@ -157,7 +157,7 @@ def test_stream_is_split_into_documents(text: str, values: list[Any]) -> None:
         ('{"a": 1}\n{"a": 1e999}', "document 2 of here, line 2: a number is too large"),
         ('{"a": 1}\n\n{"a": NaN}', "document 2 of here, line 3: invalid JSON"),
         ("{}\n" + "[" * 300 + "]" * 300, "document 2 of here, line 2: nested"),
-        ("a: *b", "'b' is not defined"),
+        ("a: *b", "an alias has no anchor"),
         ("a: &a [*a]", "contains itself"),
         ("? [a]\n: b", "a key must be text"),
         ("~: b", "a key must be text"),
@@ -288,3 +288,9 @@ def test_aliases_of_long_texts_are_limited(anchor: str) -> None:
     text = f"a: {anchor.replace('TEXT', 'x' * 100_000)}\nb: [{'*a, ' * 200}]"
     with pytest.raises(InvalidRequest, match="aliases expand to more than"):
         load_documents(text, source="here")
+
+
+def test_an_error_does_not_quote_a_password_that_looks_like_an_alias() -> None:
+    with pytest.raises(InvalidRequest) as error:
+        load_documents("password: *hunter2", source="values.yaml")
+    assert "hunter2" not in str(error.value)

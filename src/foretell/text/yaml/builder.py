@@ -155,7 +155,8 @@ class DocumentBuilder:
         if any(collection.anchor == anchor for collection in self._stack):
             raise ParseError(line, f"the anchor {anchor!r} contains itself")
         if anchor not in self._anchors:
-            raise ParseError(line, f"the anchor {anchor!r} is not defined")
+            # Don't quote the name, which may be a password that starts with `*`.
+            raise ParseError(line, "an alias has no anchor: define it, or quote the value")
 
         value, size = self._anchors[anchor]
         self._is_portable = False
