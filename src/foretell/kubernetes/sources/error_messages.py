@@ -3,13 +3,15 @@
 import re
 
 from foretell.errors import AgentError, AgentUnavailable, MachineFailure, VersionNotFound
+from foretell.model.file_formats import is_renderer_code
 
 _POSITION = re.compile(
     r"(?<=line )\d+|(?<=column )\d+|(?<=document )\d+"
     r"|(?<=/tmp)\w{8}\b"  # the random name of a temporary directory
     r"| at [0-9a-f]{12,}\b"  # a commit
-    r"|(?:(?<=\.yaml)|(?<=\.yml)|(?<=\.tpl)|(?<=\.txt)|(?<=sonnet)):\d[\d:-]*"  # web.yaml:12:3
 )
+_POSITION_IN_FILE = re.compile(r"(?P<suffix>\.\w++):\d[\d:-]*")
+"""Matches the end of `web.yaml:12:3`, but also of `example.com:8080`."""
 
 
 def strip_positions(message: str) -> str:
@@ -17,8 +19,16 @@ def strip_positions(message: str) -> str:
 
     >>> strip_positions("error at (templates/web.yaml:12:3)")
     'error at (templates/web.yaml)'
+    >>> strip_positions("web.libsonnet:3:9-24 names example.com:8080")
+    'web.libsonnet names example.com:8080'
     """
-    return _POSITION.sub("", message)
+    return _POSITION_IN_FILE.sub(_strip_position_in_file, _POSITION.sub("", message))
+
+
+def _strip_position_in_file(match: re.Match[str]) -> str:
+    suffix = match["suffix"]
+    is_file = suffix in (".yaml", ".yml", ".tpl", ".txt") or is_renderer_code(suffix)
+    return suffix if is_file else match[0]
 
 
 def describe_fetch_error(error: AgentError, name: str) -> str:

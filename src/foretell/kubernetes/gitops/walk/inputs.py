@@ -19,13 +19,11 @@ from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_f
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem, UnreadableDeployers
 from foretell.kubernetes.sources.specs import GitPath, Variables
+from foretell.model.file_formats import is_renderer_code
 from foretell.text.nested import get_field
 from foretell.text.yaml import dump
 
-_DEPLOYABLE_FILE = re.compile(
-    r"(?!\.|docs?/).*\.(?:ya?ml|json|tpl|env|properties|conf|toml|ini|(?:j|lib)sonnet)"
-)
-"""A file that can hold manifests or values, except in places like `.github/` and `docs/`."""
+_DATA_FILE = re.compile(r".*\.(?:ya?ml|json|tpl|env|properties|conf|toml|ini)")
 
 
 async def find_source_inputs(finder: InputFinder, entry: SourceEntry) -> Inputs:
@@ -66,7 +64,14 @@ async def find_hidden_inputs(finder: InputFinder, entry: SourceEntry, render: Re
         inspector = SourceInspector(finder, entry.side.context)
         return inputs | await inspector.find_possible_inputs(map(GitPath, directories))
     # Its values name no directory, so it may deploy any file.
-    return inputs | Inputs(frozenset(filter(_DEPLOYABLE_FILE.fullmatch, finder.changes.files)))
+    return inputs | Inputs(frozenset(filter(_may_be_deployed, finder.changes.files)))
+
+
+def _may_be_deployed(path: str) -> bool:
+    """Return whether a file can hold manifests or values, outside of places like `.github/`."""
+    if path.startswith((".", "doc/", "docs/")):
+        return False
+    return bool(_DATA_FILE.fullmatch(path)) or is_renderer_code(path)
 
 
 async def _estimate_unreadable_source(finder: InputFinder, entry: SourceEntry) -> Inputs:
