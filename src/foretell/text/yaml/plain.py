@@ -36,11 +36,12 @@ def load_plain_documents(
     _check_lines(text, source)
 
     documents = load_documents(text, source=source, cache=cache)
+    is_json_stream = _is_json_stream(text)
     for document in documents:
         if ambiguity := document.ambiguity:
             raise AmbiguousYaml.at(f"{source}, line {ambiguity.line}", ambiguity.construct)
         lacks_separator = not document.text  # see `LoadedDocument.text`
-        if lacks_separator and not _is_json_stream(text):
+        if lacks_separator and not is_json_stream:
             raise AmbiguousYaml.at(
                 f"{source}, line {document.line}", "documents without a separator"
             )
