@@ -294,3 +294,10 @@ def test_an_error_does_not_quote_a_password_that_looks_like_an_alias() -> None:
     with pytest.raises(InvalidRequest) as error:
         load_documents("password: *hunter2", source="values.yaml")
     assert "hunter2" not in str(error.value)
+
+
+def test_a_binary_number_can_have_its_sign_after_the_prefix() -> None:
+    (document,) = load_documents("[0b-1, 0b+10, '0b-1']", source="values.yaml")
+    assert document.value == [-1, 2, "0b-1"]
+    (copy,) = load_documents(dump(document.value), source="the dump")
+    assert copy.value == document.value

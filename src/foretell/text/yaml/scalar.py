@@ -76,6 +76,8 @@ def depends_on_version(text: str) -> bool:
 
 def _parse_integer(digits: str) -> int | None:
     """Parse a YAML integer in any base. Return None if it isn't one or exceeds 64 bits."""
+    if digits.startswith(("0b-", "0b+")):  # go-yaml reads `0b-1` as `-0b1`
+        digits = f"{digits[2]}0b{digits[3:]}"
     match = _INTEGER.fullmatch(digits)
     if match is None or match.lastgroup is None:
         return None
