@@ -266,7 +266,7 @@ class DocumentBuilder:
     def _merge(self, entries: dict[str, object], merge_value: object, line: int) -> None:
         """Merge the value of `<<` into `entries`. In `<<: [*a, *b]`, the keys of `a` win.
 
-        Mirrors `merge` in decode.go (go-yaml 2.4.3).
+        Mirrors `merge` in decode.go (go-yaml 2.4.3), which however refuses an alias of a list.
         """
         mappings: list[Any] = merge_value if isinstance(merge_value, list) else [merge_value]
         if not all(isinstance(mapping, dict) for mapping in mappings):

@@ -2,6 +2,8 @@
 
 Python's decoder has no positions for keys and values. So everything but a syntax error is reported
 at the first line of its document.
+
+Kubernetes accepts such streams in `YAMLOrJSONDecoder.Decode` (apimachinery 0.34.3).
 """
 
 import json

@@ -1,6 +1,7 @@
 """Read a stream of YAML or JSON documents as Kubernetes does.
 
 The stream is split into *chunks* at each `---` line, which are parsed and cached separately.
+Compare `YAMLReader.Read` in pkg/util/yaml/decoder.go (apimachinery 0.34.3).
 Chunks repeat often, because overlays share their bases, and clusters share most of their objects.
 
 A chunk usually holds one document. If it begins with a JSON object, it's read as JSON, and can hold
