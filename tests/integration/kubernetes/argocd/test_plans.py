@@ -717,3 +717,14 @@ async def test_an_error_condition_has_no_secret_parameter(harness: ArgoCdHarness
 
     with pytest.raises(AgentRejected, match=r"cannot use \*\*\* here"):
         await harness.plan(template)
+
+
+@pytest.mark.parametrize("value", [r"pep\,per9X", "pep$per9X", "pep --per `9X`\nend"])
+async def test_an_error_has_no_value_of_a_helm_command(harness: ArgoCdHarness, value: str) -> None:
+    template = await deploy(harness, chart())
+    message = "`helm template . --set a={0} --set-string b={0} --include-crds` failed: bad chart"
+    harness.argocd.faults.refuse("POST", code=3, message=message.format(value), times=None)
+
+    with pytest.raises(AgentRejected) as caught:
+        await harness.plan(template)
+    assert message.format("***") in caught.value.message

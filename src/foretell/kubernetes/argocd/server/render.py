@@ -22,7 +22,11 @@ from prometheus_client import Counter as Metric
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, NotFound
 from foretell.kubernetes.agent.manifests import Manifests
 from foretell.kubernetes.argocd.server.client import ArgoCD
-from foretell.kubernetes.argocd.server.errors import CACHED_ERROR_MARKER, explain_forbidden
+from foretell.kubernetes.argocd.server.errors import (
+    CACHED_ERROR_MARKER,
+    explain_forbidden,
+    mask_helm_parameters,
+)
 from foretell.kubernetes.argocd.server.models import Application, ManifestResponse
 from foretell.kubernetes.argocd.server.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.query import ApplicationRef, ManifestQuery
@@ -253,7 +257,9 @@ async def _raise_on_error_conditions(
     )
     errors = [condition for condition in stored_app.status.conditions if condition.is_error]
     if errors:
-        details = "; ".join(f"{error.type}: {error.message}" for error in errors)
+        details = "; ".join(
+            f"{error.type}: {mask_helm_parameters(error.message)}" for error in errors
+        )
         raise AgentRejected(f"Argo CD could not render {application.name}: {details}")
 
 
