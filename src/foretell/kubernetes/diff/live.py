@@ -145,13 +145,27 @@ def _prune(live: Any, templates: list[Any], *, drop_injected: bool) -> Any:
             return live
         fields = {}
         for key, value in live.items():
-            if field_templates := [template[key] for template in maps if key in template]:
+            field_templates = [template[key] for template in maps if key in template]
+            if isinstance(value, dict) and _is_fully_applied_map(key, field_templates):
+                fields[key] = value
+            elif field_templates:
                 fields[key] = _prune(value, field_templates, drop_injected=drop_injected)
         return fields
 
     if isinstance(live, list):
         return _prune_list(live, templates, drop_injected=drop_injected)
     return live
+
+
+def _is_fully_applied_map(key: str, templates: list[Any]) -> bool:
+    """Return whether the map at `key` is atomic, like a selector, and has no server defaults."""
+    if _APPLIED_AS_WHOLE not in templates:
+        return False
+    if key.lower().endswith("selector"):
+        return True
+    # A reference is atomic but gets defaults, such as `fieldRef.apiVersion`. A map that was applied
+    # empty, such as `strategy: {}`, only looks atomic in `managedFields`.
+    return not key.endswith("Ref") and {} not in templates
 
 
 def _prune_list(live: list[Any], templates: list[Any], *, drop_injected: bool) -> list[Any]:

@@ -3,6 +3,8 @@
 import json
 from typing import Any
 
+import pytest
+
 from tests.support.kubernetes.manifests import config_map, deployment, diff, list_changes
 
 
@@ -103,3 +105,20 @@ def test_warns_if_applied_fields_are_not_recorded() -> None:
 def test_removed_key_of_a_config_map_is_a_change() -> None:
     result = diff([config_map("c", a="1", b="2")], [config_map("c", a="1")], live=True)
     assert (result.additions, result.deletions, result.warnings) == (0, 1, ())
+
+
+@pytest.mark.parametrize(
+    ("key", "live", "desired", "has_changes"),
+    [
+        ("sel", {"a": "1", "b": "2"}, {"a": "1"}, True),
+        ("podSelector", {"matchLabels": {"a": "1", "b": "2"}}, {"matchLabels": {"a": "1"}}, True),
+        ("podSelector", {"matchLabels": {"a": "1"}}, {}, True),
+        ("fieldRef", {"apiVersion": "v1", "fieldPath": "a"}, {"fieldPath": "a"}, False),
+        ("strategy", {"type": "RollingUpdate"}, {}, False),
+    ],
+)
+def test_removed_key_of_an_atomic_map_is_a_change_but_a_default_is_not(
+    key: str, live: Any, desired: Any, has_changes: bool
+) -> None:
+    deployed = with_managed_fields(deployment(**{key: live}), {f"f:{key}": {}})
+    assert diff([deployed], [deployment(**{key: desired})], live=True).has_changes is has_changes
