@@ -9,16 +9,18 @@ completely, so the two compared revisions look equal:
 
 `new:5432` is in both renders of the head and in none of the base, so it's probably an edit. That
 is no proof, so the plan reports that it is unknown whether the object changes.
+
+Some edits can't be distinguished from randomness and are missed: those of dates, certificates and
+binary data, and the removal of text or items from a base that has only one render.
 """
 
+import json
 import re
 from base64 import b64decode
-from collections.abc import Sequence, Set
+from collections.abc import Iterator, Sequence, Set
 from itertools import pairwise
 
-from foretell.kubernetes.diff.identity import (
-    KubeObject,
-)
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.random_text import (
     DATE_OR_TIME,
     DAY_OR_MONTH,
@@ -26,15 +28,16 @@ from foretell.kubernetes.diff.random_text import (
     have_same_words,
     is_shuffled_list,
 )
+from foretell.kubernetes.diff.secret_values import is_redacted_by_server
 from foretell.kubernetes.diff.unstable import NAME_PATH
 from foretell.secrets.secret_manifests import is_secret_manifest
-from foretell.text.nested import FieldPath, format_path, get_at, is_equal
+from foretell.text.nested import MISSING, FieldPath, format_path, get_at, is_equal
 
 _TOKEN = re.compile(
     rf"(?:(?:[0-9T]+|{DAY_OR_MONTH})[-:./_+, ]{{1,2}}){{1,12}}[0-9TZ]+(?:[AP]M)?\b"
     r"|[A-Za-z0-9]{2,}|[0-9]"
 )
-"""A sequence of numbers, such as a timestamp, or a run of letters and digits.
+"""A sequence of numbers, such as `26 Dec 10:00`, or a run of letters and digits, such as `db2`.
 
 A single letter doesn't match, because two random values can easily have one in common.
 """
@@ -47,30 +50,30 @@ def find_hidden_change(
     random_paths: Set[FieldPath], base: _ObjectRenders, head: _ObjectRenders
 ) -> FieldPath | None:
     """Return the first of an object's random fields that may also contain an edit, or None."""
-    # A revision with only one render may come from a cluster, with redacted Secrets.
-    if is_secret_manifest(base[0]) and len(base) != len(head):
+    if base[0] and is_secret_manifest(base[0]) and is_redacted_by_server(base[0]):
         return None
 
+    checked_maps: set[FieldPath] = set()
     for path in sorted(random_paths - {NAME_PATH}, key=format_path):
-        if _may_hide_change(path, base, head):
+        values = [get_at(render, path) for render in (*base, *head)]
+        is_text = all(isinstance(value, str) for value in values)
+        may_hide_edit = _may_hide_text_edit if is_text else _may_hide_value_edit
+        if may_hide_edit(path, base, head):
             return path
+
+        parent = path[:-1]
+        if MISSING in values and parent not in checked_maps:
+            checked_maps.add(parent)
+            if _fixed_items_differ(
+                _list_values_of_random_keys(base, parent), _list_values_of_random_keys(head, parent)
+            ):
+                return path
     return None
 
 
-def _may_hide_change(path: FieldPath, base: _ObjectRenders, head: _ObjectRenders) -> bool:
+def _may_hide_text_edit(path: FieldPath, base: _ObjectRenders, head: _ObjectRenders) -> bool:
     old = [get_at(manifest, path) for manifest in base]
     new = [get_at(manifest, path) for manifest in head]
-
-    if not all(isinstance(value, str) for value in old + new):
-        # Other types are replaced as a whole in both revisions, even if only one of them varies.
-        # That would hide an edit from `hostNetwork: false` to a random boolean.
-        if len(base) < 2 or len(head) < 2:
-            return False
-        return (
-            _varies_at(base, path) != _varies_at(head, path)
-            or _has_fixed_item(old, missing_from=new)
-            or _has_fixed_item(new, missing_from=old)
-        )
 
     if is_secret_manifest(base[0]):
         try:
@@ -86,6 +89,16 @@ def _may_hide_change(path: FieldPath, base: _ObjectRenders, head: _ObjectRenders
     return _has_fixed_text(old, missing_from=new) or _has_fixed_text(new, missing_from=old)
 
 
+def _may_hide_value_edit(path: FieldPath, base: _ObjectRenders, head: _ObjectRenders) -> bool:
+    # A value that isn't text is replaced as a whole in both revisions, even if only one of them
+    # varies. That would hide an edit from `hostNetwork: false` to a random boolean.
+    if len(base) == len(head) == 2 and _varies_at(base, path) != _varies_at(head, path):
+        return True
+    return _fixed_items_differ(
+        [get_at(render, path) for render in base], [get_at(render, path) for render in head]
+    )
+
+
 def _varies_at(renders: _ObjectRenders, path: FieldPath) -> bool:
     """Return whether two renders of an object differ at `path`, or in the keys next to it."""
     first, second = (get_at(render, path[:-1]) for render in renders)
@@ -94,14 +107,41 @@ def _varies_at(renders: _ObjectRenders, path: FieldPath) -> bool:
     return not is_equal(get_at(first, path[-1:]), get_at(second, path[-1:]))
 
 
-def _has_fixed_item(values: Sequence[object], *, missing_from: Sequence[object]) -> bool:
-    """Return whether a list of random length always has an item that the other revision lacks."""
+def _list_values_of_random_keys(renders: _ObjectRenders, path: FieldPath) -> list[list[object]]:
+    """Return, for each render, the values in the map at `path` whose keys may be random."""
+    values = [get_at(render, path) for render in renders]
+    maps = [value if isinstance(value, dict) else {} for value in values]
+    fixed_keys = maps[0].keys() & maps[1].keys() if len(maps) == 2 else set()
+    return [[entries[key] for key in entries.keys() - fixed_keys] for entries in maps]
 
-    def encode_items(value: object) -> set[str]:
-        return set(map(repr, value)) if isinstance(value, list) else set()
 
-    first, second = map(encode_items, values)
-    return bool((first & second).difference(*map(encode_items, missing_from)))
+def _fixed_items_differ(old: Sequence[object], new: Sequence[object]) -> bool:
+    """Return whether a list has content in both renders of one revision and none of the other."""
+    old_contents, new_contents = (
+        [set(_encode_contents(value)) if isinstance(value, list) else set() for value in values]
+        for values in (old, new)
+    )
+    return any(
+        len(contents) == 2 and set.intersection(*contents).difference(*others)
+        for contents, others in ((old_contents, new_contents), (new_contents, old_contents))
+    )
+
+
+def _encode_contents(value: object, path: str = "") -> Iterator[str]:
+    """Yield each list item as a whole, and each scalar in case its item also has a random field.
+
+    >>> list(_encode_contents([{"host": "db", "at": "10:00"}]))
+    ['={"at": "10:00", "host": "db"}', '.host="db"']
+    """
+    if isinstance(value, list):
+        for item in value:
+            yield f"{path}={json.dumps(item, sort_keys=True, default=str)}"
+            yield from _encode_contents(item, path)
+    elif isinstance(value, dict):
+        for key, child in value.items():
+            yield from _encode_contents(child, f"{path}.{key}")
+    elif not DATE_OR_TIME.search(str(value)):  # two renders can share a generated timestamp
+        yield f"{path}={json.dumps(value, default=str)}"
 
 
 def _has_fixed_text(texts: Sequence[str], *, missing_from: Sequence[str]) -> bool:
