@@ -5,11 +5,12 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.argocd.server.build_variables import BuildVariables, make_name_independent
+from foretell.kubernetes.argocd.server.build_variables import embed_application_name
 from foretell.kubernetes.argocd.server.config import CONFIG
 from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.server.sources import infer_source_type
-from foretell.kubernetes.argocd.spec import ApplicationSource
+from foretell.kubernetes.argocd.server.template import DesiredApplication
+from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
 
 VALID_CONFIG: dict[str, Any] = {
     "serverUrl": "https://argo.example.test",
@@ -69,7 +70,13 @@ def test_the_error_for_a_wrong_config_names_every_wrong_key() -> None:
 
 
 SOURCE: dict[str, Any] = {"repoURL": "https://git.example.test/a.git", "path": "app"}
-BUILD_ENVIRONMENT = BuildVariables("web", "shop", [ApplicationSource(SOURCE)])
+
+
+def embed_name(source: dict[str, Any], type: str) -> ApplicationSource:
+    spec = ApplicationSpec({"project": "shop", "source": {**SOURCE, "targetRevision": "main"}})
+    application = DesiredApplication("web", "", spec, document={})
+    sources = [ApplicationSource(source)]
+    return embed_application_name(application, sources, [type], argocd_namespace="argocd")[0]
 
 
 def make_original(**status: Any) -> Application:
@@ -113,12 +120,7 @@ def test_the_type_of_a_source_comes_from_its_fields_or_the_original(
 )
 def test_only_build_variables_of_the_application_are_replaced(text: str, expected: str) -> None:
     source = {**SOURCE, "targetRevision": "4a6bd27", "plugin": {"env": [{"value": text}]}}
-    environment = BuildVariables(
-        "web", "shop", [ApplicationSource({**SOURCE, "targetRevision": "main"})]
-    )
-    assert environment.substitute(ApplicationSource(source), 0).fields["plugin"]["env"] == [
-        {"value": expected}
-    ]
+    assert embed_name(source, "Plugin").fields["plugin"]["env"] == [{"value": expected}]
 
 
 def test_variables_are_replaced_only_in_the_fields_where_argo_cd_does_it() -> None:
@@ -134,9 +136,7 @@ def test_variables_are_replaced_only_in_the_fields_where_argo_cd_does_it() -> No
             "releaseName": "r",
         },
     }
-    (renamed,) = make_name_independent(
-        [ApplicationSource(source)], ["Helm"], "web", BUILD_ENVIRONMENT
-    )
+    renamed = embed_name(source, "Helm")
     assert renamed.fields["helm"] == {
         "parameters": [{"name": text, "value": "web"}],
         "fileParameters": [{"name": text, "path": "web"}],
@@ -156,8 +156,6 @@ def test_kustomize_annotations_are_substituted_only_on_request(envsubst: bool) -
         "commonAnnotationsEnvsubst": envsubst,
     }
     source = {**SOURCE, "kustomize": kustomize}
-    (renamed,) = make_name_independent(
-        [ApplicationSource(source)], ["Kustomize"], "web", BUILD_ENVIRONMENT
-    )
+    renamed = embed_name(source, "Kustomize")
     assert renamed.fields["kustomize"]["commonAnnotations"]["a"] == ("web" if envsubst else text)
     assert renamed.fields["kustomize"]["commonLabels"]["b"] == "web"

@@ -13,8 +13,7 @@ that are the same for the copy, such as `$ARGOCD_APP_NAMESPACE`, are left for Ar
 """
 
 import re
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -36,7 +35,7 @@ _SUBSTITUTED_PATHS = (
 )
 _ANNOTATION_PATHS = ("kustomize.commonAnnotations.*",)
 _VARIABLE = re.compile(r"\$\$|\$(?P<bare>[A-Za-z_]\w*)|\$\{(?P<braced>[A-Za-z_]\w*)\}", re.ASCII)
-"""The syntax of Go's `os.Expand`. `$$` is an escaped dollar sign."""
+"""The syntax of Go's `os.Expand`. Argo CD's `Env.Envsubst` reads `$$` as an escaped dollar sign."""
 
 
 def embed_application_name(
@@ -57,54 +56,30 @@ def embed_application_name(
     if application.namespace and application.namespace != argocd_namespace:
         instance_name = f"{application.namespace}_{application.name}"
 
-    variables = BuildVariables(instance_name, application.spec.project, application.spec.sources)
-    return make_name_independent(sources, types, application.name, variables)
-
-
-@dataclass(frozen=True, slots=True)
-class BuildVariables:
-    """The values of Argo CD's build variables for the original Application.
-
-    `sources` provide `$ARGOCD_APP_SOURCE_TARGET_REVISION`. They have the original `targetRevision`,
-    such as `main`, even if a specific commit is rendered.
-    """
-
-    app_name: str
-    project_name: str
-    sources: Sequence[ApplicationSource]
-
-    def substitute(self, source: ApplicationSource, index: int) -> ApplicationSource:
-        """Return the source with build variables such as `$ARGOCD_APP_NAME` expanded."""
+    embedded = []
+    for original, source, source_type in zip(application.spec.sources, sources, types, strict=True):
+        if source_type == SourceType.HELM:
+            source = _embed_release_name(source, application.name)
         values = {
-            "ARGOCD_APP_NAME": self.app_name,
-            "ARGOCD_APP_PROJECT_NAME": self.project_name,
-            TARGET_REVISION_VARIABLE: self.sources[index].target_revision,
+            "ARGOCD_APP_NAME": instance_name,
+            "ARGOCD_APP_PROJECT_NAME": application.spec.project,
+            TARGET_REVISION_VARIABLE: original.target_revision,  # `main`, not the pinned commit
         }
-
-        def get_value(match: re.Match[str]) -> str:
-            return values.get(match["bare"] or match["braced"], match.group())
-
-        expand = partial(_VARIABLE.sub, get_value)
-        paths = list(_SUBSTITUTED_PATHS)
-        if source.get_options(SourceType.KUSTOMIZE).get("commonAnnotationsEnvsubst"):
-            paths += _ANNOTATION_PATHS
-        for path in paths:
-            source = ApplicationSource(_transform_at(source.fields, path.split("."), expand))
-        return source
+        embedded.append(_expand_variables(source, values))
+    return embedded
 
 
-def make_name_independent(
-    sources: Sequence[ApplicationSource],
-    types: Sequence[str | None],
-    application_name: str,
-    variables: BuildVariables,
-) -> list[ApplicationSource]:
-    """Return sources that render the same in an Application of any name."""
-    sources = [
-        _embed_release_name(source, application_name) if type == SourceType.HELM else source
-        for source, type in zip(sources, types, strict=True)
-    ]
-    return [variables.substitute(source, index) for index, source in enumerate(sources)]
+def _expand_variables(source: ApplicationSource, values: Mapping[str, str]) -> ApplicationSource:
+    def get_value(match: re.Match[str]) -> str:
+        return values.get(match["bare"] or match["braced"], match.group())
+
+    expand = partial(_VARIABLE.sub, get_value)
+    paths = list(_SUBSTITUTED_PATHS)
+    if source.get_options(SourceType.KUSTOMIZE).get("commonAnnotationsEnvsubst"):
+        paths += _ANNOTATION_PATHS
+    for path in paths:
+        source = ApplicationSource(_transform_at(source.fields, path.split("."), expand))
+    return source
 
 
 def _embed_release_name(source: ApplicationSource, application_name: str) -> ApplicationSource:

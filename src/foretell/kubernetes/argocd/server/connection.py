@@ -11,9 +11,7 @@ from datetime import timedelta
 from functools import partial
 from typing import Any, Protocol
 
-from foretell.errors import (
-    Unavailable,
-)
+from foretell.errors import Unavailable
 from foretell.kubernetes.argocd.server.concurrency import ConcurrencyLimit
 from foretell.kubernetes.argocd.server.errors import indicates_overload
 from foretell.system.http import HttpClient, Response, RetryPolicy
@@ -22,8 +20,8 @@ from foretell.system.retry import Attempt, call_with_retries
 MAX_ATTEMPTS = 8
 """The maximum number of attempts if the server is down or overloaded."""
 RETRY_POLICY = RetryPolicy(read_timeout=timedelta(seconds=90), attempts=1)
-"""The timeout is longer than Argo CD's own 60 s for a render. The HTTP client doesn't retry:
-`Connection` does, so that each attempt of a render waits for the rate and concurrency limits."""
+"""The timeout exceeds the 60 s default of `--repo-server-timeout-seconds` (Argo CD 3.5.13).
+`Connection` retries instead of the HTTP client, so that each attempt waits for the limits."""
 
 
 class RenderRateLimiter(Protocol):

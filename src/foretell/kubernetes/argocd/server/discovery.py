@@ -84,8 +84,8 @@ async def discover_applications(
 
     `live_apps` are all Applications of the server. If a live Application belongs to an
     ApplicationSet that the token may not read, the result has an error for that ApplicationSet.
-    Raises Forbidden if the token may not read ApplicationSets and no live Application belongs to
-    one.
+    Raises Forbidden if the token may not read ApplicationSets, the server lists none, and no live
+    Application belongs to one.
     """
     return await _ApplicationFinder(client, live_apps, commit).run(change)
 
@@ -130,7 +130,7 @@ class _ApplicationFinder:
         self._client = client
         self._commit = commit
         self._live_apps = {(app.metadata.namespace, app.name): app for app in live_apps}
-        self._current_apps = convert_applications(live_apps, commit.repository)
+        self._live_summaries = convert_applications(live_apps, commit.repository)
         self._generated_apps = _group_by_application_set(live_apps)
         self._render_semaphore = asyncio.Semaphore(_MAX_PARALLEL_RENDERS)
 
@@ -170,7 +170,7 @@ class _ApplicationFinder:
             unknown[name] = f"cannot tell which Applications {name} would define: {error}"
 
         # The children of a failed parent may have changed, so they count as affected.
-        applications = merge_renamed(self._list_applications(), self._current_apps)
+        applications = merge_renamed(self._list_applications(), self._live_summaries)
         for index, application in enumerate(applications):
             if application.parent in unknown and not application.definition_change:
                 note = f"cannot tell how {application.parent} would define this Application"
@@ -180,10 +180,12 @@ class _ApplicationFinder:
     def _list_applications(self) -> list[ApplicationSummary]:
         """Return all Applications, with the changes from the parents expanded so far."""
         definitions = [self._children[parent].applications for parent in sorted(self._children)]
-        return apply_definitions(self._current_apps, definitions, self._commit.repository)
+        return apply_definitions(self._live_summaries, definitions, self._commit.repository)
 
     @contextmanager
-    def _replace_result(self, parent: _Parent, definition: JsonObject | None) -> Iterator[None]:
+    def _reset_and_catch_errors(
+        self, parent: _Parent, definition: JsonObject | None
+    ) -> Iterator[None]:
         """Discard a parent's previous result, and record an error instead of raising it.
 
         Argo CD's errors may quote the parent's `definition`, so its secrets are masked.
@@ -210,7 +212,7 @@ class _ApplicationFinder:
     def _may_have_children(self, application: ApplicationSummary) -> bool:
         """Guess from the objects in its live status whether an Application is an app of apps."""
         key = application.key
-        current = self._current_apps.get(key)
+        current = self._live_summaries.get(key)
         is_new_or_moved = current is None or current.path != application.path
         if is_new_or_moved or not self._live_apps[key].status.resources:
             return True  # there is no status that could rule it out
@@ -221,7 +223,7 @@ class _ApplicationFinder:
         parent = _Parent(APPLICATION, key)
         self._expanded_apps[key] = application
 
-        with self._replace_result(parent, application.spec.fields):
+        with self._reset_and_catch_errors(parent, application.spec.fields):
             if not application.is_removed:
                 new = await self._render_children(application, commits=(self._commit,))
             elif has_cascade_finalizer(application.finalizers):
@@ -232,9 +234,9 @@ class _ApplicationFinder:
             # If no child remains, the old names are enough. They are also the fallback for a
             # parent that is broken without the commit.
             old = {kind: self._list_children_in_status(key, kind) for kind in _KINDS}
-            if key in self._current_apps and any(new.values()):
+            if key in self._live_summaries and any(new.values()):
                 with suppress(InvalidRequest):
-                    old = await self._render_children(self._current_apps[key], commits=())
+                    old = await self._render_children(self._live_summaries[key], commits=())
 
             name = application.name
             self._children[parent] = _Children(
@@ -311,16 +313,18 @@ class _ApplicationFinder:
             if set_change != last_expanded:
                 yield key, set_change
 
-    async def _expand_set(self, key: NamespacedName, change: _SetChange) -> None:
+    async def _expand_set(self, key: NamespacedName, set_change: _SetChange) -> None:
         parent = _Parent(APPLICATION_SET, key)
-        self._expanded_sets[key] = change
+        self._expanded_sets[key] = set_change
 
-        with self._replace_result(parent, change.new):
-            new = await generate_applications(self._client, change.new) if change.new else {}
+        with self._reset_and_catch_errors(parent, set_change.new):
+            new = (
+                await generate_applications(self._client, set_change.new) if set_change.new else {}
+            )
             old: Documents = {child: {} for child in self._generated_apps.get(key, ())}
-            if change.old and new:
+            if set_change.old and new:
                 with suppress(InvalidRequest):  # the commit may repair a broken ApplicationSet
-                    old = await generate_applications(self._client, change.old)
+                    old = await generate_applications(self._client, set_change.old)
 
             _namespace, name = key
             self._children[parent] = _Children(

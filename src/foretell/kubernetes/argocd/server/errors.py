@@ -25,7 +25,7 @@ from foretell.system.http import Response
 from foretell.system.output import tail
 
 CACHED_ERROR_MARKER = "(cached)"
-"""Part of an error that the repo-server returned from its cache."""
+"""Part of the repo-server's `cachedManifestGenerationPrefix` (Argo CD 3.5.13)."""
 _OVERLOAD_STATUSES = frozenset({429, 502, 503, 504})
 _REPO_SERVER_OVERLOAD = re.compile(r"code = (?:Unavailable|ResourceExhausted|DeadlineExceeded)\b")
 _TOO_LARGE_MARKER = "larger than max"
@@ -34,7 +34,7 @@ _NO_SUCH_COMMIT = re.compile(
     "unable to resolve '[^']*' to a commit SHA|not our ref|reference is not a tree"
     "|unable to read tree"
 )
-"""Errors of git and Argo CD for a revision that the remote doesn't have."""
+"""Errors for a missing revision, from util/git/client.go (Argo CD 3.5.13) and from git itself."""
 _HELM_COMMAND = re.compile(r"`helm template .*?(?=` failed|\Z)", re.DOTALL)
 _SET_OPTION = re.compile(
     r"(?P<name> --set(?:-string)? [^=\s]*=).*?"

@@ -141,7 +141,7 @@ class Application(ArgoCdModel):
 class ManifestResponse(ArgoCdModel):
     """`repositoryManifestResponse`: each manifest is one object as JSON text.
 
-    `revision` is the rendered commit. With several sources, it's the commit of the first source.
+    `revision` is the rendered commit, if reported. `GetManifests` of Argo CD 3.5.13 never sets it.
     """
 
     manifests: tuple[str, ...] = Field(default=(), repr=False)

@@ -217,10 +217,10 @@ class ApplicationPlanner:
             raise AgentRejected(message, reason=error.reason) from None
 
     async def _mask_parameters(self, target: ApplicationTarget, message: str) -> str:
-        """Argo CD's errors quote the failed command, as in `helm template . --set salt=pepper`."""
+        """Mask the parameters that look secret, and those that only the live Application has."""
         secret_names = get_name_patterns(target.context.compare)
         message = await self._tools.isolation.run(
-            mask_quoted_secrets, message, _list_parameters(target), secret_names
+            mask_quoted_secrets, message, _list_all_tool_options(target), secret_names
         )
         return await self._tools.isolation.run(
             mask_live_only_values,
@@ -236,7 +236,7 @@ class ApplicationPlanner:
         """Compare the rendered objects. If a change looks random, check it with a second render."""
         current, proposed = renders
         # A password in a Helm parameter must also be masked wherever the chart prints it.
-        parameters = tuple(map(json.dumps, _list_parameters(target)))
+        parameters = tuple(map(json.dumps, _list_all_tool_options(target)))
         diff_config = replace(_make_diff_config(target), related=parameters)
         diff = await compare_manifests(self._tools, current, proposed, diff_config)
         if proposed is None or proposed_query is None:
@@ -288,7 +288,7 @@ def _make_diff_config(target: ApplicationTarget) -> DiffConfig:
     return DiffConfig(target.context.compare, placeholders, subject="the Application")
 
 
-def _list_parameters(target: ApplicationTarget) -> list[JsonMap]:
+def _list_all_tool_options(target: ApplicationTarget) -> list[JsonMap]:
     return list_tool_options([*target.live_sources, *target.desired.sources])
 
 

@@ -60,7 +60,7 @@ class ManifestQuery:
     Attributes:
         input_digest: A hash of all inputs of the render, except the Application's name.
         expected_revision: The revision to check the response against. None with several sources,
-            because the server reports at most one commit.
+            because the response has only one field for a commit.
         depends_on_name: Whether the name can affect the manifests too. A plug-in can read it, and
             a live Application may have overrides in `.argocd-source-<name>.yaml`.
         namespace: The default namespace of the rendered objects.
@@ -108,6 +108,7 @@ def make_current_query(target: ApplicationTarget) -> ManifestQuery | None:
     else:
         live_ref = _make_live_ref(target, join_target_revisions(sources))
 
+    # A temporary copy is built from the name, namespace and spec, so it needs no `document`.
     namespace = live_app.metadata.namespace
     application = DesiredApplication(live_app.name, namespace, live_app.spec, document={})
     types = [infer_source_type(source, index, live_app) for index, source in enumerate(sources)]
@@ -191,10 +192,10 @@ def _make_live_ref(target: ApplicationTarget, revision: str = "") -> Application
 def can_render_revision(spec: ApplicationSpec) -> bool:
     """Return whether Argo CD can safely render a live Application at another revision.
 
-    At least up to Argo CD 3.6, it can't in two cases. If the Application has multiple sources, Argo
-    CD writes the requested revisions into its cached Application, where other users see them. If a
-    source uses `$ARGOCD_APP_SOURCE_TARGET_REVISION`, Argo CD expands it to the requested revision
-    instead of `targetRevision`.
+    `GetManifests` (Argo CD 3.5.13) overwrites `targetRevision` with the requested revision, which
+    changes the value of `$ARGOCD_APP_SOURCE_TARGET_REVISION`. With multiple sources, it does so in
+    the Application that it has read. That is a copy in 3.5.13, but a version without
+    `deepCopyApplicationLister` would modify the cache that other users see.
     """
     uses_variable = any(TARGET_REVISION_VARIABLE in str(source.fields) for source in spec.sources)
     return not spec.has_multiple_sources and not uses_variable

@@ -6,6 +6,8 @@ own queries, but equal queries share one render through a cache.
 
 The cache runs a render in a separate task, which outlives a canceled caller. `ServerRenderer`
 tracks these tasks, so that it can stop them without leaving temporary Applications behind.
+
+Errors may quote an Application's secrets outside of a Helm command. The caller must mask those.
 """
 
 import asyncio
@@ -73,6 +75,7 @@ class ServerRenderer:
     def __init__(self, cache: MemoryCache) -> None:
         self._cache = cache
         self._running_tasks: set[asyncio.Task[Any]] = set()
+        # The running renders of temporary Applications. A cancellation ends with the last one.
         self._render_counts: Counter[InvocationId] = Counter()
         self._canceled_invocations: set[InvocationId] = set()
 
@@ -242,7 +245,10 @@ async def _request_manifests(
 
 
 def _is_wrong_commit(rendered: str, expected: str | None) -> bool:
-    """Return whether two commit ids differ. A branch, a tag or a missing id can't be checked."""
+    """Return whether two commit ids differ. A branch, a tag or a missing id can't be checked.
+
+    This is never true with Argo CD 3.5.13, whose `GetManifests` doesn't report the commit.
+    """
     if not rendered or not expected or not _COMMIT.fullmatch(expected):
         return False
     return not (rendered.startswith(expected) or expected.startswith(rendered))

@@ -16,12 +16,12 @@ def find_compared_revisions(
     """Return the revisions of the live and the desired Application.
 
     The arguments are the commits that Argo CD reported with the two renders. As in the result,
-    an unknown commit is empty.
+    an unknown commit is empty. Argo CD 3.5.13 reports none.
     """
     sources = target.desired.sources
     index = _find_changed_source(sources, target.context.head)
     if len(sources) > 1:
-        # Argo CD reports at most one commit, which may be that of another source.
+        # A response has one field for the commit, so it may be that of another source.
         current_commit = proposed_commit = ""
 
     if not proposed_commit and is_commit_id(sources[index].revision):

@@ -4,9 +4,9 @@ Argo CD renders only Applications that exist. To preview a change to `web`, a pl
 such as `web-plan-1a2b3c4d`, fetches its manifests and deletes it. The copy belongs to one
 *invocation*, which is one run of the agent for one Application.
 
-The copy has only the fields that affect rendering. Other fields are dangerous: a finalizer would
-delete the original's objects along with the copy, an owner reference would let an ApplicationSet
-prune the copy, and automated sync would deploy it.
+The copy has only the project, destination, sources and the harmless `ignoreDifferences`. Other
+fields are dangerous: a finalizer would delete the original's objects along with the copy, an owner
+reference would let an ApplicationSet prune the copy, and automated sync would deploy it.
 """
 
 import asyncio
@@ -34,8 +34,8 @@ still renders. Otherwise, the controller would warn that two Applications share 
 _RENDER_INPUT_FIELDS = ("destination", "ignoreDifferences", "project", "source", "sources")
 
 MAX_NAME_LENGTH = 53
-"""Helm's limit for a release name. If a source isn't known to be a chart, it gets no `releaseName`,
-so Argo CD may use the temporary Application's name as the release name."""
+"""`maxReleaseNameLen` of Helm 3.19.0. A source that isn't known to be a chart gets no
+`releaseName`, so Argo CD may use the temporary Application's name as the release name."""
 _HASH_DIGITS = 8
 TEMPORARY_NAME_GLOB = "*-plan-" + "?" * _HASH_DIGITS
 """Matches every temporary name. Users have this pattern in their Argo CD RBAC policies."""
@@ -122,7 +122,7 @@ def make_temporary_application(
 def select_render_inputs(
     spec: ApplicationSpec, sources: Sequence[ApplicationSource]
 ) -> ApplicationSpec:
-    """Return the fields of `spec` that affect rendering, with `sources` as its sources."""
+    """Return the fields of `spec` that a temporary copy keeps, with `sources` as its sources."""
     updated = spec.with_sources(sources).fields
     return ApplicationSpec({key: updated[key] for key in _RENDER_INPUT_FIELDS if key in updated})
 
