@@ -10,12 +10,12 @@ Only masked values may reach a report. But two different secrets can have the sa
 unmasked form decides whether the object changes.
 """
 
-import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
+from foretell.kubernetes.diff.exposed_secrets import exposes_secret
 from foretell.kubernetes.diff.identity import (
     KUSTOMIZE_HASH,
     Identity,
@@ -33,21 +33,17 @@ from foretell.kubernetes.diff.sides import Sides
 from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.secrets.change_notes import annotate_changes
-from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.diff.fields import FieldChange, find_field_changes
 from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.encoded_text import decode_for_display, describe_encoding
 from foretell.text.line_endings import unify_line_endings
-from foretell.text.nested import FieldPath, find_differences, get_at, get_map, is_equal
+from foretell.text.nested import get_map, is_equal
 from foretell.text.yaml import dump, locate_fields
 
 _MASKED_NOTE = "a masked part changes"
 _DECODED_NOTE = "binaryData decoded"
 _LINE_ENDINGS_NOTE = "line endings"
 _RESULT_KIND = "manifest"
-
-_CIPHERTEXT = re.compile(r"ENC\[AES256_GCM,|Ag[A-D][A-Za-z0-9+/]{680}")
-"""The start of a SOPS value, or of a Sealed Secrets value that is encrypted with a 4096-bit key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +127,7 @@ class Differ:
         return replace(
             result,
             change=_assess_impact(change, original),
-            exposes_secret=self._exposes_secret(unmasked),
+            exposes_secret=exposes_secret(unmasked, self._secrets),
             is_approximate=text_diff.approximate,
         )
 
@@ -219,9 +215,9 @@ class Differ:
             notes=tuple(notes),
             fields=fields,
             diff=diff.text,
+            additions=0 if change.action is Action.NO_OP else diff.additions,
+            deletions=0 if change.action is Action.NO_OP else diff.deletions,
         )
-        if change.action is not Action.NO_OP:
-            change = replace(change, additions=diff.additions, deletions=diff.deletions)
         return change, diff
 
     def _mask(self, pair: Pair) -> tuple[KubeObject | None, KubeObject | None]:
@@ -242,36 +238,10 @@ class Differ:
     def _dump(self, manifest: KubeObject | None) -> str:
         return "" if manifest is None else dump(manifest)
 
-    def _exposes_secret(self, pair: Pair) -> bool:
-        if is_secret_manifest(pair.after):
-            return False
-        new_secrets = self._list_plaintext_secrets(pair.after)
-        return bool(new_secrets and new_secrets - self._list_plaintext_secrets(pair.before))
-
-    def _list_plaintext_secrets(self, manifest: KubeObject | None) -> set[str]:
-        masked = self._secrets.mask_manifest(manifest)
-        if masked is manifest:  # nothing was masked
-            return set()
-
-        secrets = set[str]()
-        for path in find_differences(manifest, masked):
-            text = str(get_at(manifest, path))
-            if _is_encrypted(path, text):
-                continue
-            # If the text alone reveals no secret, it was masked as a whole because of its field.
-            spans = self._secrets.find_spans(text) or [(0, len(text))]
-            secrets.update(text[start:end] for start, end in spans)
-        return secrets
-
 
 def list_immutable_paths(change: ResourceChange) -> list[tuple[str, ...]]:
     """Return the change's immutable fields as paths, such as `("spec", "selector")`."""
     return [tuple(dotted.split(".")) for dotted in change.immutable_fields]
-
-
-def _is_encrypted(path: FieldPath, text: str) -> bool:
-    """Return whether a value is meant to be public, as those of a SealedSecret and of SOPS are."""
-    return "encryptedData" in path or path[:1] == ("sops",) or bool(_CIPHERTEXT.match(text))
 
 
 def _find_immutable(pair: Pair) -> tuple[str, ...]:

@@ -13,9 +13,7 @@ from typing import Any
 import yaml
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
-from foretell.kubernetes.diff.identity import (
-    KubeObject,
-)
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.options import ManifestInput
 from foretell.text.nested import FieldPath, describe_type, get_at, get_map, replace_at
 from foretell.text.yaml import (
@@ -27,7 +25,7 @@ from foretell.text.yaml import (
 )
 
 _PULL_PROGRESS = re.compile(r"\A\s*Pulled: \w[\w./:@+-]*+\nDigest: sha256:\w*+\n")
-"""Helm prints this before the manifests of a chart that it pulls from an OCI registry.
+"""Printed before the manifests of an OCI chart, by pkg/registry/client.go (Helm 3.19.0, 4.2.0).
 
 Other tools read these lines as YAML. The pattern allows no quotes, which could open a string that
 changes the meaning of the following lines.

@@ -20,7 +20,7 @@ NAMESPACE: GroupKind = ("", "Namespace")
 CRD: GroupKind = ("apiextensions.k8s.io", "CustomResourceDefinition")
 
 KUSTOMIZE_HASH = re.compile(r"-[2456789bcdfghkmt]{10}$")
-"""The content hash that kustomize appends to the name of a generated ConfigMap or Secret."""
+"""The suffix of a generated ConfigMap or Secret. See `encode` in api/hasher (Kustomize 5.8.1)."""
 GENERATED_SUFFIX = "<generated>"
 """Replaces the suffix that the API server adds to `metadata.generateName`."""
 RANDOM = "<random>"

@@ -74,7 +74,7 @@ def has_no_effect(changes: list[MinorChange]) -> bool:
 
 
 def _remove_status(value: KubeObject, kind: GroupKind) -> KubeObject:
-    """Remove the status from built-in kinds. A custom kind may store the applied status."""
+    """Remove the status from built-in and `*.k8s.io` kinds. Others may store an applied status."""
     group, _ = kind
     is_custom = "." in group and not group.endswith(".k8s.io")
     if is_custom:

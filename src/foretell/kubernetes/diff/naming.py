@@ -14,7 +14,8 @@ only one render. Only identities change here: the manifests keep their names.
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
+from functools import partial
 
 from foretell.kubernetes.diff.duplicates import number_duplicates
 from foretell.kubernetes.diff.identity import NAMESPACE, RANDOM, Identity, NameScope
@@ -68,22 +69,22 @@ class _RandomNames:
         if not self.patterns:
             return renders
         in_both_renders = _find_common_identities(renders) if len(renders) > 1 else frozenset()
-
-        def make_identity(identity: Identity) -> Identity:
-            if identity in self._in_all_renders:
-                return identity
-            for pattern in self.patterns.get(identity.scope, ()):
-                match = pattern.fullmatch(identity.name)
-                if match is None:
-                    continue
-                # A fixed name such as `test-extra` can match too, but is in both renders. That
-                # proves nothing for a short segment: `web-42` can come up twice by chance.
-                is_short = all(len(segment) <= _MAX_COLLISION_LENGTH for segment in match.groups())
-                if is_short or identity not in in_both_renders:
-                    return identity._replace(name=_replace_random_groups(match))
-            return identity
-
+        make_identity = partial(self._make_identity, in_both_renders=in_both_renders)
         return [render.rename(make_identity) for render in renders]
+
+    def _make_identity(self, identity: Identity, in_both_renders: Set[Identity]) -> Identity:
+        if identity in self._in_all_renders:
+            return identity
+        for pattern in self.patterns.get(identity.scope, ()):
+            match = pattern.fullmatch(identity.name)
+            if match is None:
+                continue
+            # A fixed name such as `test-extra` can match too, but is in both renders. That
+            # proves nothing for a short segment: `web-42` can come up twice by chance.
+            is_short = all(len(segment) <= _MAX_COLLISION_LENGTH for segment in match.groups())
+            if is_short or identity not in in_both_renders:
+                return identity._replace(name=_replace_random_groups(match))
+        return identity
 
 
 def _find_common_identities(renders: Renders) -> frozenset[Identity]:
@@ -115,19 +116,20 @@ def _move_to_stable_namespaces(renders: Renders, namespaces: _RandomNames) -> Re
     if not namespaces.patterns:
         return renders
 
-    def move(render: ParsedRender, original: ParsedRender, renamed: ParsedRender) -> ParsedRender:
+    originals = _select_namespaces(renders)
+    stabilized = namespaces.replace_in(originals)
+    moved = []
+    for render, original, renamed in zip(renders, originals, stabilized, strict=True):
         new_names = {
             old.identity.name: new.identity.name
             for old, new in zip(original.manifests, renamed.manifests, strict=True)
         }
-        return render.rename(
-            lambda identity: identity._replace(
-                namespace=new_names.get(identity.namespace, identity.namespace)
-            )
-        )
+        moved.append(render.rename(partial(_rename_namespace, new_names=new_names)))
+    return moved
 
-    originals = _select_namespaces(renders)
-    return list(map(move, renders, originals, namespaces.replace_in(originals)))
+
+def _rename_namespace(identity: Identity, new_names: Mapping[str, str]) -> Identity:
+    return identity._replace(namespace=new_names.get(identity.namespace, identity.namespace))
 
 
 def _find_random_patterns(

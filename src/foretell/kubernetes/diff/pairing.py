@@ -37,7 +37,7 @@ _VERSIONED_NAME = re.compile(
     r"(?P<stem>.+?)-(?P<suffix>"
     r"[0-9a-f]{5,64}"  # a digest
     r"|v[0-9]+(?:[.-][0-9]+)*|[0-9]+(?:[.-][0-9]+)+"  # a version: v2, 1.4.0, 1-4-0
-    r"|[bcdfghjklmnpqrstvwxz2456789]{5,10}"  # the suffix of a generateName
+    r"|[bcdfghjklmnpqrstvwxz2456789]{5,10}"  # generateName: `alphanums` of apimachinery 0.36.4
     r")"
 )
 _MAX_NAME_LENGTH = 253

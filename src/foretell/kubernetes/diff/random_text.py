@@ -26,7 +26,11 @@ from foretell.secrets.masking import Secrets
 RANDOM_PLACEHOLDER = "<differs on each render>"
 _RANDOM_MARKER = "\0"
 """Stands for a random word until adjacent ones are merged into one `RANDOM_PLACEHOLDER`."""
-_ADJACENT_RANDOM_MARKERS = re.compile(r"(?<![,;&\"'])[,;&\"']*\0(?:[\s,;&\"']*\0)*[,;&\"']*")
+_ADJACENT_RANDOM_MARKERS = re.compile(
+    r"(?<![,;&\"'])[,;&\"']*"  # all leading punctuation
+    r"\0(?:[\s,;&\"']*\0)*"  # markers with no word between them
+    r"[,;&\"']*"  # trailing punctuation
+)
 """A run of markers, with the punctuation around it, which may be part of the random text."""
 
 _WORD = re.compile(r"[^\s,;&\"']+")
@@ -43,9 +47,9 @@ DATE_OR_TIME = re.compile(
     r"|[0-9]{1,2}[-/.][0-9]{1,2}[-/.][0-9]{4}"  # 26.12.2026
     r"|[0-9]{1,2}:[0-9]{2}\b)"  # 10:00
 )
-_TIMESTAMP = re.compile(rf"{DATE_OR_TIME.pattern}[0-9TZ:./+-]*+")
-_TIMESTAMP_SEGMENT = re.compile(rf"[0-9TZ+]+|{DAY_OR_MONTH}")
-_TIMESTAMP_OR_SHORT_WORD = re.compile(rf"[0-9TZ:./+-]+|{DAY_OR_MONTH}|.{{1,2}}")
+_TIMESTAMP = re.compile(rf"{DATE_OR_TIME.pattern}[0-9TZ:./+-]*+")  # 2026-12-26T10:00:01Z
+_TIMESTAMP_SEGMENT = re.compile(rf"[0-9TZ+]+|{DAY_OR_MONTH}")  # 26T10, 01Z, Dec
+_TIMESTAMP_OR_SHORT_WORD = re.compile(rf"[0-9TZ:./+-]+|{DAY_OR_MONTH}|.{{1,2}}")  # 10:00, Thu, PM
 _SHORT_SEGMENT = re.compile(r".{1,2}|[0-9a-f]{4}")
 """A segment that two renders can have in common by chance, such as a group of a UUID."""
 
@@ -114,7 +118,11 @@ def _replace_random_words(text: str, other_texts: Sequence[str], stable_segments
 
 
 def _mark_random_segments(word: str, stable_segments: set[str]) -> str:
-    """Keep the word's runs of stable segments, and replace the text around them with markers."""
+    """Keep the word's runs of stable segments, and replace the text around them with markers.
+
+    >>> _mark_random_segments("shop/web:kqz", {"shop/", "/web:"}).replace(_RANDOM_MARKER, "*")
+    'shop/web:*'
+    """
     pieces = []
     position = 0
     for run_start, run_end in _find_stable_runs(word, stable_segments):

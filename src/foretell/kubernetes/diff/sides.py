@@ -66,6 +66,9 @@ class _RenderedRevision:
     overridden: list[Definition]
     original_identities: dict[Identity, Identity]
 
+    def list_definitions(self, identity: Identity) -> list[Definition]:
+        return [(identity, render[identity]) for render in self.renders if identity in render]
+
 
 def read_sides(
     current: ManifestInput, proposed: ManifestInput, options: CompareOptions, secrets: Secrets
@@ -94,9 +97,7 @@ def read_sides(
     # A placeholder would hide values from policy rules, so add each render of a changed object.
     for identity in sorted(unstable.objects.union(unstable.fields)):
         if identity in uncertain or not is_equal(old.get(identity), new.get(identity)):
-            variants += [
-                (identity, render[identity]) for render in head.renders if identity in render
-            ]
+            variants += head.list_definitions(identity)
 
     return Sides(
         old=old,
@@ -116,16 +117,15 @@ def _read_revisions(
 ) -> tuple[_RenderedRevision, _RenderedRevision]:
     """Parse and normalize all renders, and return the base and the head."""
     raw_base, raw_head = _make_raw_renders(current, proposed, options)
-    base_again = _list_rerenders(raw_base, options.current_second_render)
-    head_again = _list_rerenders(raw_head, options.proposed_second_render)
+    base_again = _make_second_render(raw_base, options.current_second_render)
+    head_again = _make_second_render(raw_head, options.proposed_second_render)
 
     # One parse and one normalizer serve all renders, so an unchanged object stays one shared dict.
-    base, head, *rerenders = parse_renders(
-        [raw_base, raw_head, *base_again, *head_again], options.parsed
-    )
+    inputs = [raw for raw in (raw_base, raw_head, base_again, head_again) if raw is not None]
+    base, head, *second_renders = parse_renders(inputs, options.parsed)
     stable_base, stable_head = stabilize_identities(
-        base=[base, *rerenders[: len(base_again)]],
-        head=[head, *rerenders[len(base_again) :]],
+        base=[base] if base_again is None else [base, second_renders[0]],
+        head=[head] if head_again is None else [head, second_renders[-1]],
     )
     normalizer = Normalizer()
 
@@ -153,10 +153,10 @@ def _make_raw_renders(
     )
 
 
-def _list_rerenders(first: RawRender, second: ManifestInput | None) -> list[RawRender]:
+def _make_second_render(first: RawRender, second: ManifestInput | None) -> RawRender | None:
     if second is None:
-        return []
-    return [RawRender(second, f"{first.source}, rendered again", first.default_namespace)]
+        return None
+    return RawRender(second, f"{first.source}, rendered again", first.default_namespace)
 
 
 def _collect_secrets(base: _RenderedRevision, head: _RenderedRevision, secrets: Secrets) -> None:
