@@ -10,6 +10,7 @@ the resolved root of the repository, and `parents` is the chain of charts that l
 """
 
 import os
+import re
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -98,8 +99,8 @@ def _copy_with_dependencies(
     for dependency in missing:
         if archive_path := pulled.get(dependency):
             charts.mkdir(exist_ok=True)
-            # The name is untrusted: `../../x` must not lead out of `charts/`.
-            safe_name = dependency.name.replace("/", "-")
+            # `read_chart` recognizes the archive by this prefix. It may be `../../x`, or too long.
+            safe_name = re.sub(r"/|[^ -~]", "-", dependency.name[:100])
             shutil.copyfile(archive_path, charts / f"{safe_name}-{archive_path.name}")
         else:
             local_charts.add(find_local_chart(chart, root, dependency))

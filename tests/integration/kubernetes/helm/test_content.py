@@ -350,7 +350,7 @@ def test_a_packed_dependency_does_not_count_for_a_shorter_name(tmp_path: Path) -
     assert [entry.name for entry in read_chart(tmp_path).missing_dependencies] == ["redis"]
 
 
-@pytest.mark.parametrize("name", ["../../../../outside", "team/redis"])
+@pytest.mark.parametrize("name", ["../../../../outside", "team/redis", "a" * 300, "a\0b"])
 def test_a_pulled_dependency_stays_in_charts_whatever_its_name(tmp_path: Path, name: str) -> None:
     chart, archive = tmp_path / "web", tmp_path / "pulled.tgz"
     chart.mkdir()
