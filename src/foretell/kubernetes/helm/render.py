@@ -7,7 +7,6 @@ real number is only in the cluster: the two renders get different numbers.
 """
 
 import asyncio
-import json
 import os
 import re
 import tempfile
@@ -27,6 +26,7 @@ from foretell.kubernetes.helm.key_order import pack_with_sorted_keys
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.revision import copy_with_revision
 from foretell.kubernetes.helm.template_features import TemplateFeature, encode_templates
+from foretell.kubernetes.helm.values import encode_values
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings
 from foretell.secrets.names import get_name_patterns
@@ -184,8 +184,9 @@ class HelmRenderer:
                         copy_with_revision, path, helm.directory, revision
                     )
                 arguments = _list_template_arguments(inputs, path, options)
-                values = json.dumps(inputs.values).encode()
-                completed = await helm.run("template", *arguments, stdin=values)
+                completed = await helm.run(
+                    "template", *arguments, stdin=encode_values(inputs.values)
+                )
 
             if completed.returncode != 0:
                 # Keep this machine's directories out of the message.

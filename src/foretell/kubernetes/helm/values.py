@@ -1,5 +1,7 @@
 """Parse, merge and limit Helm values."""
 
+import json
+import re
 from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest
@@ -27,6 +29,16 @@ def merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, An
         else:
             merged[key] = value
     return merged
+
+
+def encode_values(values: dict[str, Any]) -> bytes:
+    """Return JSON that helm's YAML parser reads as the same values.
+
+    That parser refuses the surrogate pair with which JSON escapes an emoji, so characters above
+    U+FFFF stay literal. Others need the escape: a literal U+0085 is a line break in YAML.
+    """
+    text = json.dumps(values, ensure_ascii=False)
+    return re.sub(r"[\x7f-\uffff]", lambda match: f"\\u{ord(match[0]):04x}", text).encode()
 
 
 def parse_single_map(text: str | bytes, source: str) -> dict[str, Any]:
