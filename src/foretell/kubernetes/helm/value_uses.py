@@ -19,8 +19,10 @@ from foretell.kubernetes.diff.chart_versions import ValueDependency
 from foretell.kubernetes.helm.actions import ACTION, remove_comments
 from foretell.kubernetes.helm.archives import read_loaded_files
 from foretell.kubernetes.helm.chart import Chart
+from foretell.kubernetes.helm.metadata import read_definitions
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.model.digest import digest
+from foretell.text.nested import get_maps
 
 _REFERENCE = re.compile(rb"\.Values\b((?>\.\w++)*+)")
 _PASSES_ON = re.compile(
@@ -62,6 +64,7 @@ class ChartTemplates:
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
         self._files = files
+        self._definitions = read_definitions(files)
         # A string in a template can name a file for `tpl`, or a helper for `include`.
         self._includable = {name: text for name, text in files.items() if b"{{" in text}
         for text in files.values():
@@ -103,7 +106,7 @@ class ChartTemplates:
     def find_read_in_line(self, name: str, line: int, paths: Sequence[ValuePath]) -> set[ValuePath]:
         """Return the values that one line of a template reads, also through a helper."""
         text = b"".join(self._files.get(name, b"").split(b"\n")[line - 1 : line])
-        uses = _find_uses(self._add_included(text), name, paths)
+        uses = self._find_uses(self._add_included(text), name, paths)
         return {path for use in uses for path in use.paths}
 
     def find_passed_on(self, name: str, paths: Sequence[ValuePath]) -> set[ValuePath]:
@@ -129,7 +132,7 @@ class ChartTemplates:
 
     def _find_all_uses(self, code: bytes, name: str, paths: Sequence[ValuePath]) -> list[_Use]:
         """Return the direct uses, and the conditions that get a value as a helper's output."""
-        uses = _find_uses(code, name, paths)
+        uses = self._find_uses(code, name, paths)
         if not uses:
             return []
 
@@ -137,7 +140,7 @@ class ChartTemplates:
         for action in set(ACTION.findall(code)):
             if not (b"include" in action and _CONTROLS.search(action)):
                 continue
-            indirect = _find_uses(self._add_included(action), name, paths)
+            indirect = self._find_uses(self._add_included(action), name, paths)
             if indirect:
                 uses.append(_Use(action, frozenset().union(*(use.paths for use in indirect))))
         return uses
@@ -158,24 +161,40 @@ class ChartTemplates:
                     pending.append(self._includable[name])
         return b"\n".join([text, *(self._includable[name] for name in sorted(included))])
 
+    def _find_uses(self, code: bytes, name: str, paths: Sequence[ValuePath]) -> list[_Use]:
+        subchart_keys = self._list_subchart_keys(name)
+        uses = []
+        for action in ACTION.findall(code):
+            read = set[ValuePath]()
+            for reference in _REFERENCE.findall(action):
+                levels = [{key} for key in reference.decode().split(".")[1:]]
+                # In the subchart `db`, `.Values.port` is the user's `db.port`. `global` is shared.
+                if levels[:1] != [{"global"}]:
+                    levels = subchart_keys + levels
+                # Either may be longer: reading a map reads all of it, and `--set` can set a map.
+                for path in paths:
+                    if all(key in level for key, level in zip(path, levels, strict=False)):
+                        read.add(path)
+            if read:
+                uses.append(_Use(action, frozenset(read)))
+        return uses
+
+    def _list_subchart_keys(self, name: str) -> list[set[str]]:
+        """Return the value keys of each subchart that contains a template, outermost first.
+
+        For `charts/db-1.0.0.tgz/templates/a.yaml`, that is `[{"db"}]`, or else the aliases of `db`.
+        """
+        levels = []
+        directory = ""
+        for subchart in list_subcharts(name):
+            entries = get_maps(self._definitions.get(directory), "dependencies")
+            directory += f"charts/{subchart}/"
+            chart_name = self._definitions.get(directory, {}).get("name", subchart)
+            aliases = [entry.get("alias") for entry in entries if entry.get("name") == chart_name]
+            levels.append({str(alias or chart_name) for alias in aliases} or {str(chart_name)})
+        return levels
+
 
 def list_subcharts(template: str) -> list[str]:
-    """Return the keys under which a template gets its values: `db` for `charts/db/templates/a`."""
+    """Return the name after each `charts/` in a path. In helm's errors, these are value keys."""
     return _SUBCHART.findall(template)
-
-
-def _find_uses(code: bytes, template: str, paths: Sequence[ValuePath]) -> list[_Use]:
-    subcharts = list_subcharts(template)
-    uses = []
-    for action in ACTION.findall(code):
-        read = set[ValuePath]()
-        for reference in _REFERENCE.findall(action):
-            keys = tuple(reference.decode().split(".")[1:])
-            # In `charts/db/`, `.Values.port` is the user's `db.port`. All charts share `global`.
-            if keys[:1] != ("global",):
-                keys = (*subcharts, *keys)
-            # Reading a map reads all values in it, and `--set a=…` can set a list or a map too.
-            read.update(path for path in paths if path[: len(keys)] == keys[: len(path)])
-        if read:
-            uses.append(_Use(action, frozenset(read)))
-    return uses

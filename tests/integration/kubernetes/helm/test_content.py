@@ -22,6 +22,7 @@ from foretell.kubernetes.helm.live_release import read_live_release
 from foretell.kubernetes.helm.render import HelmRenderer
 from foretell.kubernetes.helm.render_inputs import HelmInputs, read_values_file
 from foretell.kubernetes.helm.template_features import TemplateFeature
+from foretell.kubernetes.helm.value_uses import find_value_dependencies
 from foretell.kubernetes.helm.version_ranges import is_in_range
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.checkout_provider import CheckoutProvider
@@ -362,3 +363,21 @@ def test_a_pulled_dependency_stays_in_charts_whatever_its_name(tmp_path: Path, n
     copy, _ = add_dependencies(chart, tmp_path, tmp_path / "cache", pulled)
 
     assert [path.parent for path in tmp_path.rglob("*-pulled.tgz")] == [copy / "charts"]
+
+
+@pytest.mark.parametrize("directory", ["db", "local-0-db"])
+@pytest.mark.parametrize(
+    ("aliases", "keys"), [([], ("db.on",)), ([""], ("db.on",)), (["a", "b"], ("a.on", "b.on"))]
+)
+def test_a_subchart_reads_values_under_its_name_or_aliases(
+    tmp_path: Path, directory: str, aliases: list[str], keys: tuple[str, ...]
+) -> None:
+    write_chart(tmp_path, f"charts/{directory}/templates/a.yaml", "{{ if .Values.on }}{{ end }}")
+    write_chart(tmp_path, f"charts/{directory}/Chart.yaml", "name: db")
+    entries = [{"name": "db", "alias": alias} for alias in aliases]
+    (tmp_path / "Chart.yaml").write_text(json.dumps({"dependencies": entries}))
+    chart = Chart("web", tmp_path, None, read_chart(tmp_path))
+
+    (template,) = find_value_dependencies(chart, [("db", "on"), ("a", "on"), ("b", "on")])
+
+    assert template.keys == keys
