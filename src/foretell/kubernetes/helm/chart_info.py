@@ -24,6 +24,7 @@ from foretell.kubernetes.helm.metadata import (
     read_definitions,
     read_dependencies,
     read_dependency_defaults,
+    read_extra_defaults,
 )
 from foretell.kubernetes.helm.schema import SCHEMA_FILE, has_external_reference
 from foretell.kubernetes.helm.template_features import TemplateFeature, find_features
@@ -42,7 +43,8 @@ class ChartInfo:
         repeated_keys: The paths of the duplicate keys in that file.
         dependency_values: The values.yaml of each dependency, at any depth.
         values_by_dependency: The values.yaml of each direct dependency, by name and by alias.
-        defaults: The fingerprint of `values`, `dependency_values` and each `appVersion`.
+        extra_values: The documents after the first in any values.yaml, which only Helm 4 reads.
+        defaults: The fingerprint of all these values, and each `appVersion`.
         vendored_names: `NAME` and `NAME-VERSION` of everything in `charts/`.
         asked_apis: The arguments of `.Capabilities.APIVersions.Has`, or None if a template may
             check for any API.
@@ -61,6 +63,7 @@ class ChartInfo:
     repeated_keys: tuple[str, ...]
     dependency_values: tuple[dict[str, Any], ...]
     values_by_dependency: Mapping[str, dict[str, Any]]
+    extra_values: tuple[dict[str, Any], ...]
     defaults: ValuesFingerprint
 
     dependencies: tuple[Dependency, ...]
@@ -123,6 +126,7 @@ def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
     definition = parse_chart_file(files, "Chart.yaml")
     values = parse_chart_file(files, "values.yaml")
     dependency_defaults = read_dependency_defaults(files)
+    extra_values = read_extra_defaults(files)
     definitions = read_definitions(files)
 
     features: set[TemplateFeature] = set()
@@ -143,7 +147,10 @@ def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
         repeated_keys=list_repeated_keys(files.get("values.yaml", b"")),
         dependency_values=tuple(dependency_defaults.values()),
         values_by_dependency=key_defaults_by_name(dependency_defaults, files),
-        defaults=fingerprint_values([values, *dependency_defaults.values(), *app_versions]),
+        extra_values=tuple(extra_values),
+        defaults=fingerprint_values(
+            [values, *dependency_defaults.values(), *extra_values, *app_versions]
+        ),
         dependencies=read_dependencies(files),
         vendored_names=frozenset(vendored_names),
         features=frozenset(features),

@@ -13,7 +13,7 @@ from typing import Any
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.helm.values import MAX_VALUES_BYTES, check_value_count
 from foretell.kubernetes.helm.version_ranges import is_in_range
-from foretell.text.nested import get_maps
+from foretell.text.nested import get_map, get_maps
 from foretell.text.urls import UrlOrPath, parse_url_or_path
 from foretell.text.yaml import check_key_case, load_documents, load_plain_values
 
@@ -99,6 +99,23 @@ def read_dependency_defaults(files: Mapping[str, bytes]) -> dict[str, dict[str, 
             with suppress(AgentRejected):  # helm reports an invalid file when it renders the chart
                 defaults[directory] = parse_chart_file(files, f"{directory}values.yaml")
     return defaults
+
+
+def read_extra_defaults(files: Mapping[str, bytes]) -> list[dict[str, Any]]:
+    """Return the YAML documents after the first, from each values.yaml.
+
+    Helm 3 ignores them, but `LoadValues` in pkg/chart/v2/loader/load.go (Helm 4.2.0) merges them.
+    They stay separate here, because either the first or a later value may end up in the render.
+    """
+    extra: list[dict[str, Any]] = []
+    for directory in _find_charts_with("values.yaml", files):
+        content = files[f"{directory}values.yaml"]
+        if b"\n---" in content and len(content) <= MAX_VALUES_BYTES:
+            with suppress(InvalidRequest):  # helm reports an invalid file when it renders the chart
+                documents = load_documents(content, source="values.yaml")
+                extra += (get_map(document.value) for document in documents[1:])
+    check_value_count({"documents": extra}, "the chart's values.yaml")
+    return extra
 
 
 def key_defaults_by_name(

@@ -65,8 +65,9 @@ class HelmInputs:
 
     @property
     def values_to_mask(self) -> list[dict[str, Any]]:
-        """Return the computed values, then the defaults of dependencies. All may have secrets."""
-        return [self.computed_values, *self.chart.info.dependency_values]
+        """Return the computed values, then the chart's other defaults. All may have secrets."""
+        info = self.chart.info
+        return [self.computed_values, *info.dependency_values, *info.extra_values]
 
     def describe_chart(self) -> ChartVersion:
         """Summarize the chart and its values, for the checks that compare two revisions."""

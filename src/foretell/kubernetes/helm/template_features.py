@@ -14,7 +14,7 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.actions import separate_strings
-from foretell.kubernetes.helm.metadata import parse_chart_file
+from foretell.kubernetes.helm.metadata import parse_chart_file, read_extra_defaults
 
 
 class TemplateFeature(Enum):
@@ -127,5 +127,7 @@ def _remove_prose(name: str, content: bytes) -> bytes:
     if _DEFAULTS_FILE.fullmatch(name):
         # `.Files` can't read values.yaml, so its YAML comments never reach `tpl`.
         with suppress(AgentRejected):
-            return encode_templates(parse_chart_file({name: content}, name))
+            files = {name: content}
+            documents = [parse_chart_file(files, name), *read_extra_defaults(files)]
+            return b"\n".join(map(encode_templates, documents))
     return content

@@ -381,3 +381,21 @@ def test_a_subchart_reads_values_under_its_name_or_aliases(
     (template,) = find_value_dependencies(chart, [("db", "on"), ("a", "on"), ("b", "on")])
 
     assert template.keys == keys
+
+
+@pytest.mark.parametrize("file", ["values.yaml", "charts/db/values.yaml"])
+def test_every_document_of_the_default_values_counts(tmp_path: Path, file: str) -> None:
+    write_chart(tmp_path, file, "password: for-helm-3\n")
+    old = read_chart(tmp_path)
+    write_chart(
+        tmp_path, file, "password: for-helm-3\n---\npassword: for-helm-4\na: '{{ lookup }}'"
+    )
+    new = read_chart(tmp_path)
+    inputs = HelmInputs(Chart("web", tmp_path, None, new), "web", "app", None, (), {})
+
+    assert {values.get("password") for values in inputs.values_to_mask} >= {
+        "for-helm-3",
+        "for-helm-4",
+    }
+    assert new.defaults != old.defaults
+    assert new.uses_lookup
