@@ -21,11 +21,14 @@ from foretell.model.digest import digest
 from foretell.text.nested import get_maps
 from foretell.text.versions import IMAGE, VERSION
 
-_NOT_FOR_TEMPLATES = re.compile(
-    r"(?:Chart|requirements)\.(?:yaml|lock)|values\.(?:yaml|schema\.json)|\.helmignore|OWNERS"
-    r"|LICENSE|[^/]*\.md(?:\.gotmpl)?|(?:ci|docs|tests|unittests)/.*"
+_READ_BY_HELM = re.compile(
+    r"(?:Chart|requirements)\.(?:yaml|lock)|values\.(?:yaml|schema\.json)|\.helmignore"
 )
-"""Helm reads these files itself, or they only document or test the chart."""
+_DOCS_AND_TESTS = re.compile(
+    r"OWNERS|LICENSE|[^/]*\.md(?:\.gotmpl)?|(?:ci|docs|tests|unittests)/.*"
+)
+_PATH_START = re.compile(rb'["`]([\w.-]++/|[\w.-]++(?=["`]))')
+"""Captures `ci/` in `"ci/%s.yaml"`, and all of `"README.md"`."""
 _VERSION_KEY = re.compile(r"(?i)(?:version|tag|revision|digest|sha|sha256)\Z")
 _FULL_VERSION = re.compile(r"v?\d++\.\d++\.\d++(?:[-+@]\S*+)?", re.ASCII)
 
@@ -36,7 +39,8 @@ class ChartFingerprint:
 
     Attributes:
         templates_digest: Covers the templates, the files that they may read, `kubeVersion`, and
-            how the dependencies are included.
+            how the dependencies are included. Docs and tests count only if a template that uses
+            `.Files` quotes their name or top directory.
         code_digest: Like `templates_digest`, but ignores comments in templates, and NOTES.txt.
         cluster_queries: A digest of each use of `lookup` or `.Capabilities`.
     """
@@ -50,7 +54,10 @@ def fingerprint_chart(files: Mapping[str, bytes], definitions: Definitions) -> C
     """Return the fingerprint of a chart's files, in which a packed dependency is a directory."""
     unused = find_unused_data_files(files)
     helpers = find_querying_helpers(files)
-    reads_files = any(b"Files" in files[path] for path in files if "templates/" in path)
+    file_readers = [
+        text for path, text in files.items() if "templates/" in path and b"Files" in text
+    ]
+    quoted_paths = {start.decode() for text in file_readers for start in _PATH_START.findall(text)}
 
     file_hashes: list[tuple[str, str]] = []
     code_hashes: list[tuple[str, str]] = []
@@ -61,7 +68,9 @@ def fingerprint_chart(files: Mapping[str, bytes], definitions: Definitions) -> C
         # `charts/redis-1.2.3.tgz/` changes with each version, so use its depth and chart name.
         location = f"{directory.count('/')}:{definitions.get(directory, {}).get('name')}/{name}"
 
-        is_code = not (_NOT_FOR_TEMPLATES.fullmatch(name) or name in unused)
+        top_name, slash, _ = name.partition("/")
+        is_unread = _DOCS_AND_TESTS.fullmatch(name) and top_name + slash not in quoted_paths
+        is_code = not (_READ_BY_HELM.fullmatch(name) or is_unread or name in unused)
         if is_code:
             file_hash = hashlib.sha256(content).hexdigest()
             code_hash = _hash_code(name, content) if name.startswith("templates/") else file_hash
@@ -69,7 +78,7 @@ def fingerprint_chart(files: Mapping[str, bytes], definitions: Definitions) -> C
             code_hashes.append((location, code_hash))
 
         # With `tpl`, any value can be a template, and so can any file that `.Files` reads.
-        if is_code or reads_files or name == "values.yaml":
+        if is_code or file_readers or name == "values.yaml":
             actions = find_queries(content, helpers)
             queries.extend(digest("query", location, action) for action in actions)
 

@@ -399,3 +399,13 @@ def test_every_document_of_the_default_values_counts(tmp_path: Path, file: str) 
     }
     assert new.defaults != old.defaults
     assert new.uses_lookup
+
+
+@pytest.mark.parametrize("file", ["ci/a.yaml", "docs/a.txt", "README.md"])
+@pytest.mark.parametrize("is_read", [True, False])
+def test_docs_are_code_if_a_template_reads_them(tmp_path: Path, file: str, is_read: bool) -> None:
+    write_chart(tmp_path, "templates/a.yaml", f'{{{{ .Files.Get "{file if is_read else "a"}" }}}}')
+    write_chart(tmp_path, file, "old")
+    old = read_chart(tmp_path).fingerprint
+    write_chart(tmp_path, file, "new")
+    assert (read_chart(tmp_path).fingerprint.templates_digest != old.templates_digest) is is_read
