@@ -16,6 +16,7 @@ from foretell.kubernetes.findings.cluster import ClusterObject, ComparedApplicat
 from foretell.kubernetes.findings.pods import list_containers
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.secrets.masking import MASK
 from foretell.text.nested import FieldPath, find_by_pointer, find_strings, get_at
 from foretell.text.wording import join_names
 from foretell.text.yaml import load_documents
@@ -169,13 +170,24 @@ def check_large_numbers(cluster: Transition) -> Iterator[RawFinding]:
         if new.release and not new.release.charts:
             continue
         old_numbers = {number for _, number in _list_exponents(old)} if old else set()
-        for path, number in _list_exponents(new):
-            if number not in old_numbers and float(number).is_integer():
-                message = (
-                    f"{new} has `{number}`, which few programs read as a whole number. "
-                    "Quote the Helm value, or print it with `int64`"
-                )
-                yield new.report(Severity.NOTE, Check.LARGE_NUMBER, path, message)
+        added = [
+            (path, number)
+            for path, number in _list_exponents(new)
+            if number not in old_numbers and float(number).is_integer()
+        ]
+        if not added:
+            continue
+
+        # Masking the message wouldn't recognize a number that is only a part of a secret.
+        masked = ClusterObject(new.identity, cluster.secrets.mask_manifest(new.value))
+        visible = set(_list_exponents(masked))
+        for path, number in added:
+            shown = number if (path, number) in visible else MASK
+            message = (
+                f"{new} has `{shown}`, which few programs read as a whole number. "
+                "Quote the Helm value, or print it with `int64`"
+            )
+            yield new.report(Severity.NOTE, Check.LARGE_NUMBER, path, message)
 
 
 def _list_exponents(resource: ClusterObject) -> Iterator[tuple[FieldPath, str]]:

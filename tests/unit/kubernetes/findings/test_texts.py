@@ -105,3 +105,9 @@ def test_a_query_error_has_no_altered_copy_of_a_secret() -> None:
     )
     (finding,) = find([secret], [secret, rules])
     assert "SecretXy" not in finding.message
+
+
+@pytest.mark.parametrize(("key", "is_shown"), [("password", False), ("flags", True)])
+def test_a_large_number_inside_a_secret_is_masked(key: str, is_shown: bool) -> None:
+    (finding,) = find([], [config(key, "pw-1.2345678e+07")])
+    assert ("2345678" in finding.message) is is_shown
