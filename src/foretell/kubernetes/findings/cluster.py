@@ -176,17 +176,25 @@ class ClusterObject:
             return None
         if tool is not DeployTool.ARGO_CD:
             return False
-        if "Replace=true" in self.sync_options:
-            return False
-        # An object's annotation overrides its Application's `ServerSideApply=true`.
-        opts_out = "ServerSideApply=false" in str(self.annotations.get(_SYNC_OPTIONS))
-        return opts_out or "ServerSideApply=true" not in self.sync_options
+        return not (self.has_sync_option("Replace=true") or self.is_synced_server_side)
 
     @property
-    def sync_options(self) -> str:
-        """The Argo CD sync options of the object and its Application, to search with `in`."""
-        options = self.release.deployer_rules.sync_options if self.release else ()
-        return f"{options} {self.annotations.get(_SYNC_OPTIONS)}"
+    def is_synced_server_side(self) -> bool:
+        """Whether Argo CD would use server-side apply. Only the object's own `=false` overrides.
+
+        Mirrors `shouldUseServerSideApply` in pkg/sync/sync_context.go (gitops-engine c9c369e).
+        """
+        opts_out = "ServerSideApply=false" in str(self.annotations.get(_SYNC_OPTIONS))
+        if opts_out or self.has_sync_option("Replace=true"):
+            return False
+        return self.has_sync_option("ServerSideApply=true")
+
+    def has_sync_option(self, option: str) -> bool:
+        """Return whether the object or its Argo CD Application sets an option, as `NAME=VALUE`."""
+        inherited = self.release.deployer_rules.sync_options if self.release else ()
+        return any(
+            option in str(text) for text in (*inherited, self.annotations.get(_SYNC_OPTIONS))
+        )
 
     @property
     def annotations(self) -> KubeObject:

@@ -215,7 +215,7 @@ def _needs_crd_first(resource: ClusterObject, release: ReleaseObjects) -> bool:
     """Return whether the deployer applies nothing as long as the resource's kind is unknown."""
     rules = release.deployer_rules
     if rules.tool is DeployTool.ARGO_CD:
-        return "SkipDryRunOnMissingResource=true" not in resource.sync_options
+        return not resource.has_sync_option("SkipDryRunOnMissingResource=true")
     return rules.tool is DeployTool.FLUX or (rules.runs_helm and not resource.is_hook)
 
 

@@ -100,9 +100,7 @@ def _is_sent_server_side(refusal: ObjectRefusal) -> bool:
         case DeployTool.HELM:
             return deployer_rules.is_server_side
         case DeployTool.ARGO_CD | DeployTool.APPLICATION_SET:
-            options = resource.sync_options
-            is_off = "ServerSideApply=false" in options or "Replace=true" in options
-            return "ServerSideApply=true" in options and not is_off
+            return resource.is_synced_server_side
         case DeployTool.FLUX | DeployTool.FLUX_OPERATOR:
             # Flux decodes built-in kinds into Go's types first, which drops unknown fields.
             group = resource.identity.group
