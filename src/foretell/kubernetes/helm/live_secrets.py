@@ -30,7 +30,7 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
     isn't valid YAML.
     """
     try:
-        proposed = {_get_kind_and_name(value): value for value in _parse_objects(rendered)}
+        proposed = {_get_kind_and_name(manifest): manifest for manifest in _parse_objects(rendered)}
     except InvalidRequest:
         proposed = {}  # invalid YAML is reported later, when the objects are compared
 
@@ -42,26 +42,36 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
         for manifest in _parse_objects(live)
     ]
 
-    # Replace differing Secret values on the live side only. If they were also masked in the render,
-    # the chart's author could put a guessed password in the chart, and see if it gets masked.
-    replacements: dict[str, str] = {}
-    for manifest in objects:
-        proposed_data = _get_string_data(find_proposed(manifest) or {})
-        for key, text in _get_string_data(manifest).items():
-            if text != proposed_data.get(key):
-                replacements.setdefault(text, f"live-secret-{len(replacements) + 1}")
+    replacements = _name_differing_values(objects, proposed)
     live_secrets = {
         name: MaskedSecret(text, other_placeholder="") for text, name in replacements.items()
     }
 
-    def mask(value: dict[str, Any]) -> Any:
-        if string_data := _get_string_data(value):
+    def mask(manifest: dict[str, Any]) -> Any:
+        if string_data := _get_string_data(manifest):
             masked = {key: replacements.get(text, text) for key, text in string_data.items()}
-            return {**value, "stringData": masked}
+            return {**manifest, "stringData": masked}
         # Another object may repeat a Secret's value, for example in an environment variable.
-        return mask_deployed_secrets(value, find_proposed(value), live_secrets)
+        return mask_deployed_secrets(manifest, find_proposed(manifest), live_secrets)
 
-    return "\n---\n".join(dump(mask(value)) for value in objects)
+    return "\n---\n".join(dump(mask(manifest)) for manifest in objects)
+
+
+def _name_differing_values(
+    objects: list[dict[str, Any]], proposed: Mapping[tuple[str, str], dict[str, Any]]
+) -> dict[str, str]:
+    """Map each text in a live Secret that differs from the render to a name, `live-secret-N`.
+
+    Only the live objects get these names. If the render were masked too, the chart's author could
+    put a guessed password in the chart, and see if it gets masked.
+    """
+    names: dict[str, str] = {}
+    for manifest in objects:
+        proposed_data = _get_string_data(proposed.get(_get_kind_and_name(manifest), {}))
+        for key, text in _get_string_data(manifest).items():
+            if text != proposed_data.get(key):
+                names.setdefault(text, f"live-secret-{len(names) + 1}")
+    return names
 
 
 def has_same_secrets(live: Any, proposed: Any, placeholders: Mapping[str, MaskedSecret]) -> bool:
@@ -117,8 +127,9 @@ def restore_placeholders(rendered: str, placeholders: Mapping[str, MaskedSecret]
     return text
 
 
-def _get_kind_and_name(value: dict[str, Any]) -> tuple[str, str]:
-    return str(value.get("kind")), str(get_map(value, "metadata").get("name"))
+def _get_kind_and_name(manifest: dict[str, Any]) -> tuple[str, str]:
+    """Return the key that pairs objects. It has no namespace, which a template may omit."""
+    return str(manifest.get("kind")), str(get_map(manifest, "metadata").get("name"))
 
 
 def _parse_objects(text: str) -> Iterator[dict[str, Any]]:
@@ -128,24 +139,24 @@ def _parse_objects(text: str) -> Iterator[dict[str, Any]]:
             yield _decode_secret(document.value)
 
 
-def _get_string_data(value: Mapping[str, Any]) -> dict[str, str]:
+def _get_string_data(manifest: Mapping[str, Any]) -> dict[str, str]:
     """Return the `stringData` of a Secret, or {} for any other object."""
-    string_data = get_map(value, "stringData") if value.get("kind") == "Secret" else {}
+    string_data = get_map(manifest, "stringData") if manifest.get("kind") == "Secret" else {}
     return {key: str(item) for key, item in string_data.items()}
 
 
-def _decode_secret(value: dict[str, Any]) -> dict[str, Any]:
+def _decode_secret(manifest: dict[str, Any]) -> dict[str, Any]:
     """Move a Secret's text values from `data` to `stringData`. Other objects are unchanged."""
-    data = value.get("data")
-    string_data = value.get("stringData") or {}
-    is_secret = value.get("kind") == "Secret"
+    data = manifest.get("data")
+    string_data = manifest.get("stringData") or {}
+    is_secret = manifest.get("kind") == "Secret"
     if not (is_secret and isinstance(data, dict) and isinstance(string_data, dict)):
-        return value
+        return manifest
 
     text_or_none = {key: _decode_base64_text(item) for key, item in data.items()}
     decoded = {key: item for key, item in text_or_none.items() if item is not None}
     binary = {key: item for key, item in data.items() if key not in decoded}
-    return {**value, "data": binary, "stringData": {**decoded, **string_data}}
+    return {**manifest, "data": binary, "stringData": {**decoded, **string_data}}
 
 
 def _decode_base64_text(encoded: Any) -> str | None:

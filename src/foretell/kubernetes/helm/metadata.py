@@ -1,7 +1,9 @@
 """Parse the files that describe a chart and its dependencies: Chart.yaml, locks and defaults.
 
 The functions take a chart's files by their path in it, such as `charts/redis/Chart.yaml`. Charts
-with `apiVersion: v1` list their dependencies in requirements.yaml and requirements.lock.
+with `apiVersion: v1` list their dependencies in requirements.yaml and requirements.lock. If a
+chart lists them in both places, Chart.yaml wins here. That differs from `LoadFiles` in
+pkg/chart/loader/load.go (Helm 3.19.0), which applies requirements.yaml over Chart.yaml.
 """
 
 import re
@@ -50,6 +52,27 @@ class Dependency:
         with suppress(InvalidRequest):
             return parse_url_or_path(self.repository) if "://" in self.repository else None
         return None
+
+
+def parse_chart_file(files: Mapping[str, bytes], name: str) -> dict[str, Any]:
+    """Parse a file's first YAML document ({} if missing). Raises AgentRejected unless a map."""
+    data = files.get(name, b"")
+    if len(data) > MAX_VALUES_BYTES:
+        raise AgentRejected(f"the chart's {name} is over {MAX_VALUES_BYTES // 1024**2} MB")
+
+    # `load_plain_values` rejects YAML that parsers disagree on. values.yaml is exempt, because helm
+    # reads that file itself, so the render doesn't depend on how Foretell parses it.
+    load = load_documents if name.endswith("values.yaml") else load_plain_values
+    try:
+        documents = load(data, source=f"the chart's {name}")
+    except InvalidRequest as error:
+        raise AgentRejected(str(error)) from error
+
+    value = documents[0].value if documents else {}
+    if not isinstance(value, dict):
+        raise AgentRejected(f"the chart's {name} is invalid: expected a map")
+    check_value_count(value, f"the chart's {name}")
+    return value
 
 
 def read_dependencies(files: Mapping[str, bytes]) -> tuple[Dependency, ...]:
@@ -159,24 +182,3 @@ def parse_dependency_entries(files: Mapping[str, bytes], file_name: str) -> list
     for fields in (content, *entries):
         check_key_case(fields, _DEPENDENCY_FIELDS, f"the chart's {file_name}")
     return entries
-
-
-def parse_chart_file(files: Mapping[str, bytes], name: str) -> dict[str, Any]:
-    """Parse a YAML map, or return {} if the file is missing. Raises AgentRejected if invalid."""
-    data = files.get(name, b"")
-    if len(data) > MAX_VALUES_BYTES:
-        raise AgentRejected(f"the chart's {name} is over {MAX_VALUES_BYTES // 1024**2} MB")
-
-    # `load_plain_values` rejects YAML that parsers disagree on. values.yaml is exempt, because helm
-    # reads that file itself, so the render doesn't depend on how Foretell parses it.
-    load = load_documents if name.endswith("values.yaml") else load_plain_values
-    try:
-        documents = load(data, source=f"the chart's {name}")
-    except InvalidRequest as error:
-        raise AgentRejected(str(error)) from error
-
-    value = documents[0].value if documents else {}
-    if not isinstance(value, dict):
-        raise AgentRejected(f"the chart's {name} is invalid: expected a map")
-    check_value_count(value, f"the chart's {name}")
-    return value

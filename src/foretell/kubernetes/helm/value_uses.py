@@ -25,18 +25,24 @@ from foretell.model.digest import digest
 from foretell.text.nested import get_maps
 
 _REFERENCE = re.compile(rb"\.Values\b((?>\.\w++)*+)")
+"""Captures `.image.tag` in `.Values.image.tag`."""
 _PASSES_ON = re.compile(
     rb"(?<![.$\w])(?:if|with|range|include|template|tpl|toYaml|n?indent|ternary|index|get|dig)\b"
     rb"|\.Files\b|\$\w++ *+:?="
 )
+"""Matches `if`, `| toYaml` or `$tag :=`, but not a key of that name, as in `.Values.range`."""
 _CONTROLS = re.compile(rb"(?<![.$\w])(?:if|with|range|ternary)\b|\$\w++ *+:?=")
 """Matches an action that branches or assigns a variable."""
 _DEPENDENCY_CONDITION = re.compile(rb"""\bcondition: *+["']?([\w.,-]++)""")
+"""Captures `db.on,global.db` in `condition: db.on,global.db`."""
 _DEFINITION = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
+"""Captures the helper's name in `{{ define "web.labels" }}`."""
 _STRING = re.compile(rb'"([^"\n]{0,200}+)"')
 _STANDARD_FILE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values[^/]{0,100}\Z)")
+"""Matches the files that aren't meant for `.Files`, such as `values-prod.yaml`."""
 _SUBCHART = re.compile(r"(?:^|/)charts/([^/]{1,100})(?=/)")
 _MANIFEST_TEMPLATE = re.compile(r"(?:^|/)templates/(?:.*/)?(?!_|NOTES\.txt\Z)[^/]++\Z")
+"""Matches `templates/a.yaml`, but not `templates/_helpers.tpl`, which renders no objects."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,18 +51,14 @@ class _Use:
 
     action: bytes
     paths: frozenset[ValuePath]
-
-    @property
-    def passes_on(self) -> bool:
-        """Whether a condition, a variable or a helper gets the values, and not only the output."""
-        return bool(_PASSES_ON.search(self.action))
+    passes_on: bool
 
 
 def find_value_dependencies(
     chart: Chart, paths: Sequence[ValuePath]
 ) -> tuple[ValueDependency, ...]:
     """Read a chart's files, and return the templates that depend on one of the values."""
-    return tuple(ChartTemplates(read_loaded_files(chart.path)).find_dependencies(paths))
+    return tuple(ChartTemplates(read_loaded_files(chart.path)).find_dependent_templates(paths))
 
 
 class ChartTemplates:
@@ -72,16 +74,17 @@ class ChartTemplates:
             for name, body in zip(parts[::2], parts[1::2], strict=True):
                 self._includable[name.decode(errors="replace")] = body
 
-    def find_dependencies(self, paths: Sequence[ValuePath]) -> list[ValueDependency]:
+    def find_dependent_templates(self, paths: Sequence[ValuePath]) -> list[ValueDependency]:
         """Return an entry for each template that renders objects and reads one of the values."""
         switches = self._find_subchart_switches(paths)
 
-        dependencies = []
+        templates = []
         for name in sorted(filter(_MANIFEST_TEMPLATE.search, self._files)):
             code = self._expand(name)
             uses = self._find_all_uses(code, name, paths)
             if switches and list_subcharts(name):
-                uses.append(_Use(b"if", switches))  # the whole subchart is conditional
+                # A `condition` in Chart.yaml acts like an `if` around each template of a subchart.
+                uses.append(_Use(action=b"", paths=switches, passes_on=True))
             if not uses:
                 continue
 
@@ -93,7 +96,7 @@ class ChartTemplates:
                 affected += self._join_readable_files()
 
             keys = {".".join(path) for use in passed_on or uses for path in use.paths}
-            dependencies.append(
+            templates.append(
                 ValueDependency(
                     template=name,
                     keys=tuple(sorted(keys)),
@@ -101,7 +104,7 @@ class ChartTemplates:
                     digest=digest("dependency", affected.decode(errors="replace")),
                 )
             )
-        return dependencies
+        return templates
 
     def find_read_in_line(self, name: str, line: int, paths: Sequence[ValuePath]) -> set[ValuePath]:
         """Return the values that one line of a template reads, also through a helper."""
@@ -142,7 +145,8 @@ class ChartTemplates:
                 continue
             indirect = self._find_uses(self._add_included(action), name, paths)
             if indirect:
-                uses.append(_Use(action, frozenset().union(*(use.paths for use in indirect))))
+                read = frozenset(path for use in indirect for path in use.paths)
+                uses.append(_Use(action, read, passes_on=True))
         return uses
 
     def _expand(self, name: str) -> bytes:
@@ -176,7 +180,8 @@ class ChartTemplates:
                     if all(key in level for key, level in zip(path, levels, strict=False)):
                         read.add(path)
             if read:
-                uses.append(_Use(action, frozenset(read)))
+                passes_on = bool(_PASSES_ON.search(action))
+                uses.append(_Use(action, frozenset(read), passes_on=passes_on))
         return uses
 
     def _list_subchart_keys(self, name: str) -> list[set[str]]:
