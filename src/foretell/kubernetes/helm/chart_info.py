@@ -44,7 +44,7 @@ class ChartInfo:
         dependency_values: The values.yaml of each dependency, at any depth.
         values_by_dependency: The values.yaml of each direct dependency, by name and by alias.
         extra_values: The documents after the first in any values.yaml, which only Helm 4 reads.
-        defaults: The fingerprint of all these values, and each `appVersion`.
+        defaults_fingerprint: Covers all these values, and each `appVersion`.
         vendored_names: `NAME` and `NAME-VERSION` of everything in `charts/`.
         asked_apis: The arguments of `.Capabilities.APIVersions.Has`, or None if a template may
             check for any API.
@@ -64,7 +64,7 @@ class ChartInfo:
     dependency_values: tuple[dict[str, Any], ...]
     values_by_dependency: Mapping[str, dict[str, Any]]
     extra_values: tuple[dict[str, Any], ...]
-    defaults: ValuesFingerprint
+    defaults_fingerprint: ValuesFingerprint
 
     dependencies: tuple[Dependency, ...]
     vendored_names: frozenset[str]
@@ -94,7 +94,8 @@ class ChartInfo:
         """Return whether `charts/` has the dependency.
 
         Normally the name is enough. But if the chart needs both redis 1.0.0 and redis 2.0.0, the
-        version must match too, because Helm would silently skip the version that is missing.
+        version must match too, because Helm would silently skip the version that is missing
+        (`getAliasDependency` in pkg/chartutil/dependencies.go, Helm 3.19.0).
         """
         name = dependency.name
         version = dependency.version
@@ -148,7 +149,7 @@ def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
         dependency_values=tuple(dependency_defaults.values()),
         values_by_dependency=key_defaults_by_name(dependency_defaults, files),
         extra_values=tuple(extra_values),
-        defaults=fingerprint_values(
+        defaults_fingerprint=fingerprint_values(
             [values, *dependency_defaults.values(), *extra_values, *app_versions]
         ),
         dependencies=read_dependencies(files),

@@ -39,6 +39,7 @@ _DEFAULT_REVISION = 1
 """The `.Release.Revision` of `helm template`. Any other number needs a patched chart."""
 _EARLY_UPGRADE_REVISION = 2
 _LATE_UPGRADE_REVISION = 1001
+"""Differs from the early revision in parity and in length, as well as in value."""
 FIRST_UPGRADE_NOTE = (
     "the chart tells an install from an upgrade, so its first upgrade may deploy other objects"
 )
@@ -66,6 +67,15 @@ class HelmOutput:
     text: str = field(repr=False)
     second_render: str | None = field(default=None, repr=False)
     notes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _Run:
+    """What one helm process renders. `revision` is the number for `.Release.Revision`."""
+
+    binary: HelmBinary
+    inputs: HelmInputs
+    revision: int
 
 
 class HelmRenderer:
@@ -99,13 +109,9 @@ class HelmRenderer:
         first_revision = _EARLY_UPGRADE_REVISION if varies_revision else _DEFAULT_REVISION
         second_revision = _LATE_UPGRADE_REVISION if varies_revision else _DEFAULT_REVISION
         try:
-            text = await self._render_with_crds(binary, inputs, first_revision)
+            text = await self._render_with_crds(_Run(binary, inputs, first_revision))
         except AgentRejected:
-            # Many charts refuse an upgrade unless they can look up their generated passwords.
-            may_need_cluster = (
-                info.uses_lookup and TemplateFeature.INSTALL_OR_UPGRADE in info.features
-            )
-            if not (inputs.is_upgrade and may_need_cluster):
+            if not _may_need_cluster(inputs):
                 raise
             output = await self.render(tools, binary, replace(inputs, is_upgrade=False))
             return replace(output, notes=(_RENDERED_AS_INSTALL_NOTE,))
@@ -121,43 +127,38 @@ class HelmRenderer:
         # The first render has validated the values, which can take longer than all the rest.
         validated = replace(inputs, skips_schema_validation=True)
         with explain_tools("again, because the chart may render random values"):
-            candidates = await self._render_again(tools, binary, validated, second_revision)
+            candidates = await self._render_again(tools, _Run(binary, validated, second_revision))
         return HelmOutput(text, second_render=_choose_second_render(text, candidates))
 
-    async def _render_with_crds(self, binary: HelmBinary, inputs: HelmInputs, revision: int) -> str:
-        text = await self._run_helm(binary, inputs, revision, "--include-crds")
+    async def _render_with_crds(self, run: _Run) -> str:
+        text = await self._run_helm(run, "--include-crds")
 
         # helm's `# Source:` comments show which objects come from `crds/`. If those files contain
         # such comments themselves, only a render without them shows where they end.
         without_crds = None
-        if inputs.chart.info.has_source_comment_in_crds:
-            without_crds = await self._run_helm(binary, inputs, revision)
+        if run.inputs.chart.info.has_source_comment_in_crds:
+            without_crds = await self._run_helm(run)
         return correct_source_comments(text, templates=without_crds)
 
-    async def _render_again(
-        self, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs, revision: int
-    ) -> list[str]:
+    async def _render_again(self, tools: AgentTools, run: _Run) -> list[str]:
         """Return enough renders to see the values that vary. They omit `crds/`, which is static."""
+        inputs = run.inputs
         chart_may_repeat = TemplateFeature.LOW_ENTROPY in inputs.chart.info.features
         values_may_repeat = TemplateFeature.LOW_ENTROPY.is_used_in(encode_templates(inputs.values))
 
         # Forcing the order of `keys` is more reliable than chance, but only works in templates.
         if chart_may_repeat and not values_may_repeat:
             with suppress(AgentRejected):  # the chart may fail with one order of its keys
-                if renders := await self._render_key_orders(tools, binary, inputs, revision):
+                if renders := await self._render_key_orders(tools, run):
                     return renders
 
         # A function such as `randInt` can repeat a result by chance, so it needs more renders.
         count = _LOW_ENTROPY_EXTRA_RENDERS if chart_may_repeat or values_may_repeat else 1
-        return await asyncio.gather(
-            *(self._run_helm(binary, inputs, revision) for _ in range(count))
-        )
+        return await asyncio.gather(*(self._run_helm(run) for _ in range(count)))
 
-    async def _render_key_orders(
-        self, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs, revision: int
-    ) -> list[str]:
+    async def _render_key_orders(self, tools: AgentTools, run: _Run) -> list[str]:
         """Render with map keys in ascending and descending order. Return [] if not applicable."""
-        chart = inputs.chart
+        chart = run.inputs.chart
         archives = await tools.cache.get_or_create(
             digest("sorted-keys", chart.info.content_digest),
             lambda: tools.isolation.run(pack_with_sorted_keys, chart.path),
@@ -167,21 +168,20 @@ class HelmRenderer:
             with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as directory:
                 path = Path(directory, "chart.tgz")
                 path.write_bytes(archive)
-                copy = replace(inputs, chart=replace(chart, path=path))
-                renders.append(await self._run_helm(binary, copy, revision))
+                copy = replace(run.inputs, chart=replace(chart, path=path))
+                renders.append(await self._run_helm(replace(run, inputs=copy)))
         return renders
 
-    async def _run_helm(
-        self, binary: HelmBinary, inputs: HelmInputs, revision: int, *options: str
-    ) -> str:
+    async def _run_helm(self, run: _Run, *options: str) -> str:
+        inputs = run.inputs
         async with self._semaphore:
             with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as directory:
                 self.run_count += 1
-                helm = HelmClient(binary, Path(directory), inputs.timeout)
+                helm = HelmClient(run.binary, Path(directory), inputs.timeout)
                 path = inputs.chart.path
-                if revision != _DEFAULT_REVISION:
+                if run.revision != _DEFAULT_REVISION:
                     path = await asyncio.to_thread(
-                        copy_with_revision, path, helm.directory, revision
+                        copy_with_revision, path, helm.directory, run.revision
                     )
                 arguments = _list_template_arguments(inputs, path, options)
                 completed = await helm.run(
@@ -199,6 +199,12 @@ class HelmRenderer:
                     f"{inputs.release_name}: {reason or f'status {completed.returncode}'}"
                 )
             return completed.stdout.decode("utf-8", "replace")
+
+
+def _may_need_cluster(inputs: HelmInputs) -> bool:
+    """Return whether an upgrade may fail only because `lookup` finds no generated passwords."""
+    features = {TemplateFeature.LOOKUP, TemplateFeature.INSTALL_OR_UPGRADE}
+    return inputs.is_upgrade and features <= inputs.chart.info.features
 
 
 def _list_template_arguments(inputs: HelmInputs, chart: Path, options: Sequence[str]) -> list[str]:
@@ -228,6 +234,7 @@ def _choose_second_render(first_render: str, candidates: Sequence[str]) -> str:
     most_different = max(candidates, key=measure_difference)
     if most_different == templates:
         return first_render
+    # The candidates were rendered without `crds/`, so all of their text comes from templates.
     return crds + correct_source_comments(most_different, templates=most_different)
 
 

@@ -1,21 +1,17 @@
 """Combine a chart with the values and settings of one release, as the input of `helm template`."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.helm.apis import list_built_in_apis
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.client import RENDER_TIMEOUT, HelmBinary
-from foretell.kubernetes.helm.cluster_queries import find_value_queries
 from foretell.kubernetes.helm.config import HelmConfig
-from foretell.kubernetes.helm.fingerprint import fingerprint_values
 from foretell.kubernetes.helm.template_features import TemplateFeature
-from foretell.kubernetes.helm.unread_values import check_values
 from foretell.kubernetes.helm.values import (
     MAX_VALUES_BYTES,
     check_value_count,
@@ -28,9 +24,10 @@ from foretell.model.config_merge import merge_config
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.system.tree import safe_join
-from foretell.text.nested import FieldPath, find_strings, format_path
+from foretell.text.nested import find_strings
 
 _INSTALL_OR_UPGRADE = re.compile(r"Is(?:Upgrade|Install)\b|\.Revision\b")
+"""For values. Unlike `TemplateFeature.RELEASE_REVISION`, it ignores a quoted word "Revision"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +57,10 @@ class HelmInputs:
 
     @property
     def computed_values(self) -> dict[str, Any]:
-        """Merge the given values over the chart's defaults. Null removes a default."""
+        """Merge the given values over the chart's defaults. Null removes a default.
+
+        Like `CoalesceValues` in pkg/chartutil/coalesce.go (Helm 3.19.0), but without subcharts.
+        """
         return merge_config(self.chart.info.values, self.values)
 
     @property
@@ -68,49 +68,6 @@ class HelmInputs:
         """Return the computed values, then the chart's other defaults. All may have secrets."""
         info = self.chart.info
         return [self.computed_values, *info.dependency_values, *info.extra_values]
-
-    def describe_chart(self) -> ChartVersion:
-        """Summarize the chart and its values, for the checks that compare two revisions."""
-        info = self.chart.info
-        has_default = dict(_match_defaults(self.values, info.values, ()))
-        for name, defaults in info.values_by_dependency.items():
-            has_default.update(_match_defaults(self.computed_values.get(name), defaults, (name,)))
-
-        # The templates read these from the cluster, and the configuration doesn't supply them.
-        cluster_reads = {
-            "lookup": info.uses_lookup,
-            "APIs": info.uses_capabilities and not self.api_versions,
-            "version": TemplateFeature.KUBE_VERSION in info.features and not self.kube_version,
-        }
-
-        # Users often set values directly in the values.yaml of a chart in git, so check it too.
-        user_values = self.values
-        repeated_keys = self.repeated_keys
-        if self.chart.root is not None and self.chart.path.suffix != ".tgz":
-            user_values = self.computed_values
-            file = f"values.yaml of the chart {info.name}"
-            repeated_keys = tuple((file, key) for key in info.repeated_keys) + repeated_keys
-        checked = check_values(user_values, info.value_reads)
-
-        return ChartVersion(
-            name=info.name,
-            version=info.version,
-            content_digest=info.content_digest,
-            known_values=tuple(path for path in has_default if has_default[path]),
-            unknown_values=tuple(path for path in has_default if not has_default[path]),
-            templates_digest=info.fingerprint.templates_digest,
-            code_digest=info.fingerprint.code_digest,
-            cluster_reads=tuple(name for name, is_used in cluster_reads.items() if is_used),
-            asked_apis=self.list_asked_apis(),
-            value_paths=checked.paths,
-            unread_values=checked.unread,
-            repeated_keys=repeated_keys,
-            cluster_queries=info.fingerprint.cluster_queries,
-            value_queries=find_value_queries(self.values),
-            values=fingerprint_values([self.values]),
-            defaults=info.defaults,
-            tells_install_from_upgrade=self.tells_install_from_upgrade(),
-        )
 
     def digest(self, binary: HelmBinary) -> str:
         """Return the cache key for rendering these inputs with `binary`."""
@@ -202,18 +159,3 @@ def read_values_file(chart: Chart, name: str) -> ValuesFile:
     value = parse_single_map(content, f"values file {name}")
     check_value_count(value, f"values file {name}")
     return ValuesFile(value, tuple((name, key) for key in list_repeated_keys(content)))
-
-
-def _match_defaults(
-    values: object, defaults: object, path: FieldPath
-) -> Iterator[tuple[str, bool]]:
-    """Yield the path of each value, and whether the chart has a default for it."""
-    if not (isinstance(values, dict) and isinstance(defaults, dict)):
-        return
-    if path and not defaults:
-        return  # an empty default such as `podLabels: {}` accepts any key
-
-    for key, value in values.items():
-        child = (*path, str(key))
-        yield format_path(child), key in defaults
-        yield from _match_defaults(value, defaults.get(key), child)

@@ -14,6 +14,7 @@ from dataclasses import replace
 from foretell.errors import AmbiguousYaml, NotRenderable
 from foretell.kubernetes.diff.chart_updates import APIS_SUGGESTION
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
+from foretell.kubernetes.helm.chart_version import describe_chart
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
 from foretell.kubernetes.helm.inputs import find_chart_inputs
@@ -102,7 +103,7 @@ async def _render_chart(context: RenderContext, release: Release) -> RenderResul
     if release.has_variants:
         result = replace(result, variants=await _render_variants(context, release, attempt.inputs))
 
-    description = attempt.inputs.describe_chart()
+    description = describe_chart(attempt.inputs)
     description = replace(
         description,
         # Editing the list of `valuesFiles` gives the chart a new version: see `VersionMetadata` in

@@ -397,7 +397,7 @@ def test_every_document_of_the_default_values_counts(tmp_path: Path, file: str) 
         "for-helm-3",
         "for-helm-4",
     }
-    assert new.defaults != old.defaults
+    assert new.defaults_fingerprint != old.defaults_fingerprint
     assert new.uses_lookup
 
 

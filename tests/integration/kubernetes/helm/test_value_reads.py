@@ -9,6 +9,7 @@ from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.chart_info import read_chart
+from foretell.kubernetes.helm.chart_version import describe_chart
 from foretell.kubernetes.helm.config import CONFIG
 from foretell.kubernetes.helm.render_inputs import make_helm_inputs, read_values_file
 from tests.support.kubernetes.findings import compare_application, make
@@ -33,7 +34,7 @@ def check(root: Path, before: str, after: str, *, has_effect: bool = True) -> li
         (root / "prod.yaml").write_text(text)
         files = [read_values_file(chart, "prod.yaml")]
         inputs = make_helm_inputs(CONFIG.read({"chart": "."}), chart, "shop", files)
-        sides.append([ReleaseObjects(HELM, charts=(inputs.describe_chart(),))])
+        sides.append([ReleaseObjects(HELM, charts=(describe_chart(inputs),))])
     objects = [make("v1/ConfigMap", "shop")] if has_effect else []
     application = compare_application([], objects, current_releases=sides[0], releases=sides[1])
     assert application.changes_deployers or not run_checks(ClusterInput([application]))

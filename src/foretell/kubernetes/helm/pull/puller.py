@@ -116,7 +116,8 @@ class _Puller:
         reference = self.reference
         if is_unresolved([reference.url.path, reference.chart, reference.version]):
             raise AgentRejected("it has a variable that only the cluster knows")
-        # Helm ignores the tag of `TAG@DIGEST`.
+        # Of `TAG@DIGEST`, only the digest counts here. Helm also fails if the tag has another
+        # digest (`ValidateReference` in pkg/registry/client.go, Helm 3.19.0).
         version = reference.version.rpartition("@")[2]
         find = self._find_in_registry if reference.is_oci else self._find_in_repository
 
@@ -140,33 +141,35 @@ class _Puller:
             self.downloader, authorization=credentials.authorization, tls=credentials.tls
         )
 
+        key = digest("entries", str(url), credentials.authorization, self.reference.chart)
+        entries = await self._run_once(key, partial(self._read_entries, downloader))
+        resolved = await self.tools.isolation.run(_choose_version, list(entries), version)
+        return _ResolvedVersion(
+            resolved, partial(self._download_entry, downloader, entries[resolved])
+        )
+
+    async def _read_entries(self, downloader: Downloader) -> dict[str, IndexEntry]:
+        url = self.reference.url
+
         async def read_index() -> bytes:
             return read_body(await downloader.request(url.add_path("index.yaml")))
 
-        async def read_entries() -> dict[str, IndexEntry]:
-            index = await self._run_once(
-                digest("index", str(url), credentials.authorization), read_index
-            )
-            return await self.tools.isolation.run(read_versions, index, self.reference.chart)
+        key = digest("index", str(url), downloader.authorization)
+        index = await self._run_once(key, read_index)
+        return await self.tools.isolation.run(read_versions, index, self.reference.chart)
 
-        key = digest("entries", str(url), credentials.authorization, self.reference.chart)
-        entries = await self._run_once(key, read_entries)
-        resolved = await self.tools.isolation.run(_choose_version, list(entries), version)
-        entry = entries[resolved]
+    async def _download_entry(self, downloader: Downloader, entry: IndexEntry) -> bytes:
+        url = self.reference.url
+        try:
+            address = parse_url(urljoin(str(url.add_path("")), entry.url).replace(" ", "%20"))
+        except (InvalidRequest, ValueError):
+            raise AgentRejected("the index has no http or https URL for it") from None
 
-        async def download() -> bytes:
-            try:
-                address = parse_url(urljoin(str(url.add_path("")), entry.url).replace(" ", "%20"))
-            except (InvalidRequest, ValueError):
-                raise AgentRejected("the index has no http or https URL for it") from None
-
-            # An index can point to any host, which must not receive the repository's password.
-            is_same_origin = address.origin == url.origin
-            client = downloader if is_same_origin else replace(downloader, authorization="")
-            content = read_body(await client.request(address))
-            return verify_digest(content, f"sha256:{entry.sha256}") if entry.sha256 else content
-
-        return _ResolvedVersion(resolved, download)
+        # An index can point to any host, which must not receive the repository's password.
+        is_same_origin = address.origin == url.origin
+        client = downloader if is_same_origin else replace(downloader, authorization="")
+        content = read_body(await client.request(address))
+        return verify_digest(content, f"sha256:{entry.sha256}") if entry.sha256 else content
 
     async def _find_in_registry(self, version: str) -> _ResolvedVersion:
         choice = self.reference.choice
@@ -183,6 +186,7 @@ class _Puller:
             return _ResolvedVersion(layer, partial(repository.read_layer, layer))
 
         # An exact version is usually a tag. If not, treat it as a range: `1.2.3` allows `v1.2.3`.
+        # That is more lenient than Helm's `ValidateReference`, which only tries the tag.
         layer = None
         if EXACT_VERSION.fullmatch(version):
             layer = await repository.find_layer(tag, choice.media_type)
@@ -240,7 +244,7 @@ class _Puller:
         return f"Check the URL, or log in with `helm {command} --username USER`"
 
     def _make_key(self, version: str) -> str:
-        """Return a cache key. It covers the credentials, to keep private downloads separate."""
+        """Return a cache key. It covers the URL's credentials, and whether stored ones apply."""
         url = self.reference.url
         access = url.user, url.password, self.uses_credentials
         source = str(url), self.reference.chart, repr(self.reference.choice)
