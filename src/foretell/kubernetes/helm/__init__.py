@@ -10,4 +10,5 @@ Start reading at `chart.py`, then follow a chart through these steps:
 
 `live_release.py` reads an installed release from a cluster instead. Most other modules analyze one
 aspect of a chart, such as which values it reads. The `helm` agent is in `gitops/helm_agent.py`.
+Both Helm 3 and 4 are supported. Comments cite Helm 3.19.0, and 4.2.0 for a known difference.
 """

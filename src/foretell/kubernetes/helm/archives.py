@@ -4,6 +4,7 @@ Charts are untrusted, so the limits protect against decompression bombs and link
 inspects a chart before helm renders it, so both must see the same files in an archive.
 
 Mirrors `LoadArchiveFiles` in pkg/chart/loader/archive.go (Helm 3.19.0), with limits of our own.
+Unlike Helm, this keeps BOMs, and accepts `..` and absolute names: write files with `safe_join`.
 """
 
 import gzip

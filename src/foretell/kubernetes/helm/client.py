@@ -98,8 +98,8 @@ class HelmClient:
     async def run(self, *arguments: str, stdin: bytes | None = None) -> CompletedProcess:
         """Run helm and return the result, whatever its exit status.
 
-        Raises MachineFailure, or AgentRejected if helm prints too much. The error doesn't include
-        helm's output, which may contain secrets.
+        Raises MachineFailure, AgentUnavailable, or AgentRejected if helm prints too much. The error
+        doesn't include helm's output, which may contain secrets.
         """
         limits = Limits(
             self.timeout,
@@ -156,7 +156,7 @@ def _make_environment(directory: Path) -> Mapping[str, str]:
 
 
 def format_helm_error(completed: CompletedProcess, paths: Mapping[Path, str] | None = None) -> str:
-    """Return helm's error output, shortened and without credentials.
+    """Return helm's error output, shortened and without credentials. Values aren't masked.
 
     `paths` maps local paths to the names to show instead. The name "" makes the paths below a
     directory relative to it.

@@ -145,6 +145,7 @@ def make_chart_reference(config: HelmConfig) -> ChartReference | None:
     url = config.repository
 
     # `chart: oci://ghcr.io/acme/web:1.2.3` needs no `repoURL`, and its tag overrides `revision`.
+    # Helm 3.19.0 rejects such a mismatch instead (`ValidateReference` in pkg/registry/client.go).
     registry = parse_url_or_path(chart) if "://" in chart else None
     if isinstance(registry, Url) and registry.scheme == "oci":
         path, *tag = re.split("[:@]", registry.path, maxsplit=1)

@@ -7,6 +7,8 @@
 These functions run in the sandbox and download nothing. The caller pulls the charts that
 `find_dependencies_to_pull` returns, and passes them to `add_dependencies`. Throughout, `root` is
 the resolved root of the repository, and `parents` is the chain of charts that led to `chart`.
+
+Helm's counterpart is `Manager.Build` in pkg/downloader/manager.go (Helm 3.19.0).
 """
 
 import os

@@ -105,7 +105,7 @@ def _read_content(path: Path, reader: ChartReader) -> _ChartContent | None:
 
 
 def _normalize(files: Mapping[str, bytes]) -> _ChartContent:
-    """Return a chart's content, normalized as by `helm package`."""
+    """Return the content as `helm package` writes it (pkg/chartutil/save.go, Helm 3.19.0)."""
 
     def get_text(fields: dict[str, Any], key: str) -> str:
         value = fields.get(key)

@@ -93,6 +93,7 @@ def _meets_condition(version: re.Match[str], condition: re.Match[str]) -> bool:
         return is_in_series(numbers[:length])
 
     comparisons = {
+        # Unlike in SemVer, `1.0.0+a` must not select `1.0.0+b`, which is another archive.
         "=": is_equal and condition["build"] in (None, version["build"]),
         "!=": not is_equal,
         "<": actual < bound,

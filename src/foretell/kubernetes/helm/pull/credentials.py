@@ -25,7 +25,9 @@ DOCKER_HUB = (DOCKER_HUB_API, "docker.io", "index.docker.io")
 _DOCKER_HUB_KEY = "https://index.docker.io/v1/"
 _TOKEN_USER = "00000000-0000-0000-0000-000000000000"
 """With this user, Azure's registries take an identity token as the password."""
-_HELPER_LIMITS = Limits(timedelta(seconds=30), 1024**3, 1024**2, network=True)
+_HELPER_LIMITS = Limits(
+    timedelta(seconds=30), memory_bytes=1024**3, output_bytes=1024**2, network=True
+)
 
 
 @dataclass(frozen=True, slots=True)

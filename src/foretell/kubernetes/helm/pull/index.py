@@ -27,8 +27,8 @@ def read_versions(index: bytes, chart: str) -> dict[str, IndexEntry]:
     """Return a chart's entries by version. Raises AgentRejected if the text isn't an index."""
     entries = _read_section(index, chart) or get_maps(_read_all_charts(index), chart)
     versions: dict[str, IndexEntry] = {}
-    # Helm drops entries without a name, and then takes the first entry of a version (`loadIndex`
-    # and `Get` in pkg/repo/index.go, Helm 3.19.0). Here, entries without a name only rank last.
+    # Helm drops invalid entries, sorts the rest and takes the first match (`loadIndex` and `Get` in
+    # pkg/repo/index.go, Helm 3.19.0). Here, none is dropped, but those without a name rank last.
     for entry in sorted(entries, key=lambda entry: not entry.get("name")):
         check_key_case(entry, _ENTRY_FIELDS, "its index.yaml")
         url = next(find_strings(entry.get("urls")), "")

@@ -104,7 +104,7 @@ class OciRepository:
         try:
             response = await self._downloader.request(self._url.add_path(path), accept)
         except (AgentRejected, AgentUnavailable) as error:
-            # As for Docker, a registry on this machine needs no TLS.
+            # As for Docker, a registry on this machine needs no TLS. system/http.py has the text.
             if not (self._url.is_loopback and "doesn't use TLS" in error.message):
                 raise
             self._url = replace(self._url, scheme="http")
