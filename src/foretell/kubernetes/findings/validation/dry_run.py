@@ -47,7 +47,7 @@ class DryRunStep:
 
     Attributes:
         before: The version to store first, or None to validate a creation.
-        after: The version to apply and validate.
+        after: The version to apply and validate. None if `is_context`.
         is_context: Only `before` is sent, because other objects need it. An example is a CRD.
     """
 
@@ -98,6 +98,11 @@ class StepResult:
     def is_refusal(self) -> bool:
         """Whether the server returned an error, as opposed to lacking the object's API."""
         return bool(self.server_side or self.pod)
+
+    @property
+    def was_applied(self) -> bool:
+        """Whether the object itself passed server-side apply, so that only its pod failed."""
+        return self.status is DryRunStatus.REFUSED and not self.server_side
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 
 from foretell.kubernetes.findings.validation.dry_run import StepResult
 from foretell.text.exact_json import parse_json_container
-from foretell.text.nested import FieldPath, get_field, get_maps
+from foretell.text.nested import get_field, get_maps
 
 UNKNOWN_FIELD = "unknown field"
 _MAX_PROBLEMS = 20
@@ -29,23 +29,23 @@ _NO_VALUES = {
     for text in ("object", "array", "string", "integer", "number", "<secret contents redacted>")
 }
 """What the server prints in place of a value."""
-_QUOTED = r'"(?>[^"\\]|\\.)*+"'
+QUOTED = r'"(?>[^"\\]|\\.)*+"'
 _REASON_WITH_VALUE = re.compile(
     r"(Invalid value|Unsupported value|Duplicate value|Not found): (.*)", re.DOTALL
 )
-_SCALAR = re.compile(rf"({_QUOTED}|[\w.+-]++)(?:: |$)")
+_SCALAR = re.compile(rf"({QUOTED}|[\w.+-]++)(?:: |$)")
+"""Captures `-1` in `-1: must be positive`, or a quoted string in its place."""
 _UNKNOWN_FIELD_WARNING = re.compile(r'unknown field \\"([^"\\]++)\\"')
+r"""Captures the path in the header `299 - "unknown field \"spec.prots\""`."""
 _SCHEMA_ERROR = re.compile(r"failed to create typed patch object \([^)]*+\): (?:errors:\n)?")
+"""Starts a schema error. The parentheses name the object: `(app/web; /v1, Kind=Service)`."""
 _PREFIX = re.compile(
-    rf"^[\w.-]++ {_QUOTED} is forbidden: |^\w++ in version {_QUOTED} cannot be handled as a \w++: "
+    rf"^[\w.-]++ {QUOTED} is forbidden: |^\w++ in version {QUOTED} cannot be handled as a \w++: "
 )
 """Matches an introduction that only names the object, such as `pods "web" is forbidden: `."""
 _PATTERN_HINT = re.compile(r" \(e\.g\. '| \(regex used for validation is ")
 """Starts the examples and the regular expression that follow a rule for names."""
-_SEGMENT = re.compile(rf"\[(?>[^\]\"]|{_QUOTED})*+\]?|[^.\[]++")
-"""Splits `.ports[name="web"].port` into `ports`, `[name="web"]` and `port`."""
-_LIST_KEY = re.compile(rf"\b(\w++)=({_QUOTED}|[^,\]]*+)")
-_VARIABLE_PARTS = re.compile(rf"{_QUOTED}|\d++")
+_VARIABLE_PARTS = re.compile(rf"{QUOTED}|\d++")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class FieldProblem:
     """One reason for a refusal, not masked yet. Parts that the error lacks are empty.
 
     Attributes:
-        field: The path in the server's notation. `locate_field` converts it.
+        field: The path in the server's notation. `field_paths.py` converts it.
         reason: A category such as `invalid value`, or else the first line of the message.
         value: The refused value, if it's a short scalar. A string keeps its quotes.
         detail: The broken rule, such as `must be greater than or equal to 0`.
@@ -70,7 +70,11 @@ class FieldProblem:
 
     @property
     def signature(self) -> tuple[bool, str]:
-        """A key that is equal for problems which differ only in their numbers and quoted values."""
+        """A key for "the same problem": the text up to `: `, without numbers and quoted values.
+
+        This survives an edit of the value. The price is that a policy's message is dropped too, so
+        a new denial counts as pre-existing if that policy already denies the object.
+        """
         text = f"{self.reason} {self.detail}" if self.field else self.reason
         return self.is_in_pod, _VARIABLE_PARTS.sub("", text).partition(": ")[0]
 
@@ -165,55 +169,3 @@ def _split_value(text: str) -> tuple[str, str]:
 def _get_first_line(text: str) -> str:
     """Drop the diff of the object that can follow a message."""
     return text.partition("\n")[0].strip()
-
-
-def locate_field(manifest: object, field: str) -> FieldPath:
-    """Convert a path in the server's notation to keys and indexes. The field needn't exist.
-
-    >>> locate_field({"ports": [{"name": "dns"}, {"name": "web"}]}, '.ports[name="web"].port')
-    ('ports', 1, 'port')
-    >>> locate_field({"data": {"app.yaml": ""}}, ".data.app.yaml")
-    ('data', 'app.yaml')
-    """
-    segments: list[str] = _SEGMENT.findall(field)
-    path = []
-    node = manifest
-    while segments:
-        if segments[0].startswith("["):
-            step = _resolve_brackets(node, segments.pop(0)[1:-1])
-        else:
-            step, segments = _split_key(node, segments)
-        path.append(step)
-
-        if isinstance(node, list) and isinstance(step, int) and step < len(node):
-            node = node[step]
-        else:
-            node = get_field(node, str(step))
-    return tuple(path)
-
-
-def _split_key(node: object, segments: list[str]) -> tuple[str, list[str]]:
-    """Return the next key and the remaining segments. A key with dots spans several segments."""
-    if isinstance(node, dict):
-        for count in range(1, len(segments) + 1):
-            key = ".".join(segments[:count])
-            if key in node:
-                return key, segments[count:]
-    return segments[0], segments[1:]
-
-
-def _resolve_brackets(node: object, selector: str) -> str | int:
-    """Return the list index for `0` or `name="web"`. Any other selector is the key of a map."""
-    if selector.isdecimal():
-        return int(selector)
-    wanted = {key: text.strip('"') for key, text in _LIST_KEY.findall(selector)}
-    if not wanted or not isinstance(node, list):
-        return selector
-
-    for index, entry in enumerate(node):
-        # The selector can have defaults that the manifest omits, such as `protocol="TCP"`.
-        if isinstance(entry, dict) and all(
-            str(entry[key]) == wanted[key] for key in wanted if key in entry
-        ):
-            return index
-    return selector

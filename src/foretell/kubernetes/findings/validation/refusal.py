@@ -8,7 +8,8 @@ from typing import Self
 
 from foretell.kubernetes.findings.cluster import ClusterObject
 from foretell.kubernetes.findings.pods import format_field
-from foretell.kubernetes.findings.validation.errors import FieldProblem, locate_field
+from foretell.kubernetes.findings.validation.errors import FieldProblem
+from foretell.kubernetes.findings.validation.field_paths import locate_field
 from foretell.secrets.masking import MASK, Secrets
 from foretell.text.nested import FieldPath, find_differences, get_at
 from foretell.text.wording import shorten

@@ -17,6 +17,7 @@ from foretell.kubernetes.diff.identity import (
     NAMESPACE,
     KubeObject,
     read_crd_scopes,
+    read_group_kind,
 )
 from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings.cluster import (
@@ -118,41 +119,30 @@ def _list_baseline(cluster: Transition, result: DryRunResult) -> list[ClusterObj
 
 def _make_dry_run(
     pairs: Sequence[tuple[ClusterObject | None, ClusterObject]],
-    cluster: ClusterInput,
+    cluster_input: ClusterInput,
     state: ClusterState,
     conflicting_services: Sequence[ClusterObject] = (),
 ) -> DryRun:
     """Return a step for each `(old, new)` pair, followed by their context from `state`."""
     if not pairs:
-        return DryRun((), cluster.kube_version)
+        return DryRun((), cluster_input.kube_version)
 
     validated = {new for _, new in pairs}
     needed = dict.fromkeys(_list_context(validated, state))
     context = [resource for resource in needed if resource not in validated]
-    context += read_related_objects(cluster.catalog_crds)
+    context += read_related_objects(cluster_input.catalog_crds)
     renames_namespaces = all(map(_allows_renaming_namespaces, (*validated, *context)))
-    prepare = StandIns(cluster.placeholders, renames_namespaces=renames_namespaces).prepare
+    prepare = StandIns(cluster_input.placeholders, renames_namespaces=renames_namespaces).prepare
 
-    steps = []
-    missing_classes = []
-    known_classes = {known.identity.name for known in state.list_kind(STORAGE_CLASS)}
-    for old, new in pairs:
-        old_value = prepare(old.value) if old else None
-        new_value = prepare(new.value)
-        step = DryRunStep(old_value, new_value)
-        if old_value and new.identity.group_kind == CLAIM:
-            step, class_name = _make_claim_update(old_value, new_value, state)
-            if class_name not in known_classes:
-                missing_classes.append(_make_expandable_class(class_name))
-        steps.append(step)
-
-    for resource in context:
-        value = prepare(resource.value)
-        steps.append(DryRunStep(value, value, is_context=True))
-    for service in conflicting_services:
-        steps.append(DryRunStep(prepare(service.value), None, is_context=True))
-    steps += (DryRunStep(value, value, is_context=True) for value in missing_classes)
-    return DryRun(tuple(steps), cluster.kube_version)
+    steps = [
+        DryRunStep(prepare(old.value) if old else None, prepare(new.value)) for old, new in pairs
+    ]
+    steps, missing_classes = _assign_storage_classes(steps, state)
+    manifests = [prepare(resource.value) for resource in (*context, *conflicting_services)]
+    steps += (
+        DryRunStep(value, after=None, is_context=True) for value in manifests + missing_classes
+    )
+    return DryRun(tuple(steps), cluster_input.kube_version)
 
 
 def _allows_renaming_namespaces(resource: ClusterObject) -> bool:
@@ -211,6 +201,21 @@ def _list_policy_parameters(
     return [resource for resource in objects if resource.identity.name in names]
 
 
+def _assign_storage_classes(
+    steps: Sequence[DryRunStep], state: ClusterState
+) -> tuple[list[DryRunStep], list[KubeObject]]:
+    """Return the steps with a class in each updated claim, and the classes that `state` lacks."""
+    assigned = list(steps)
+    missing_classes = []
+    known_classes = {known.identity.name for known in state.list_kind(STORAGE_CLASS)}
+    for index, step in enumerate(steps):
+        if step.before and step.after and read_group_kind(step.after) == CLAIM:
+            assigned[index], class_name = _make_claim_update(step.before, step.after, state)
+            if class_name not in known_classes:
+                missing_classes.append(_make_expandable_class(class_name))
+    return assigned, missing_classes
+
+
 def _make_claim_update(
     old: KubeObject, new: KubeObject, state: ClusterState
 ) -> tuple[DryRunStep, str]:
@@ -255,7 +260,8 @@ def _list_conflicting_services(
             continue
         for service in services:
             # A removed Service is in the way only if its own application prunes it after applying
-            # the new one. Argo CD prunes first. Another application prunes while this one retries.
+            # the new one. Another application prunes while this one retries. Argo CD prunes first
+            # (pkg/sync/sync_context.go, gitops-engine c9c369e). `PruneLast=true` isn't considered.
             release = service.release
             prunes_first = release and release.deployer_rules.tool is DeployTool.ARGO_CD
             is_pruned_later = other.application is service.application and not prunes_first

@@ -5,18 +5,21 @@ So such values are replaced with numbered *stand-ins* that pass or fail validati
 
     clusterIP: 172.20.0.10          ->  clusterIP: 10.0.0.2
     data: {password: aHVudGVyMg==}  ->  data: {password: Mw==}
+
+The server also runs no controllers, so `make_pod` builds the pod that a workload would create.
 """
 
 import json
 from base64 import b64encode
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from ipaddress import ip_address
 
 from foretell.kubernetes.diff.identity import CRD, KubeObject, read_group_kind
 from foretell.kubernetes.diff.secret_values import decode_secret_value
-from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved
+from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.validation.dry_run import POLICY, SERVICE, make_object
-from foretell.text.nested import FieldPath, get_at, get_field, get_map, get_maps, map_strings
+from foretell.kubernetes.findings.validation.unknown_values import is_unknown_text
+from foretell.text.nested import get_at, get_field, get_map, get_maps, map_strings
 
 _SECRET = ("", "Secret")
 _CLUSTER_METADATA = {
@@ -34,7 +37,12 @@ _FIRST_NUMBER = 2
 
 
 class StandIns:
-    """Replaces values of one dry run. Equal values get equal stand-ins."""
+    """Replaces values of one dry run. Equal values get equal stand-ins.
+
+    Args:
+        placeholders: Strings that the render used in place of secrets. They count as valid.
+        renames_namespaces: Number the namespaces too, so that equal edits share a cached result.
+    """
 
     def __init__(self, placeholders: Collection[str], *, renames_namespaces: bool) -> None:
         self._placeholders = placeholders
@@ -57,6 +65,7 @@ class StandIns:
         kind = read_group_kind(value)
         spec = get_map(value, "spec")
         if kind == _SECRET:
+            # Normalization has merged a well-formed `stringData` into `data`, as base64.
             for key in value.keys() & {"data", "stringData"}:
                 value[key] = self._replace_secret(value[key])
         elif kind == SERVICE and spec:
@@ -80,7 +89,7 @@ class StandIns:
 
         content = decode_secret_value(value)
         is_base64 = isinstance(content, bytes)
-        is_unknown = _is_unknown(value, self._placeholders)
+        is_unknown = is_unknown_text(value, self._placeholders)
         if not is_base64 and not is_unknown:
             return "not base64"
 
@@ -119,33 +128,6 @@ def _remove_texts(value: object) -> object:
     }
 
 
-def _is_unknown(text: str, placeholders: Collection[str]) -> bool:
-    """Return whether a string has a variable or a placeholder, directly or encoded in base64."""
-    content = decode_secret_value(text)
-    forms = [text, content.decode(errors="replace")] if isinstance(content, bytes) else [text]
-    return is_unresolved(forms) or any(word in form for word in placeholders for form in forms)
-
-
-def find_unknown_values(
-    value: object, placeholders: Collection[str], path: FieldPath = ()
-) -> Iterator[FieldPath]:
-    """Yield the paths of the keys and values whose real text is unknown.
-
-    `placeholders` are the strings that the render used in place of secret values.
-
-    >>> list(find_unknown_values({"replicas": "${COUNT}", "args": ["-p", "dummy"]}, ["dummy"]))
-    [('replicas',), ('args', 1)]
-    """
-    if isinstance(value, str) and _is_unknown(value, placeholders):
-        yield path
-    elif isinstance(value, dict | list):
-        children = value.items() if isinstance(value, dict) else enumerate(value)
-        for key, child in children:
-            if is_unresolved(key):
-                yield (*path, key)
-            yield from find_unknown_values(child, placeholders, (*path, key))
-
-
 def make_pod(workload: KubeObject) -> KubeObject | None:
     """Return a pod as the workload's controller creates it, or None if it creates none."""
     path = POD_PATHS.get(read_group_kind(workload))
@@ -156,7 +138,8 @@ def make_pod(workload: KubeObject) -> KubeObject | None:
         return None
 
     # Each claim template of a StatefulSet becomes a volume, and replaces one of the same name.
-    # Mirrors `updateStorage` in pkg/controller/statefulset (Kubernetes 1.34.3).
+    # Mirrors `updateStorage` in pkg/controller/statefulset/stateful_set_utils.go
+    # (Kubernetes 1.34.3).
     claims = get_maps(workload, "spec", "volumeClaimTemplates")
     claim_names = [get_field(claim, "metadata", "name") for claim in claims]
     volumes = [

@@ -10,7 +10,7 @@ refusal is a mistake in the change, so `_check_candidate` sorts them, in this or
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
@@ -37,7 +37,6 @@ from foretell.kubernetes.findings.validation.dry_run import (
     Validation,
 )
 from foretell.kubernetes.findings.validation.errors import (
-    UNKNOWN_FIELD,
     list_problems,
 )
 from foretell.kubernetes.findings.validation.mutations import find_mutating_policy
@@ -48,12 +47,13 @@ from foretell.kubernetes.findings.validation.selection import (
     match_baseline_failures,
     match_results,
 )
-from foretell.kubernetes.findings.validation.stand_ins import find_unknown_values
+from foretell.kubernetes.findings.validation.unknown_values import (
+    has_unchecked_values,
+    is_due_to_unknown_value,
+)
 from foretell.model.finding import NOT_VALIDATED, Check, Severity
 from foretell.text.versions import read_minor_version
 
-_FREE_TEXT = {"command", "args", "value", "image", "annotations", "data", "description"}
-"""Fields that take almost any text. A variable there doesn't explain an error somewhere else."""
 _MISSING_PARAMETER_ERRORS = ("failed to configure", "no params found", "not yet synced")
 _UNRESOLVED = "some values are unresolved"
 _ALREADY_REFUSED = "The current version has this problem too, but the new pods may be rejected"
@@ -64,10 +64,7 @@ def list_verdicts(
 ) -> Iterator[RawFinding]:
     """Find objects that the API server refuses, unless a `built_in` finding already covers that.
 
-        resources: {requests: {memory: 2Gi}, limits: {memory: 1Gi}}  # request above the limit
-
-    The apply fails, and the cluster keeps the old version. Anything that the server couldn't
-    validate gets a note.
+    Anything that the server couldn't validate gets a note.
     """
     if validation.has_crashed:
         # This blocks, because a manifest that crashes the server would otherwise pass.
@@ -100,8 +97,7 @@ def find_accepted_updates(cluster: ClusterInput, result: DryRunResult) -> frozen
         change = candidate.change
         if not (change and change.is_refused and was_old_stored):
             continue
-        # The update must have been sent and accepted. A refusal of only its pod doesn't matter.
-        if failure and (failure.status is not DryRunStatus.REFUSED or failure.server_side):
+        if failure and not failure.was_applied:
             continue
         # Success proves nothing for a field that the real cluster assigns, such as `clusterIP`.
         if not any(path.startswith(ASSIGNED_FIELDS) for path in change.immutable_fields):
@@ -156,25 +152,20 @@ class _ResultReader:
             )
 
     def _check_candidate(self, candidate: Candidate, failure: StepResult | None) -> _Verdict:
-        """Report the refusals of one object, and those of its pods.
-
-            securityContext: {privileged: true}  # in a namespace that enforces `baseline`
-
-        The cluster accepts this Deployment but refuses its pods, so the rollout hangs.
-        """
+        """Report the refusals of an object and its pods. The last reason to skip one is shown."""
         new = candidate.new
         if failure and failure.status is not DryRunStatus.REFUSED:
             return self._check_missing_api(new, failure.status)
 
         placeholders = self.cluster.input.placeholders
-        skip_reason = _UNRESOLVED if _has_unchecked_values(new, placeholders) else None
+        skip_reason = _UNRESOLVED if has_unchecked_values(new, placeholders) else None
         if failure is None:
             return _Verdict(skip_reason=skip_reason)
 
         findings = []
         for problem in list_problems(failure):
             refusal = ObjectRefusal(new, problem)
-            if _is_due_to_unknown_value(refusal, candidate, placeholders):
+            if is_due_to_unknown_value(refusal, candidate, placeholders):
                 skip_reason = _UNRESOLVED
             elif any(text in problem.reason for text in _MISSING_PARAMETER_ERRORS):
                 skip_reason = "the parameters of an admission policy aren't in the manifests"
@@ -251,40 +242,6 @@ class _ResultReader:
             for old, failure in match_baseline_failures(self.cluster, self.result, self.baseline)
             for problem in list_problems(failure)
         ]
-
-
-def _has_unchecked_values(resource: ClusterObject, placeholders: Collection[str]) -> bool:
-    """Return whether a variable or placeholder is in an image, or anywhere outside of free text."""
-    paths = find_unknown_values(resource.value, placeholders)
-    return any(_FREE_TEXT.isdisjoint(path) or path[-1] == "image" for path in paths)
-
-
-def _is_due_to_unknown_value(
-    refusal: ObjectRefusal, candidate: Candidate, placeholders: Collection[str]
-) -> bool:
-    """Return whether a variable such as `${COUNT}`, or a placeholder, may explain the refusal."""
-    problem = refusal.problem
-    if any(find_unknown_values([problem.value, problem.field], placeholders)):
-        return True
-    if problem.reason == UNKNOWN_FIELD:
-        return False
-
-    # An error that quotes an invalid value is about that field. Others can be caused elsewhere: a
-    # mount is "not found" if its volume is named `${NAME}`. Their scope is the first two levels
-    # of the path, such as `spec.template`.
-    path = refusal.path
-    quotes_invalid_value = problem.value and problem.reason != "not found"
-    scope = path if quotes_invalid_value else path[:2]
-    # In `data: {"bad key": "${VALUE}"}`, the key is invalid whatever the value is.
-    is_about_key = bool(path) and problem.value.strip('"') == path[-1]
-
-    for version in candidate.versions:
-        for unknown_path in find_unknown_values(version.value, placeholders):
-            if unknown_path == path and not is_about_key:
-                return True
-            if unknown_path[: len(scope)] == scope and _FREE_TEXT.isdisjoint(unknown_path):
-                return True
-    return False
 
 
 def _is_random_collision(refusal: ObjectRefusal, cluster: Transition) -> bool:
