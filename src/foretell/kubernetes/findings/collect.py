@@ -19,10 +19,7 @@ from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import needs_server
 from foretell.kubernetes.findings.validation.catalog import list_types_without_crd, make_crds
 from foretell.kubernetes.findings.validation.dry_run import DryRun, Validation
-from foretell.kubernetes.findings.validation.selection import (
-    plan_baseline,
-    plan_dry_run,
-)
+from foretell.kubernetes.findings.validation.selection import plan_baseline, plan_dry_run
 from foretell.kubernetes.findings.validation.verdicts import find_accepted_updates
 from foretell.model.change import ResourceChange
 from foretell.model.change_summary import assess_change

@@ -102,7 +102,10 @@ def _list_other_definitions(resource: ClusterObject) -> Iterator[LookupKey]:
 def _list_admission_lookup_keys(
     resource: ClusterObject, old: ClusterObject | None, known: ClusterState
 ) -> Iterator[LookupKey]:
-    """Yield the keys of the objects that decide whether an API server admits a changed object."""
+    """Yield the keys of the objects that decide whether an API server admits a changed object.
+
+    For a deletion, `resource` and `old` are the same object.
+    """
     namespace = resource.address.namespace
     if is_harmless(old, resource, known):
         # Only a policy or Pod Security can refuse an update such as a new image tag.

@@ -155,7 +155,7 @@ def _size(workload: ClusterObject) -> object:
     )
 
 
-# Lookups that need less than all surroundings
+# Lookups with conditions or keys of their own
 
 
 def _look_up_links(update: ObjectUpdate) -> Iterable[LookupKey]:
@@ -241,7 +241,8 @@ def _look_up_scoped_repositories(update: ObjectUpdate) -> Iterator[LookupKey]:
 def _look_up_custom_resources(update: ObjectUpdate) -> Iterable[LookupKey]:
     if update.kind != CRD or not update.edited_fields:
         return ()
-    return map(LookupKey, read_crd_scopes([update.old.value, update.new.value]))
+    kinds = read_crd_scopes([update.old.value, update.new.value])
+    return (LookupKey(names=(group, kind)) for group, kind in kinds)
 
 
 def list_alternatives(
@@ -272,8 +273,6 @@ def list_alternatives(
 
 NOTHING: tuple[Lookup, ...] = ()
 """For a check that reads only the changed objects, or reacts only to new and deleted ones."""
-ANY_UPDATE: tuple[Lookup, ...] = (lambda update: update.surroundings,)
-"""Covers every update, even of an image, and so makes every plan render more."""
 
 CUSTOM_RESOURCES = (_look_up_custom_resources,)
 DEFAULT_CLASSES = (on_update_of(*DEFAULT_MARKS),)
@@ -284,14 +283,18 @@ REFERENCES = (
     on_workload_change(_activity),
     on_update_of(("bitnami.com", "SealedSecret")),
 )
+"""For a check that follows references by name, as from a pod to a ConfigMap."""
 VARIABLES = (*REFERENCES, on_workload_change(_expandable_variables))
+"""For a check that also resolves `$(NAME)` in containers."""
 CLAIMS = (_look_up_claims, _look_up_links, on_workload_change(_activity))
+"""For a check that reads the PersistentVolumeClaims of a workload."""
 PERMISSIONS = (
     _look_up_role_holders,
     on_workload_change(find_account),
     on_workload_change(_activity),
     on_update_of((_RBAC_GROUP, "RoleBinding"), (_RBAC_GROUP, "ClusterRoleBinding")),
 )
+"""For a check that follows a ServiceAccount to its bindings and roles."""
 SELECTORS = (
     _look_up_version_selectors,
     on_workload_change(_labels),
@@ -303,13 +306,16 @@ SELECTORS = (
         ("monitoring.coreos.com", "ServiceMonitor"), ("monitoring.coreos.com", "PodMonitor")
     ),
 )
+"""For a check that matches label selectors or ports to pods."""
 SCALING = (
     _look_up_pod_counters,
     on_workload_change(_labels),
     on_workload_change(_activity),
     on_update_of(*AUTOSCALERS, BUDGET, *LIMIT_KINDS),
 )
+"""For a check that compares replicas or resources with autoscalers, budgets or quotas."""
 ROUTES = (_look_up_links, on_update_of(NAMESPACE, (_GATEWAY_GROUP, "ReferenceGrant")))
+"""For a check that matches routes to Gateways and ReferenceGrants."""
 PROJECTS = (on_update_of(PROJECT), _look_up_scoped_repositories)
 """A changed Application's own project needs no lookup: `gitops/` finds it, in any cluster."""
 ADMISSION = (

@@ -8,7 +8,8 @@ A check yields *findings*: the failures and risks that a change introduces. To a
 3. Add it to `CHECKS` with its *lookups* (`lookups.py`). A plan skips most unchanged applications,
    and the lookups make it render those whose objects the check reads.
 
-No check depends on another, so a new entry can go next to those of its subject.
+No check depends on another, so a new entry can go next to those of its subject. But if two
+report the same problem, their order can decide which finding is kept.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence

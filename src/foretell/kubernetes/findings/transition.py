@@ -47,7 +47,7 @@ class Transition:
     """A cluster before and after the deployment.
 
     Attributes:
-        before: The objects in the cluster now.
+        before: The objects in the current manifests, which the cluster is assumed to have.
         declared: The objects in the proposed manifests.
         after: The objects in the cluster afterwards. Unlike `declared`, it has the old version of
             each object that the deployer doesn't prune or update.

@@ -143,7 +143,7 @@ def check_queue_size(cluster: Transition) -> Iterator[RawFinding]:
     ("declared", "missed"),
     [
         (lookups.NOTHING, ["too large"]),
-        (lookups.ANY_UPDATE, []),
+        ((lambda update: update.surroundings,), []),
         ([lookups.on_update_of(("example.test", "Queue"))], []),
     ],
 )

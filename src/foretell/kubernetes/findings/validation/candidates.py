@@ -49,6 +49,7 @@ class Candidate:
         if old is None or old.identity != new.identity or is_encrypted(old):
             return False
         # Another version of a custom resource may need a conversion webhook, which doesn't run.
+        # The dot also matches some built-in groups, such as networking.k8s.io.
         if "." in new.identity.group and old.value["apiVersion"] != new.value["apiVersion"]:
             return False
         if get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None:
@@ -59,7 +60,8 @@ class Candidate:
             return not asks_for_recreation(new)
 
         rules = new.release.deployer_rules
-        if respects_ignored_fields(rules) and any(list_ignore_rules(rules, new.value, {})):
+        ignore_rules = list_ignore_rules(rules, new.value, jq_filters={})
+        if respects_ignored_fields(rules) and any(ignore_rules):
             return False  # the ignored fields keep their live values, which are unknown
         return not read_object_rules(rules, new.value).force
 

@@ -75,7 +75,10 @@ def _list_missing_input(
 
 
 def _lacks_namespace_labels(resource: ClusterObject, state: ClusterState) -> bool:
-    """Return whether the object's Namespace has no manifest, and a policy may read its labels."""
+    """Return whether the object's Namespace has no manifest, and a policy may read its labels.
+
+    `matchLabels` doesn't count: missing labels make it select less, so they cause no false denial.
+    """
     namespaces = {namespace.identity.name for namespace in state.list_kind(NAMESPACE)}
     if resource.identity.namespace in namespaces:
         return False
@@ -102,7 +105,9 @@ def _is_sent_server_side(refusal: ObjectRefusal) -> bool:
         case DeployTool.ARGO_CD | DeployTool.APPLICATION_SET:
             return resource.is_synced_server_side
         case DeployTool.FLUX | DeployTool.FLUX_OPERATOR:
-            # Flux decodes built-in kinds into Go's types first, which drops unknown fields.
+            # Flux decodes built-in kinds into Go's types first, which drops unknown fields
+            # (`UnstructuredWithScheme` in normalize/normalize.go, fluxcd/pkg/ssa 0.76.2). The test
+            # also matches CRD groups such as gateway.networking.k8s.io, which then get only a note.
             group = resource.identity.group
             is_built_in = "." not in group or group.endswith(".k8s.io")
             return not (is_built_in and refusal.problem.reason == UNKNOWN_FIELD)

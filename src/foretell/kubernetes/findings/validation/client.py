@@ -38,7 +38,7 @@ _NEVER_STORED = {
     (POLICY_GROUP, "MutatingWebhookConfiguration"),
     (POLICY_GROUP, "ValidatingWebhookConfiguration"),
     ("apiregistration.k8s.io", "APIService"),
-    # These would outlive a dry run, or change the other objects.
+    # These would outlive the session, or change the other objects.
     (POLICY_GROUP, "MutatingAdmissionPolicy"),
     (POLICY_GROUP, "MutatingAdmissionPolicyBinding"),
     ("networking.k8s.io", "ServiceCIDR"),
