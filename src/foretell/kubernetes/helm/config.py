@@ -118,11 +118,11 @@ class ChartReference:
     def name(self) -> str:
         """Return the name for messages, without credentials."""
         version = self.version or "(latest)"
-        return f"{self.chart} {version} of {self.url}" if self.chart else f"{self.url} {version}"
+        return f"{self.url} {version}" if self.is_oci else f"{self.chart} {version} of {self.url}"
 
     def describe(self, version: str, follows: str = "") -> RemoteVersion:
         """Describe the pulled `version` for reports. `follows` is the range or tag behind it."""
-        url = self.url.add_path(self.chart) if self.chart else self.url
+        url = self.url if self.is_oci else self.url.add_path(self.chart)
         return RemoteVersion(str(url), version, follows)
 
 
