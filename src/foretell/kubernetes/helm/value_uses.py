@@ -98,7 +98,7 @@ class ChartTemplates:
             keys = {".".join(path) for use in passed_on or uses for path in use.paths}
             templates.append(
                 ValueDependency(
-                    template=name,
+                    template=self._remove_archive_version(name),
                     keys=tuple(sorted(keys)),
                     is_conditional=bool(passed_on),
                     digest=digest("dependency", affected.decode(errors="replace")),
@@ -121,6 +121,18 @@ class ChartTemplates:
 
         uses = self._find_all_uses(code, name, paths)
         return {path for use in uses if use.passes_on or use.action in lines for path in use.paths}
+
+    def _remove_archive_version(self, name: str) -> str:
+        """Turn `charts/db-1.0.0.tgz/a` into `charts/db/a`, to pair templates across an update."""
+        for directory in sorted(self._definitions, reverse=True):  # inner archives come first
+            if not (directory.endswith(".tgz/") and name.startswith(directory)):
+                continue
+            chart_name = self._definitions[directory].get("name")
+            all_names = [definition.get("name") for definition in self._definitions.values()]
+            if all_names.count(chart_name) == 1:  # two versions of a subchart must stay distinct
+                parent, _, _ = directory.rpartition("charts/")
+                name = f"{parent}charts/{chart_name}/{name.removeprefix(directory)}"
+        return name
 
     def _find_subchart_switches(self, paths: Sequence[ValuePath]) -> frozenset[ValuePath]:
         """Return those of the values that are the `condition` of a dependency."""
