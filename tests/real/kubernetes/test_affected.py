@@ -574,3 +574,36 @@ async def test_a_remote_base_in_a_sibling_repository_reads_no_local_file(
     remote = URL.replace("acme/fleet", name)
     files = {"cluster/kustomization.yaml": f"resources: ['{remote}//base']", **OVERLAY}
     assert (await planner.commit(files, SCALED)).is_affected == may_be_this
+
+
+def substitute_from(name: str, *, optional: bool = True) -> dict[str, Any]:
+    reference = {"kind": "ConfigMap", "name": name, "optional": optional}
+    return {"substitute": {"UNUSED": "x"}, "substituteFrom": [reference]}
+
+
+@pytest.mark.parametrize("namespace", ["default", "shop"])
+async def test_a_variable_is_read_again_after_its_config_map_is_rendered_again(
+    planner: Planner, namespace: str
+) -> None:
+    web = IN_DEFAULT | {"targetNamespace": namespace, "path": "web"}
+    files = {
+        ROOT: manifest(
+            "Kustomization", "web", **web, postBuild=substitute_from("vars", optional=False)
+        )
+        + flux("middle", postBuild=substitute_from("top"))
+        + flux("config", postBuild=substitute_from("absent")),
+        "config/top.yaml": manifest("ConfigMap", "top", data={"B": "one"}),
+        "middle/vars.yaml": manifest("ConfigMap", "vars", data={"A": "${B:=fallback}"}),
+        "web/web.yaml": manifest("ConfigMap", "web", data={"a": "${A}"}),
+    }
+    edits = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "fallback"})}
+    assert list_changes(await planner.commit(files, edits)) == [f"modify ConfigMap/{namespace}/web"]
+
+
+async def test_a_variable_that_grows_with_each_render_ends_the_walk(planner: Planner) -> None:
+    files = {
+        ROOT: flux("web", postBuild=substitute_from("vars")),
+        "web/vars.yaml": manifest("ConfigMap", "vars", data={"A": "${A:=x}x"}),
+    }
+    done = await planner.commit(files, {"web/new.yaml": manifest("ConfigMap", "new", data={})})
+    assert list_changes(done) == ["add ConfigMap/default/new"]

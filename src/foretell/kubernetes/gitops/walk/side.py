@@ -10,11 +10,12 @@ A deployer's spec can depend on an object from anywhere in the tree. For example
     visited    `visit` has added its source to the tree, with the spec as it was then.
 
 If the ConfigMap appears only after the visit, the HelmRelease's subtree is discarded, and it waits
-again. `single_pass.py` decides when to visit, and which sources to render.
+again. The same happens if `config/` is itself discarded, and then renders a different ConfigMap.
+`single_pass.py` decides when to visit, and which sources to render.
 """
 
 import posixpath
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum, auto
@@ -22,7 +23,13 @@ from typing import NamedTuple
 
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.clusters import add_clusters
-from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, make_own_source
+from foretell.kubernetes.flux.references import (
+    FluxReference,
+    can_be_referenced,
+    list_references,
+    list_references_to,
+    make_own_source,
+)
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import SPEC_READERS, DeployerReading, read_deployers
 from foretell.kubernetes.inputs import encode
@@ -31,6 +38,9 @@ from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import DeploySpec, Directory
 from foretell.model.digest import digest
+
+_MAX_REDEFINITIONS = 5
+"""Ends cycles, such as a ConfigMap with `A: ${A}x` that its own Kustomization substitutes from."""
 
 
 class SpecReadiness(IntEnum):
@@ -88,6 +98,13 @@ class Node:
         return _DeployerId(self.deployer.cluster, self.deployer.text)
 
 
+class _Definition(NamedTuple):
+    """The latest version of a referable object, and the node that has rendered it."""
+
+    manifest: RenderedObject
+    node: Node
+
+
 class WalkedSide:
     """The tree of the base or the head, as far as it has been rendered.
 
@@ -107,6 +124,8 @@ class WalkedSide:
         self._visited: dict[_DeployerId, Node] = {}
         self._parents: dict[_DeployerId, Node] = {}
         self._visited_without = defaultdict[FluxReference, list[Node]](list)
+        self._definitions: dict[tuple[str, str], _Definition] = {}  # by cluster and title
+        self._redefinitions = Counter[tuple[str, str]]()
         self._waiting_cache: list[Node] | None = None  # for `read_waiting`; None if outdated
         self._size_bytes = 0
 
@@ -126,6 +145,7 @@ class WalkedSide:
                 reference = FluxReference.to(manifest)
                 self._define(reference, manifest)
                 outdated_nodes += self._visited_without.pop(reference, ())
+                outdated_nodes += self._record_definition(manifest, node)
             elif (manifest.group, manifest.kind) in SPEC_READERS:
                 deployer_id = _DeployerId(manifest.cluster, manifest.text)
                 if deployer_id not in self._visited:
@@ -182,6 +202,37 @@ class WalkedSide:
         self._waiting_cache = [node for node in nodes if node.deployer_id in self._waiting]
         return self._waiting_cache
 
+    def find_stale_references(self) -> set[FluxReference]:
+        """Return the references of visited deployers that lead to an object of a discarded node."""
+        stale = {
+            FluxReference.to(manifest)
+            for manifest, node in self._definitions.values()
+            if node.is_discarded
+        }
+        if not stale:
+            return set()
+        return stale & set().union(*map(self._list_references, self._visited.values()))
+
+    def _record_definition(self, manifest: RenderedObject, node: Node) -> list[Node]:
+        """Record an object, and return the nodes that have read a different, discarded version."""
+        key = manifest.cluster, manifest.title
+        old = self._definitions.get(key)
+        self._definitions[key] = _Definition(manifest, node)
+        if old is None or not old.node.is_discarded:
+            return []
+        if (old.manifest.text, old.manifest.placeholders) == (manifest.text, manifest.placeholders):
+            return []
+
+        self._redefinitions[key] += 1
+        if self._redefinitions[key] > _MAX_REDEFINITIONS:
+            return []
+        references = set(list_references_to(manifest))
+        return [user for user in self._visited.values() if references & self._list_references(user)]
+
+    def _list_references(self, node: Node) -> set[FluxReference]:
+        # `node.source.references` is empty if the spec is complete.
+        return set(list_references(node.deployer, self.referable_objects))
+
     def _define(self, reference: FluxReference, manifest: RenderedObject) -> None:
         self.referable_objects.append(manifest)
         self.defined_references.add(reference)
@@ -198,7 +249,11 @@ class WalkedSide:
         self._undo_render(node)
 
     def _undo_render(self, node: Node, *, kept_child: _DeployerId | None = None) -> None:
-        """Remove a node's descendants. The referable objects that they defined stay."""
+        """Remove a node's descendants.
+
+        Referable objects stay until they're rendered again. Otherwise, a Kustomization that deploys
+        its own `substituteFrom` ConfigMap would lose it each time that it's found.
+        """
         self._size_bytes -= node.result.measure_bytes()
         children = [child for child, parent in self._parents.items() if parent is node]
         for child in children:

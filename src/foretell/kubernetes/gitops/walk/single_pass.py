@@ -190,7 +190,7 @@ class WalkPass:
         selection.select(directories.keys(), RenderReason.DEPLOYS_FILES)
 
     async def _select_referenced_sources(self) -> bool:
-        """Select the sources that may define a missing object which a Flux deployer refers to."""
+        """Select the sources that may define a missing or stale object that a deployer needs."""
         selection = self._selection
         missing = defaultdict[str, set[FluxReference]](set)
         for side in selection.sides:
@@ -205,7 +205,7 @@ class WalkPass:
                 if entry.side is side and selection.is_selected(entry):
                     references.update(entry.source.references)
 
-            for reference in references - side.defined_references:
+            for reference in (references - side.defined_references) | side.find_stale_references():
                 missing[reference.cluster].add(reference)
         return await selection.select_by_cluster(may_provide_any, missing, RenderReason.REFERENCED)
 
