@@ -607,3 +607,20 @@ async def test_a_variable_that_grows_with_each_render_ends_the_walk(planner: Pla
     }
     done = await planner.commit(files, {"web/new.yaml": manifest("ConfigMap", "new", data={})})
     assert list_changes(done) == ["add ConfigMap/default/new"]
+
+
+@pytest.mark.parametrize("db_edits", [{}, {"db/other.yaml": "# edited"}])
+async def test_a_secret_of_a_source_that_fails_is_masked(
+    planner: Planner, db_edits: dict[str, str]
+) -> None:
+    files = {
+        ROOT: flux("db") + flux("web"),
+        "db/kustomization.yaml": "resources: [secret.yaml, other.yaml, missing.yaml]",
+        "db/secret.yaml": SECRET,
+        "db/other.yaml": "# The word repoURL selects this source.",
+        "web/web.yaml": DEPLOYMENT,
+    }
+    edits = {"web/notes.yaml": manifest("ConfigMap", "notes", data={"a": CANARY})}
+    done = await planner.commit(files, edits | db_edits, applicationRows=True)
+    assert list_changes(done.applications["web"]) == ["add ConfigMap/default/notes"]
+    assert_absent(CANARY, repr(done))

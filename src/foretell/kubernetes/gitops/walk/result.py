@@ -13,6 +13,7 @@ from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
 from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePairs
 from foretell.kubernetes.gitops.walk.pairing import make_pairs
 from foretell.kubernetes.gitops.walk.selection import SourceEntry, SourceSelection
+from foretell.kubernetes.gitops.walk.side import WalkedSide
 from foretell.kubernetes.gitops.walk.values import list_values, read_possible_secrets
 from foretell.kubernetes.gitops.walk.word_search import has_admission_policies, may_generate_secrets
 from foretell.kubernetes.inputs import InputFinder, Inputs
@@ -29,7 +30,9 @@ async def build_result(selection: SourceSelection, *, has_mandatory_rules: bool)
     if not (finder and selection.has_affected):
         return make_pairs(selection)
 
-    values = await _read_skipped_values(selection, finder)
+    values: dict[SourceEntry, list[Mapping[str, Any]]] = {}
+    for side in selection.sides:
+        values |= await _read_unrendered_values(selection, side)
     problems = _find_old_spec_problems(selection, finder.changes) if has_mandatory_rules else {}
 
     def get_render(entry: SourceEntry) -> Render:
@@ -48,24 +51,31 @@ async def build_result(selection: SourceSelection, *, has_mandatory_rules: bool)
     )
 
 
-async def _read_skipped_values(
-    selection: SourceSelection, finder: InputFinder
+async def _read_unrendered_values(
+    selection: SourceSelection, side: WalkedSide
 ) -> dict[SourceEntry, list[Mapping[str, Any]]]:
-    """Return the values of each skipped source, so that the secrets among them are masked.
+    """Return the values of each skipped or failed source, so that its secrets are masked.
 
     A password from the skipped `db/secret.yaml` may also appear in an edited ConfigMap of `web`.
     """
-    side = selection.sides[-1]  # a skipped source is the same in both revisions
-    skipped = [entry for entry in selection.unrendered if entry.side is side]
-    if not skipped:
+    entries = [
+        entry
+        for entry in selection.entries
+        if entry.side is side and (entry.node.render is None or entry.node.result.lacks_objects)
+    ]
+    if side is not selection.sides[-1]:  # an unaffected source is the same in both revisions
+        entries = list(filter(selection.is_affected, entries))
+    if not entries:
         return {}
 
-    paths = sorted({path for entry in skipped for path in entry.inputs.paths})
+    paths = sorted({path for entry in entries for path in entry.inputs.paths})
     names = get_name_patterns(side.context.compare)
-    documents = await finder.isolation.run(read_possible_secrets, side.context.root, paths, names)
+    documents = await selection.isolation.run(
+        read_possible_secrets, side.context.root, paths, names
+    )
 
     values = {}
-    for entry in skipped:
+    for entry in entries:
         values[entry] = list(list_values(entry.source))
         for path in sorted(documents.keys() & entry.inputs.paths):
             values[entry] += documents[path]

@@ -1,6 +1,6 @@
 """Read the values of a source (a directory or chart) without rendering it.
 
-A secret of a skipped source must still be masked if it appears in the diff of another source.
+A secret of a skipped or failed source must still be masked in the diffs of other sources.
 """
 
 import posixpath
