@@ -624,3 +624,18 @@ async def test_a_secret_of_a_source_that_fails_is_masked(
     done = await planner.commit(files, edits | db_edits, applicationRows=True)
     assert list_changes(done.applications["web"]) == ["add ConfigMap/default/notes"]
     assert_absent(CANARY, repr(done))
+
+
+async def test_a_secret_in_a_large_skipped_file_is_masked(planner: Planner) -> None:
+    other = manifest(
+        "Kustomization", "web", path="web", sourceRef=OWN_SOURCE, targetNamespace="shop"
+    )
+    files = {
+        ROOT: flux("db") + other,
+        "db/all.yaml": manifest("ConfigMap", "large", data={"a": "x" * 200_000}) + SECRET,
+        "web/web.yaml": DEPLOYMENT,
+    }
+    edits = {"web/notes.yaml": manifest("ConfigMap", "notes", data={"a": CANARY})}
+    done = await planner.commit(files, edits)
+    assert list_changes(done) == ["add ConfigMap/shop/notes"]
+    assert_absent(CANARY, repr(done))

@@ -4,6 +4,7 @@ A secret of a skipped or failed source must still be masked in the diffs of othe
 """
 
 import posixpath
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -19,7 +20,10 @@ from foretell.system.reads import Reads
 from foretell.text.nested import find_strings, get_maps
 from foretell.text.yaml import load_documents
 
-_MAX_BYTES_SEARCHED_FOR_SECRETS = 100_000
+_MAX_FULLY_PARSED_BYTES = 100_000
+"""A larger file, such as a bundle of CRDs, is slow to parse. Only its Secrets are read."""
+_DOCUMENT_START = re.compile(rb"\n(?=---\s)")
+_DEFINES_SECRET = re.compile(rb"""kind["']?: *+["']?Secret(?:Generator)?\b|secretGenerator""")
 
 
 def list_values(source: ObjectSource) -> Iterator[Mapping[str, Any]]:
@@ -40,7 +44,7 @@ def list_values(source: ObjectSource) -> Iterator[Mapping[str, Any]]:
 def read_possible_secrets(
     root: Path, paths: Sequence[str], names: SecretNames
 ) -> dict[str, list[dict[str, Any]]]:
-    """Return by path the documents of each small YAML file that has a word such as `password`.
+    """Return by path the documents of each YAML file that has a word such as `password`.
 
     The documents of a kustomization include the Secrets that it generates.
     """
@@ -50,9 +54,9 @@ def read_possible_secrets(
         if not path.endswith((".yaml", ".yml", ".json", "Kustomization")):
             continue
         content = read_input(root, path)
-        if not content or len(content) > _MAX_BYTES_SEARCHED_FOR_SECRETS:
-            continue
-        if not names.may_occur_in(content.decode(errors="replace")):
+        if len(content) > _MAX_FULLY_PARSED_BYTES:
+            content = b"\n".join(filter(_DEFINES_SECRET.search, _DOCUMENT_START.split(content)))
+        if not content or not names.may_occur_in(content.decode(errors="replace")):
             continue
 
         with suppress(ForetellError):  # a Helm template, for example, isn't valid YAML
