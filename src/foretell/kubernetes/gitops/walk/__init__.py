@@ -13,7 +13,8 @@ docs/adr/0023-render-only-what-a-commit-can-affect.md explains why skipping is s
 The entry point is `walk_sources` in `repeat.py`, which repeats a pass over the tree until its
 `cluster_facts.py` stop changing. Start reading at `single_pass.py`. A pass consists of:
 
-    State       side.py                the tree of one revision
+    State       side.py, node.py       the tree of one revision
+                definitions.py         the ConfigMaps etc. that were rendered too early
                 selection.py           the sources to render, each with its reason
     Selecting   inputs.py              the files that a source reads
                 word_search.py         the objects that an unrendered source may have

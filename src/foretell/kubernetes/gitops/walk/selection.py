@@ -18,7 +18,8 @@ from functools import partial
 from typing import TypeVar
 
 from foretell.kubernetes.gitops.pairs import ObjectSource
-from foretell.kubernetes.gitops.walk.side import Node, WalkedSide
+from foretell.kubernetes.gitops.walk.node import Node
+from foretell.kubernetes.gitops.walk.side import WalkedSide
 from foretell.kubernetes.inputs import InputFinder, Inputs, TokenIndex, encode
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.digest import digest

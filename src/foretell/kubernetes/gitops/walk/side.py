@@ -1,7 +1,7 @@
 """Build the tree of sources of one revision.
 
-A *source* is a directory, chart or file that renders to objects. Some of those are *deployers*
-(Kustomizations, HelmReleases, Applications), whose sources become its children in the tree.
+A *source* is the directories or charts that one *deployer* (a Kustomization, HelmRelease or
+Application) deploys. It may render further deployers, whose sources become its children.
 
 A deployer's spec can depend on an object from anywhere in the tree. For example, a HelmRelease in
 `apps/` has a `valuesFrom` whose ConfigMap is in `config/`. So a deployer has two states:
@@ -9,17 +9,15 @@ A deployer's spec can depend on an object from anywhere in the tree. For example
     waiting    `add_render` has found it. Its spec is read again whenever such objects appear.
     visited    `visit` has added its source to the tree, with the spec as it was then.
 
-If the ConfigMap appears only after the visit, the HelmRelease's subtree is discarded, and it waits
-again. The same happens if `config/` is itself discarded, and then renders a different ConfigMap.
-`single_pass.py` decides when to visit, and which sources to render.
+The HelmRelease's subtree is discarded, and it waits again, if the ConfigMap was missing at the
+visit and appears later, or was rendered too early (`definitions.py`). A mere duplicate of it
+discards nothing. `single_pass.py` decides when to visit, and which sources to render.
 """
 
 import posixpath
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
-from enum import IntEnum, auto
-from typing import NamedTuple
+from dataclasses import replace
 
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.clusters import add_clusters
@@ -32,77 +30,14 @@ from foretell.kubernetes.flux.references import (
 )
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import SPEC_READERS, DeployerReading, read_deployers
+from foretell.kubernetes.gitops.walk.definitions import LatestDefinitions
+from foretell.kubernetes.gitops.walk.node import DeployerId, Node, SpecReadiness
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import DeploySpec, Directory
 from foretell.model.digest import digest
-
-_MAX_REDEFINITIONS = 5
-"""Ends cycles, such as a ConfigMap with `A: ${A}x` that its own Kustomization substitutes from."""
-
-
-class SpecReadiness(IntEnum):
-    """How much of a deployer's spec can be read with the objects that are rendered so far."""
-
-    UNREADABLE = auto()
-    LACKS_REFERENCES = auto()
-    """It can be rendered, although an object that it refers to is missing."""
-    COMPLETE = auto()
-
-
-class _DeployerId(NamedTuple):
-    """Identifies a deployer by its YAML: equal copies are followed once, different ones each."""
-
-    cluster: str
-    text: str
-
-
-@dataclass(eq=False, slots=True)
-class Node:
-    """A source in the tree.
-
-    Attributes:
-        render: None unless it has been rendered.
-        is_discarded: It was removed from the tree, because its spec or an ancestor is outdated.
-        replaced_by: The title of a Kustomization in it that deploys this same directory, or "".
-    """
-
-    source: ObjectSource
-    render: Render | None = None
-    is_discarded: bool = False
-    replaced_by: str = ""
-
-    @property
-    def readiness(self) -> SpecReadiness:
-        spec = self.source.spec
-        if isinstance(spec, RenderProblem):
-            return SpecReadiness.UNREADABLE
-        return SpecReadiness.LACKS_REFERENCES if spec.lacks_references else SpecReadiness.COMPLETE
-
-    @property
-    def result(self) -> Render:
-        """Its render, which is empty if the source was skipped or replaced."""
-        if self.render is None or self.replaced_by:
-            return Render(self.source, replaced_by=self.replaced_by)
-        return self.render
-
-    @property
-    def deployer(self) -> RenderedObject:
-        assert self.source.deployer, "the root has no deployer"
-        return self.source.deployer
-
-    @property
-    def deployer_id(self) -> _DeployerId:
-        return _DeployerId(self.deployer.cluster, self.deployer.text)
-
-
-class _Definition(NamedTuple):
-    """The latest version of a referable object, and the node that has rendered it."""
-
-    manifest: RenderedObject
-    node: Node
 
 
 class WalkedSide:
@@ -120,12 +55,11 @@ class WalkedSide:
         self.referable_objects: list[RenderedObject] = []
         self.defined_references: set[FluxReference] = set()
 
-        self._waiting: dict[_DeployerId, RenderedObject] = {}
-        self._visited: dict[_DeployerId, Node] = {}
-        self._parents: dict[_DeployerId, Node] = {}
-        self._visited_without = defaultdict[FluxReference, list[Node]](list)
-        self._definitions: dict[tuple[str, str], _Definition] = {}  # by cluster and title
-        self._redefinitions = Counter[tuple[str, str]]()
+        self._waiting: dict[DeployerId, RenderedObject] = {}
+        self._visited: dict[DeployerId, Node] = {}
+        self._parents: dict[DeployerId, Node] = {}  # the node whose render has the deployer
+        self._nodes_by_missing_reference = defaultdict[FluxReference, list[Node]](list)
+        self._definitions = LatestDefinitions()
         self._waiting_cache: list[Node] | None = None  # for `read_waiting`; None if outdated
         self._size_bytes = 0
 
@@ -144,10 +78,11 @@ class WalkedSide:
             if can_be_referenced(manifest):
                 reference = FluxReference.to(manifest)
                 self._define(reference, manifest)
-                outdated_nodes += self._visited_without.pop(reference, ())
-                outdated_nodes += self._record_definition(manifest, node)
+                outdated_nodes += self._nodes_by_missing_reference.pop(reference, ())
+                if self._definitions.record(manifest, node):
+                    outdated_nodes += self._find_referring_nodes(manifest)
             elif (manifest.group, manifest.kind) in SPEC_READERS:
-                deployer_id = _DeployerId(manifest.cluster, manifest.text)
+                deployer_id = DeployerId(manifest.cluster, manifest.text)
                 if deployer_id not in self._visited:
                     self._parents[deployer_id] = node
                     self._queue(deployer_id, manifest)
@@ -172,7 +107,7 @@ class WalkedSide:
             del self._waiting[node.deployer_id]
             self._visited[node.deployer_id] = node
             for reference in set(node.source.references) - self.defined_references:
-                self._visited_without[reference].append(node)
+                self._nodes_by_missing_reference[reference].append(node)
         return ready
 
     async def read_waiting(self) -> list[Node]:
@@ -193,41 +128,20 @@ class WalkedSide:
         )
         nodes = list(map(self._make_node, deployers, readings))
 
-        for node in nodes:
-            parent = self._parents.get(node.deployer_id)
-            if parent and not parent.replaced_by and self._replaces(node.source, parent.source):
-                self._undo_render(parent, kept_child=node.deployer_id)
-                parent.replaced_by = node.source.title
-
+        self._replace_bootstrap_parents(nodes)
         self._waiting_cache = [node for node in nodes if node.deployer_id in self._waiting]
         return self._waiting_cache
 
     def find_stale_references(self) -> set[FluxReference]:
         """Return the references of visited deployers that lead to an object of a discarded node."""
-        stale = {
-            FluxReference.to(manifest)
-            for manifest, node in self._definitions.values()
-            if node.is_discarded
-        }
+        stale = self._definitions.find_stale()
         if not stale:
             return set()
         return stale & set().union(*map(self._list_references, self._visited.values()))
 
-    def _record_definition(self, manifest: RenderedObject, node: Node) -> list[Node]:
-        """Record an object, and return the nodes that have read a different, discarded version."""
-        key = manifest.cluster, manifest.title
-        old = self._definitions.get(key)
-        self._definitions[key] = _Definition(manifest, node)
-        if old is None or not old.node.is_discarded:
-            return []
-        if (old.manifest.text, old.manifest.placeholders) == (manifest.text, manifest.placeholders):
-            return []
-
-        self._redefinitions[key] += 1
-        if self._redefinitions[key] > _MAX_REDEFINITIONS:
-            return []
+    def _find_referring_nodes(self, manifest: RenderedObject) -> list[Node]:
         references = set(list_references_to(manifest))
-        return [user for user in self._visited.values() if references & self._list_references(user)]
+        return [node for node in self._visited.values() if references & self._list_references(node)]
 
     def _list_references(self, node: Node) -> set[FluxReference]:
         # `node.source.references` is empty if the spec is complete.
@@ -238,7 +152,7 @@ class WalkedSide:
         self.defined_references.add(reference)
         self._waiting_cache = None
 
-    def _queue(self, deployer_id: _DeployerId, deployer: RenderedObject) -> None:
+    def _queue(self, deployer_id: DeployerId, deployer: RenderedObject) -> None:
         self._waiting[deployer_id] = deployer
         self._waiting_cache = None
 
@@ -248,7 +162,7 @@ class WalkedSide:
         del self._visited[node.deployer_id]
         self._undo_render(node)
 
-    def _undo_render(self, node: Node, *, kept_child: _DeployerId | None = None) -> None:
+    def _undo_render(self, node: Node, *, kept_child: DeployerId | None = None) -> None:
         """Remove a node's descendants.
 
         Referable objects stay until they're rendered again. Otherwise, a Kustomization that deploys
@@ -275,32 +189,45 @@ class WalkedSide:
                 spec = add_clusters(spec, self.context.clusters, deployer)
         return Node(ObjectSource(deployer, spec, reading.rules, reading.references))
 
+    def _replace_bootstrap_parents(self, nodes: Sequence[Node]) -> None:
+        """Drop the objects and the other children of each parent that one of the nodes replaces."""
+        for node in nodes:
+            parent = self._parents.get(node.deployer_id)
+            if parent and not parent.replaced_by and self._replaces(node.source, parent.source):
+                self._undo_render(parent, kept_child=node.deployer_id)
+                parent.replaced_by = node.source.title
+
     def _replaces(self, child: ObjectSource, parent: ObjectSource) -> bool:
         """Return whether a Flux Kustomization deploys the very directory that it was found in.
 
         Flux is bootstrapped that way: `clusters/prod` has the Kustomization `flux-system` with
         `path: ./clusters/prod`. The child's render wins, because it has the variables and patches.
         """
-        match child.spec, parent.spec:
-            case (
-                DeploySpec(sources=[Directory(location=location)]),
-                DeploySpec(sources=[Directory() as directory], variables=variables),
-            ):
-                parent_path = posixpath.normpath(directory.location.path)
-                parent_has_options = directory.overrides or directory.exclude or variables
-            case _:
-                return False
+        child_directory = _get_only_directory(child.spec)
+        directory = _get_only_directory(parent.spec)
+        if child_directory is None or directory is None:
+            return False
 
+        location = child_directory.location
+        parent_path = posixpath.normpath(directory.location.path)
         if location.path != parent_path or child.cluster != parent.cluster:
             return False
         if parent.deployer and parent.title != child.title:
             return False  # two different Kustomizations deploy the directory
-        if not parent.deployer and parent_has_options:
+        has_variables = isinstance(parent.spec, DeploySpec) and parent.spec.variables
+        if not parent.deployer and (directory.overrides or directory.exclude or has_variables):
             return False  # the child's render would lose the options in the target's config
         try:
             return self.context.is_in_planned_revision(location)
         except NotRenderable:
             return False
+
+
+def _get_only_directory(spec: DeploySpec | RenderProblem) -> Directory | None:
+    match spec:
+        case DeploySpec(sources=[Directory() as directory]):
+            return directory
+    return None
 
 
 def _make_cache_key(objects: Iterable[RenderedObject]) -> list[tuple[str, ...]]:

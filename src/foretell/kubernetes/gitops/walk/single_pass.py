@@ -29,12 +29,13 @@ from foretell.kubernetes.gitops.walk.deploying_charts import (
     may_have_deploying_chart,
 )
 from foretell.kubernetes.gitops.walk.inputs import find_hidden_inputs, find_source_inputs
+from foretell.kubernetes.gitops.walk.node import Node, SpecReadiness
 from foretell.kubernetes.gitops.walk.own_repositories import OwnRepositories, list_repository_names
 from foretell.kubernetes.gitops.walk.related import RelatedSources
 from foretell.kubernetes.gitops.walk.renderer import EntryRenderer
 from foretell.kubernetes.gitops.walk.result import build_result
 from foretell.kubernetes.gitops.walk.selection import RenderReason, SourceEntry, SourceSelection
-from foretell.kubernetes.gitops.walk.side import Node, SpecReadiness, WalkedSide
+from foretell.kubernetes.gitops.walk.side import WalkedSide
 from foretell.kubernetes.gitops.walk.values import list_values
 from foretell.kubernetes.gitops.walk.word_search import (
     may_define_clusters,
