@@ -14,7 +14,6 @@ first, so the last is the proposed side unless the deployment is removed.
 from abc import abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import TypeVar
 
 from pydantic import BaseModel
@@ -24,6 +23,7 @@ from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
+from foretell.kubernetes.gitops.checkout import diagnose_revision, find_checkout, is_in_pull_request
 from foretell.kubernetes.gitops.compare.comparer import ApplicationComparer
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
@@ -44,15 +44,11 @@ from foretell.kubernetes.sources.shared_state import SharedRenderState
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import Checkout, ComparisonMode, DispatchContext, Revisions
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.digest import digest
 from foretell.model.result import Done
-from foretell.model.revision import is_same_commit
-from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.tree import is_empty_directory
-from foretell.text.urls import Url, parse_url_or_path
 
 C = TypeVar("C", bound=BaseModel)
 _MAX_FINDERS = 4
@@ -76,7 +72,7 @@ class OpenSide:
 
 @dataclass(frozen=True, slots=True)
 class _RenderedSides:
-    """The renders of both sides.
+    """The renders of both sides, and the files that they come from.
 
     Attributes:
         cascade: The indirect effects, such as the pruning of a removed Application's objects.
@@ -86,6 +82,8 @@ class _RenderedSides:
     pairs: SourcePairs
     cascade: Cascade
     last_context: RenderContext
+    opened: Sequence[OpenSide]
+    finder: InputFinder | None
 
 
 class SourceAgent(KubernetesAgent[C]):
@@ -141,7 +139,7 @@ class SourceAgent(KubernetesAgent[C]):
                 return UNAFFECTED
             rendered = await self._render(sides, opened, sources, finder)
 
-        diff = await self._diff_renders(sides, opened, rendered, finder)
+        diff = await self._build_result(sides, rendered)
         return await self.add_results(diff, rendered.pairs, sides) if diff.is_affected else diff
 
     async def _render(
@@ -170,27 +168,19 @@ class SourceAgent(KubernetesAgent[C]):
 
         if opened[-1].links_files:
             pairs = await add_origins(pairs, last_context)
-        return _RenderedSides(pairs, cascade, last_context)
+        return _RenderedSides(pairs, cascade, last_context, opened, finder)
 
-    async def _diff_renders(
-        self,
-        sides: ConfiguredSides[C],
-        opened: Sequence[OpenSide],
-        rendered: _RenderedSides,
-        finder: InputFinder | None,
-    ) -> Done:
+    async def _build_result(self, sides: ConfiguredSides[C], rendered: _RenderedSides) -> Done:
         context = sides.context
-        pairs = rendered.pairs
-        last_context = rendered.last_context
-        last_side = opened[-1]
+        opened = rendered.opened
 
         # Report anything that the renders couldn't determine, such as an unreachable chart.
         sides.phases.begin("compare")
         change = TargetChange(
-            pairs,
+            rendered.pairs,
             compares_revisions=context.mode is ComparisonMode.REVISIONS,
             has_mandatory_rules=context.has_mandatory_rules,
-            knows_clusters=last_context.clusters is not None,
+            knows_clusters=rendered.last_context.clusters is not None,
             assumed_aliases=context.side.guesses.assumed_aliases,
             assumes_sources=context.assumes_sources,
         )
@@ -200,18 +190,40 @@ class SourceAgent(KubernetesAgent[C]):
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
             context=context,
-            config=last_context.config,
+            config=rendered.last_context.config,
             subject=self.subject,
-            name=last_side.checkout.name,
-            links_files=last_side.links_files,
+            name=opened[-1].checkout.name,
+            links_files=opened[-1].links_files,
             placeholders=sides.placeholders,
             credentials=sides.connection_secrets,
             outside_git=sides.outside_git,
-            changes=finder.changes if finder else None,
+            changes=rendered.finder.changes if rendered.finder else None,
             unknown_current_hint=self.unknown_current_hint,
         )
-        diff = await self._compare(target, pairs, rendered.cascade, diagnostics)
+        diff = await self._compare_without_left_out(target, rendered, diagnostics)
         return replace(diff, compared=_list_commits(sides, opened))
+
+    async def _compare_without_left_out(
+        self, target: ComparedTarget, rendered: _RenderedSides, diagnostics: list[Diagnostic]
+    ) -> Done:
+        """Compare the objects, except for those that only one side could render."""
+        pairs = rendered.pairs
+        left_out = find_left_out_objects(pairs)
+        failing = set()  # the error of such a deployer already explains its missing objects
+        for render in pairs.proposed:
+            if any(problem.is_error and not problem.flux_check for problem in render.problems):
+                failing.add(render.source.title)
+        diagnostics = [*diagnostics, *diagnose_duplicate_objects(pairs)]
+        diagnostics += diagnose_left_out_objects(pairs, left_out, failing)
+
+        # A left-out Secret `db-7h2k5m9c4t` is just `db` in the other side's references to it.
+        if left_out.current or left_out.proposed:
+            pairs, reverted = await self.tools.isolation.run(align_references, pairs, left_out)
+            diagnostics += reverted
+            left_out = find_left_out_objects(pairs)
+        return await ApplicationComparer(
+            self.tools, target, pairs, rendered.cascade, left_out, diagnostics
+        ).compare()
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
         """Compare a pull request with its target branch, or return None if that's inconclusive."""
@@ -256,38 +268,13 @@ class SourceAgent(KubernetesAgent[C]):
 
         return await self._finders.get_or_create(repr(context.revisions), create)
 
-    async def _compare(
-        self,
-        target: ComparedTarget,
-        pairs: SourcePairs,
-        cascade: Cascade,
-        diagnostics: list[Diagnostic],
-    ) -> Done:
-        """Compare the objects, except for those that only one side could render."""
-        left_out = find_left_out_objects(pairs)
-        failing = set()  # the error of such a deployer already explains its missing objects
-        for render in pairs.proposed:
-            if any(problem.is_error and not problem.flux_check for problem in render.problems):
-                failing.add(render.source.title)
-        diagnostics = [*diagnostics, *diagnose_duplicate_objects(pairs)]
-        diagnostics += diagnose_left_out_objects(pairs, left_out, failing)
-
-        # A left-out Secret `db-7h2k5m9c4t` is just `db` in the other side's references to it.
-        if left_out.current or left_out.proposed:
-            pairs, reverted = await self.tools.isolation.run(align_references, pairs, left_out)
-            diagnostics += reverted
-            left_out = find_left_out_objects(pairs)
-        return await ApplicationComparer(
-            self.tools, target, pairs, cascade, left_out, diagnostics
-        ).compare()
-
     async def check_out(self, side: ConfiguredSide[C], config: DirectoryConfig) -> OpenSide:
         """Return a side whose files are at the `path` of this config."""
         context = side.context
-        checkout = await self._find_files(side, config)
-        notes = _diagnose_revision(side, config, checkout)
+        checkout = await find_checkout(side, config, self.checkouts, self.shared.fetches)
+        notes = diagnose_revision(side, config, checkout)
         links_files = (
-            _is_in_pull_request(config, context) if config.repo_url else bool(side.raw.checkout)
+            is_in_pull_request(config, context) if config.repo_url else bool(side.raw.checkout)
         )
 
         # Discovery may have guessed other names for this repository. They're followed like those in
@@ -299,33 +286,6 @@ class SourceAgent(KubernetesAgent[C]):
         # unrenderable files of a source. The walk turns this off for unaffected sources.
         render_context.tracks_origins = links_files or context.mode is ComparisonMode.REVISIONS
         return OpenSide(checkout, render_context, tuple(notes), links_files)
-
-    async def _find_files(self, side: ConfiguredSide[C], config: DirectoryConfig) -> CheckoutTree:
-        """Return the checkout with the config's path. The targets of a plan share checkouts."""
-        raw = side.raw
-        context = side.context
-        url = config.repo_url
-        revision = config.revision
-        if url and revision:
-            find = partial(self.checkouts.find_version, config.path, url, revision, raw, context)
-            # The side's role is in the cache key, because it can change which commit is chosen.
-            role = raw is context.proposed, raw.is_merge_base
-            origin = repr((url, raw.agent_config.get("revision"), raw.version, role))
-        else:
-            find = partial(
-                self.checkouts.find,
-                config.path,
-                repo_url=url,
-                revision=revision,
-                checkout=raw.checkout,
-                plan_id=context.plan_id,
-            )
-            origin = url or repr((config.path, raw.checkout))
-
-        key = digest("checkout", context.plan_id, origin, revision)
-        checkout = await self.shared.fetches.get_or_create(key, find)
-        # A cached clone has the path of the first target that requested it.
-        return replace(checkout, path=config.path) if url else checkout
 
     def make_context(
         self, checkout: CheckoutTree, config: DirectoryConfig, context: DispatchContext
@@ -342,39 +302,6 @@ class SourceAgent(KubernetesAgent[C]):
             assumes_sources=context.assumes_sources,
             base=context.base,
         )
-
-
-def _diagnose_revision(
-    side: ConfiguredSide[C], config: DirectoryConfig, checkout: CheckoutTree
-) -> list[Diagnostic]:
-    """Warn if the config's revision keeps the planned change out of the rendered files."""
-    context = side.context
-    notes = []
-    if config.revision is None and side.raw.checkout is None and _changes_version(context):
-        detail = (
-            f"both versions are rendered from {checkout.name} as it is now: to see "
-            "what changes in the files, set repoURL and a revision such as {{ version.tag }}"
-        )
-        notes.append(Diagnostic(Reason.NOTE, detail))
-
-    if side.raw is context.proposed and _ignores_pull_request(config, checkout, context):
-        detail = (
-            "the config follows the target branch, so the pull request's files aren't "
-            "rendered. Set revision to {{ version.tag }}"
-        )
-        notes.append(Diagnostic(Reason.MISSING_SETTING, detail))
-    return notes
-
-
-def _ignores_pull_request(
-    config: DirectoryConfig, checkout: CheckoutTree, context: DispatchContext
-) -> bool:
-    """Return whether the webhook's plan renders the target branch as it is before the merge."""
-    branch = context.target_branch
-    if not (branch and branch.plans_merge):
-        return False
-    follows_branch = config.revision in (None, "HEAD", branch.name, f"refs/heads/{branch.name}")
-    return follows_branch and is_same_commit(checkout.commit, branch.tip)
 
 
 def _list_commits(sides: ConfiguredSides[C], opened: Sequence[OpenSide]) -> ComparedRevisions:
@@ -415,14 +342,3 @@ def _find_source_diagnostics(change: TargetChange, sides: ConfiguredSides[C]) ->
         replace(diagnostic, detail=secrets.mask_text(diagnostic.detail))
         for diagnostic in diagnostics
     ]
-
-
-def _changes_version(context: DispatchContext) -> bool:
-    return len({side.version.tag for side in (context.current, context.proposed) if side}) > 1
-
-
-def _is_in_pull_request(config: DirectoryConfig, context: DispatchContext) -> bool:
-    url = parse_url_or_path(config.repo_url or "")
-    head = context.head
-    name = f"{head.owner}/{head.repo}".lower() if head else None
-    return isinstance(url, Url) and url.repository == name

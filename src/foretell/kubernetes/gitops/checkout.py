@@ -1,0 +1,101 @@
+"""Find the files that a config's `repoURL`, `revision` and `path` name.
+
+A *side* is the current or the proposed version of a deployment. Each has its own config.
+"""
+
+from dataclasses import replace
+from functools import partial
+from typing import TypeVar
+
+from pydantic import BaseModel
+
+from foretell.kubernetes.agent.sides import ConfiguredSide
+from foretell.kubernetes.sources.config import DirectoryConfig
+from foretell.model.context import DispatchContext
+from foretell.model.diagnostic import Diagnostic
+from foretell.model.digest import digest
+from foretell.model.revision import is_same_commit
+from foretell.reasons import Reason
+from foretell.system.checkout_provider import CheckoutProvider, CheckoutTree
+from foretell.system.memory_cache import MemoryCache
+from foretell.text.urls import Url, parse_url_or_path
+
+C = TypeVar("C", bound=BaseModel)
+
+
+async def find_checkout(
+    side: ConfiguredSide[C],
+    config: DirectoryConfig,
+    checkouts: CheckoutProvider,
+    cache: MemoryCache,
+) -> CheckoutTree:
+    """Return the checkout with the config's path. The targets of a plan share checkouts."""
+    raw = side.raw
+    context = side.context
+    url = config.repo_url
+    revision = config.revision
+    if url and revision:
+        find = partial(checkouts.find_version, config.path, url, revision, raw, context)
+        # The side's role is in the cache key, because it can change which commit is chosen.
+        role = raw is context.proposed, raw.is_merge_base
+        origin = repr((url, raw.agent_config.get("revision"), raw.version, role))
+    else:
+        find = partial(
+            checkouts.find,
+            config.path,
+            repo_url=url,
+            revision=revision,
+            checkout=raw.checkout,
+            plan_id=context.plan_id,
+        )
+        origin = url or repr((config.path, raw.checkout))
+
+    key = digest("checkout", context.plan_id, origin, revision)
+    checkout = await cache.get_or_create(key, find)
+    # A cached clone has the path of the first target that requested it.
+    return replace(checkout, path=config.path) if url else checkout
+
+
+def diagnose_revision(
+    side: ConfiguredSide[C], config: DirectoryConfig, checkout: CheckoutTree
+) -> list[Diagnostic]:
+    """Warn if the config's revision keeps the planned change out of the rendered files."""
+    context = side.context
+    notes = []
+    if config.revision is None and side.raw.checkout is None and _changes_version(context):
+        detail = (
+            f"both versions are rendered from {checkout.name} as it is now: to see "
+            "what changes in the files, set repoURL and a revision such as {{ version.tag }}"
+        )
+        notes.append(Diagnostic(Reason.NOTE, detail))
+
+    if side.raw is context.proposed and _ignores_pull_request(config, checkout, context):
+        detail = (
+            "the config follows the target branch, so the pull request's files aren't "
+            "rendered. Set revision to {{ version.tag }}"
+        )
+        notes.append(Diagnostic(Reason.MISSING_SETTING, detail))
+    return notes
+
+
+def _ignores_pull_request(
+    config: DirectoryConfig, checkout: CheckoutTree, context: DispatchContext
+) -> bool:
+    """Return whether the webhook's plan renders the target branch as it is before the merge."""
+    branch = context.target_branch
+    if not (branch and branch.plans_merge):
+        return False
+    follows_branch = config.revision in (None, "HEAD", branch.name, f"refs/heads/{branch.name}")
+    return follows_branch and is_same_commit(checkout.commit, branch.tip)
+
+
+def _changes_version(context: DispatchContext) -> bool:
+    return len({side.version.tag for side in (context.current, context.proposed) if side}) > 1
+
+
+def is_in_pull_request(config: DirectoryConfig, context: DispatchContext) -> bool:
+    """Return whether `repoURL` is the repository of the pull request."""
+    url = parse_url_or_path(config.repo_url or "")
+    head = context.head
+    name = f"{head.owner}/{head.repo}".lower() if head else None
+    return isinstance(url, Url) and url.repository == name
