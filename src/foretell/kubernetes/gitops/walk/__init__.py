@@ -18,6 +18,7 @@ The entry point is `walk_sources` in `repeat.py`, which repeats a pass over the 
                 selection.py           the sources to render, each with its reason
     Selecting   inputs.py              the files that a source reads
                 word_search.py         the objects that an unrendered source may have
+                field_search.py        the namespaces and kinds in a file
                 deploying_charts.py    remote charts that deploy this repository
                 own_repositories.py    undefined GitRepositories that are this repository
                 consequences.py        sources that matter because an object has changed

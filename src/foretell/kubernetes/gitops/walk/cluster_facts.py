@@ -70,31 +70,89 @@ class ClusterFacts:
 
     async def learn(self, pairs: SourcePairs, contexts: Sequence[RenderContext]) -> Self:
         """Return the facts after a pass. They differ from `self` only if another pass is needed."""
-        # These are kept once found: applying them can remove the difference that revealed them.
-        facts = replace(
+        return replace(
             self,
+            # These two are kept once found: applying them can remove the difference behind them.
             unresolved_variables=self.unresolved_variables or _find_variables_to_hide(pairs),
             assumed_values=self.assumed_values or _find_values_to_assume(pairs),
+            crd_apis=self._learn_apis(pairs),
+            clusters=await self._learn_clusters(pairs, contexts),
         )
 
+    def _learn_apis(self, pairs: SourcePairs) -> Sequence[_ApisByCluster]:
+        """Return the APIs of the rendered CRDs, or the old ones if no render would change."""
         renders = pairs.renders
-        if any(map(reads_cluster_apis, renders)):
-            apis = [_list_apis(objects) for objects in _list_objects_by_revision(pairs)]
-            changed_apis = _find_changed_apis(self.crd_apis, apis)
-            if any(_may_depend_on(render, changed_apis) for render in renders):
-                facts = replace(facts, crd_apis=apis)
+        if not any(map(reads_cluster_apis, renders)):
+            return self.crd_apis
+        apis = [_list_apis(objects) for objects in _list_objects_by_revision(pairs)]
+        changed = _find_changed_apis(self.crd_apis, apis)
+        return apis if any(_may_depend_on(render, changed) for render in renders) else self.crd_apis
 
-        if any(map(may_use_clusters, list_objects(renders))):
-            revisions = zip(contexts, _list_objects_by_revision(pairs), strict=True)
-            clusters = [await _find_clusters(context, objects) for context, objects in revisions]
-            facts = replace(facts, clusters=_unknown_if_all_empty(clusters))
-        return facts
+    async def _learn_clusters(
+        self, pairs: SourcePairs, contexts: Sequence[RenderContext]
+    ) -> Sequence[list[ArgoCluster] | None]:
+        if not any(map(may_use_clusters, list_objects(pairs.renders))):
+            return self.clusters
+        revisions = zip(contexts, _list_objects_by_revision(pairs), strict=True)
+        clusters = [await _find_clusters(context, objects) for context, objects in revisions]
+        return _unknown_if_all_empty(clusters)
+
+
+def _find_variables_to_hide(pairs: SourcePairs) -> dict[str, list[str]]:
+    """Return by Kustomization the variables that move into, out of or between unreadable objects.
+
+    If `A` moves from `substitute` to an encrypted Secret, the diff would show its value changing to
+    `${A}`, although the Secret may hold the same value.
+    """
+    moved = defaultdict[str, list[str]](list)
+    for pair in pairs.pairs:
+        if pair.before and pair.after:
+            for name, origin in sorted(pair.after.variable_sources.items()):
+                if pair.before.variable_sources.get(name, origin) != origin:
+                    moved[pair.source.title].append(name)
+    return dict(moved)
+
+
+def _find_values_to_assume(pairs: SourcePairs) -> tuple[tuple[str, ...], ...]:
+    """Return the Helm values from CI for which only one revision has a placeholder.
+
+    The diff would show a change from a default to the placeholder, although CI overrides both.
+    """
+    root = pairs.pairs[0]
+    if not (root.before and root.after):
+        return ()
+
+    return tuple(sorted(_find_ci_values(root.before) ^ _find_ci_values(root.after)))
+
+
+def _find_ci_values(render: Render) -> set[tuple[str, ...]]:
+    values = (
+        problem.cause for problem in render.problems if isinstance(problem.cause, MissingValue)
+    )
+    return {value.path for value in values if value.origin is ValueOrigin.CI}
 
 
 def reads_cluster_apis(render: Render) -> bool:
     """Return whether a chart reads `.Capabilities.APIVersions`, even if it then fails."""
     has_failed = any(problem.lacks_apis for problem in render.problems)
     return has_failed or any("APIs" in chart.cluster_reads for chart in render.charts)
+
+
+def _list_apis(objects: Sequence[RenderedObject]) -> dict[str, tuple[str, ...]]:
+    """Return by cluster the APIs that CRDs serve, as GROUP/VERSION/KIND and GROUP/VERSION.
+
+    Mirrors the format of `GetVersionSet` in pkg/action/action.go (Helm 3.19.0).
+    """
+    apis = defaultdict[str, set[str]](set)
+    for manifest in objects:
+        if (manifest.group, manifest.kind) != CRD:
+            continue
+        spec = get_map(manifest.value, "spec")
+        for version in get_maps(spec, "versions"):
+            api = f"{spec.get('group')}/{version.get('name')}/{get_field(spec, 'names', 'kind')}"
+            if version.get("served") and _API.fullmatch(api):
+                apis[manifest.cluster] |= {api, api.rpartition("/")[0]}
+    return {cluster: tuple(sorted(names)) for cluster, names in apis.items()}
 
 
 def _find_changed_apis(old: Sequence[_ApisByCluster], new: Sequence[_ApisByCluster]) -> set[str]:
@@ -133,54 +191,6 @@ def _list_objects_by_revision(pairs: SourcePairs) -> list[list[RenderedObject]]:
     ]
 
 
-def _find_variables_to_hide(pairs: SourcePairs) -> dict[str, list[str]]:
-    """Return by Kustomization the variables that move into, out of or between unreadable objects.
-
-    If `A` moves from `substitute` to an encrypted Secret, the diff would show its value changing to
-    `${A}`, although the Secret may hold the same value.
-    """
-    moved = defaultdict[str, list[str]](list)
-    for pair in pairs.pairs:
-        if pair.before and pair.after:
-            for name, origin in sorted(pair.after.variable_sources.items()):
-                if pair.before.variable_sources.get(name, origin) != origin:
-                    moved[pair.source.title].append(name)
-    return dict(moved)
-
-
-def _find_values_to_assume(pairs: SourcePairs) -> tuple[tuple[str, ...], ...]:
-    """Return the Helm values from CI for which only one revision has a placeholder.
-
-    The diff would show a change from a default to the placeholder, although CI overrides both.
-    """
-    root = pairs.pairs[0]
-    if not (root.before and root.after):
-        return ()
-
-    return tuple(sorted(_find_ci_values(root.before) ^ _find_ci_values(root.after)))
-
-
-def _find_ci_values(render: Render) -> set[tuple[str, ...]]:
-    values = (
-        problem.cause for problem in render.problems if isinstance(problem.cause, MissingValue)
-    )
-    return {value.path for value in values if value.origin is ValueOrigin.CI}
-
-
-def _list_apis(objects: Sequence[RenderedObject]) -> dict[str, tuple[str, ...]]:
-    """Return by cluster the APIs that CRDs serve, as GROUP/VERSION/KIND and GROUP/VERSION."""
-    apis = defaultdict[str, set[str]](set)
-    for manifest in objects:
-        if (manifest.group, manifest.kind) != CRD:
-            continue
-        spec = get_map(manifest.value, "spec")
-        for version in get_maps(spec, "versions"):
-            api = f"{spec.get('group')}/{version.get('name')}/{get_field(spec, 'names', 'kind')}"
-            if version.get("served") and _API.fullmatch(api):
-                apis[manifest.cluster] |= {api, api.rpartition("/")[0]}
-    return {cluster: tuple(sorted(names)) for cluster, names in apis.items()}
-
-
 def _unknown_if_all_empty(
     revisions: Sequence[list[ArgoCluster]],
 ) -> Sequence[list[ArgoCluster] | None]:
@@ -195,7 +205,7 @@ def _list_configured_clusters(context: RenderContext) -> list[ArgoCluster]:
 async def _find_clusters(
     context: RenderContext, objects: Sequence[RenderedObject]
 ) -> list[ArgoCluster]:
-    """Return the clusters of one revision. Of several with the same name, the last one wins."""
+    """Return the clusters of one revision. `select_clusters` later keeps the last of each name."""
     clusters = []
     for path in context.config.cluster_secrets:
         clusters += await _read_clusters_at(context, path)
