@@ -2,6 +2,7 @@
 
 The two differ even if nothing changes. A live release never lists the objects of `crds/`. And it
 was rendered with the real secrets, whereas a plan gives the chart placeholders in their place.
+For `crds/`, see `renderResources` in pkg/action/action.go (Helm 3.19.0).
 """
 
 from collections.abc import Sequence

@@ -1,6 +1,6 @@
 """The result of the walk: each source of a target, with its render in the base and the head.
 
-A *source* is a directory, chart or file that renders to objects. Its *deployer* is the Flux
+A *source* is the directories or charts that are deployed together. Its *deployer* is the Flux
 Kustomization, HelmRelease, Argo CD Application or helmfile release that deploys it, identified by a
 *title* such as `HelmRelease/shop/web`. The *root* is the source that the target's config names. It
 has no deployer, and its title is "".
@@ -100,7 +100,9 @@ class Render:
         variants: Other objects that the source can deploy, such as those of a new release's first
             upgrade. Only policy rules see them.
         problems: The reasons why the render is incomplete.
-        values: Its Helm values and Flux variables, which are searched for secrets to mask.
+        values: Its Helm values and Flux variables, which are searched for secrets to mask. For the
+            `helm` agent's chart, the merged values must come first. A skipped or failed source also
+            has the documents of its files here.
         generators: The names of Kustomize's ConfigMap and Secret generators.
         variable_sources: For each Flux variable in use, the unreadable objects that may set it, or
             "" if its value is known.

@@ -79,6 +79,7 @@ _RULE_READERS = {
     "Application": argo_rules.read_application_rules,
     "ApplicationSet": argo_rules.read_application_set_rules,
 }
+"""By kind alone, so the unsupported HelmRelease of `helm.fluxcd.io` gets Flux's rules too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +149,7 @@ def make_problem(
 ) -> RenderProblem:
     """Convert an error into a render problem, and decide whether the real deployment fails too.
 
-    `Reason.OLD_ERROR` is provisional: `diagnostics.py` compares the revisions to see if it's new.
+    `Reason.OLD_ERROR` is provisional: `diagnostics/` compares the revisions to see if it's new.
 
     Args:
         deployer: None for the path that the target's config names.

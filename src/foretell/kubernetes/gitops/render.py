@@ -97,7 +97,7 @@ async def _run_renderer(
     context: RenderContext, source_spec: SourceSpec, cluster: str
 ) -> RenderResult:
     # A chart in a kustomization gets the cluster's APIs only under Argo CD, whose sources aren't
-    # of the type `Directory`.
+    # a `Directory`: `parseKustomizeBuildOptions` in util/kustomize/kustomize.go (Argo CD 3.5.13).
     apis = None if isinstance(source_spec, Directory) else context.crd_apis.get(cluster, ())
     try:
         return await replace(context, cluster_apis=apis).render(source_spec)
@@ -134,7 +134,8 @@ async def add_output(
     second = first if output.second_render is None else await read(output.second_render)
     variants = (await read(output.variants)).objects if output.variants else []
 
-    # If several sources of an Application define the same object, the last one wins.
+    # If several sources of an Application define the same object, the last one wins. Mirrors
+    # `NormalizeTargetObjects` in controller/state.go (Argo CD 3.5.13).
     new_keys = {manifest.key for manifest in first.objects}
     objects = [manifest for manifest in render.objects if manifest.key not in new_keys]
     objects += first.objects

@@ -1,6 +1,6 @@
 """Find and render the Flux and Argo CD applications that a commit affects.
 
-A GitOps repository is a tree. A *source* (a directory, chart or file) renders to objects, and some
+A GitOps repository is a tree. A *source* (one app's files or charts) renders to objects, and some
 of those are *deployers* (Kustomizations, HelmReleases, Applications) of further sources:
 
     clusters/prod

@@ -1,6 +1,6 @@
 """Select the sources that read no changed file, but matter because an object has changed.
 
-A source is a directory, chart or file that renders to objects. It can matter in two ways:
+A source is the directories or charts that are deployed together. It can matter in two ways:
 
 - Its objects change too. For example, they're in a Namespace that the commit deletes, or its
   deployer (its Kustomization, HelmRelease or Application) reads values from an edited Secret.
@@ -110,6 +110,7 @@ async def _select_in_deleted_scopes(selection: SourceSelection, cascade: Cascade
     """Select the sources that mention a deleted Namespace, or a deleted CRD's group and kind."""
     lookup_keys = {}
     for cluster, scopes in cascade.deleted_scopes.items():
+        # `scope.kind` is a (group, kind) tuple, so both operands are tuples of names.
         lookup_keys[cluster] = [LookupKey(scope.kind or (scope.namespace,)) for scope in scopes]
     await selection.select_by_cluster(has_any_lookup_key, lookup_keys, RenderReason.DELETED_SCOPE)
 

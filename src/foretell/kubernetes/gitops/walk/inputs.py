@@ -1,6 +1,6 @@
 """Find the files and settings that a source reads, without fetching or rendering it.
 
-A source (a directory, chart or file) is skipped if none of these inputs has changed, so listing too
+A source (one app's files or charts) is skipped if none of these inputs has changed, so listing too
 few causes a false "No changes". If its deployer (its Flux or Argo CD object) can't be read, the
 inputs are therefore overestimated as everything below the paths that the deployer names.
 """
@@ -97,6 +97,7 @@ async def _estimate_from_paths(
         paths = await finder.compute(deployer.text, argo.list_paths, deployer)
         return await inspector.find_possible_inputs(paths)
 
+    # The groups are `source.toolkit.fluxcd.io` and `source.extensions.fluxcd.io`.
     flux_sources = [
         candidate
         for candidate in side.referable_objects

@@ -88,6 +88,7 @@ class RelatedSources:
             likely_names = [name for group in groups for name in guess_chart_names(group)]
             for names in (likely_names, _OPERATOR_WORDS, _ANY_CHART):
                 matches = await selection.search_skipped(partial(may_install_chart, names), entries)
+                # All matches must fit, although only the remote charts use up the budget.
                 if matches and len(matches) <= self._budget_by_cluster[cluster]:
                     remote = self._find_remote_charts(cluster).intersection(matches)
                     self._budget_by_cluster[cluster] -= len(remote)
@@ -135,7 +136,8 @@ class RelatedSources:
             return
 
         for fingerprint, reason in related.items():
-            # A policy rule that can block the merge must get all findings, whatever they cost.
+            # A policy rule that can block the merge needs these findings, so it may overdraw the
+            # budget. `select_crd_charts` has no such exception.
             if self._has_mandatory_rules or self._budget_by_cluster[cluster] > 0:
                 self._selection.select([fingerprint], reason)
                 self._budget_by_cluster[cluster] -= 1

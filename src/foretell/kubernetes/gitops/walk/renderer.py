@@ -1,6 +1,6 @@
 """Render the sources that a pass has selected, with as few runs of helm and kustomize as possible.
 
-A source (a directory, chart or file) that the change doesn't affect is rendered once for both
+A source (one app's files or charts) that the change doesn't affect is rendered once for both
 revisions. Options that only a diff needs are turned off for it: see
 docs/adr/0055-skip-unused-renders.md.
 """

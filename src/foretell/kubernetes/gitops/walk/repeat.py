@@ -1,4 +1,4 @@
-"""Repeat the pass over a target's sources until the renders stop changing.
+"""Repeat the pass over a target's sources until it reveals nothing new about the cluster.
 
 A render can reveal a CRD, cluster or variable that changes an earlier render. For example, a chart
 emits a ServiceMonitor only if the cluster has that API, and a later source installs the CRD. Each
@@ -27,6 +27,7 @@ _MAX_PASSES = 6
 _UNSETTLED = RenderProblem(
     "its ApplicationSets keep adding and removing clusters", Reason.UNKNOWN_CLUSTERS
 )
+"""Names the likely cause, although it's also reported if the APIs of CRDs never settle."""
 _REPEAT_REASON = "again, with the CRDs, clusters or variables that other sources have shown"
 
 
@@ -58,6 +59,7 @@ async def walk_sources(
 
     Raises:
         AgentRejected: A revision is too large.
+        AgentUnavailable, MachineFailure: A render failed for a reason other than its source.
     """
     contexts = [start.context for start in (base, head) if start]
     facts = ClusterFacts.from_configs(contexts)

@@ -143,5 +143,6 @@ def _would_deploy(inputs: Inputs, path: str) -> bool:
     """Return whether a source reads this file, or would find it in a subdirectory that it scans."""
     if path in inputs.paths:
         return True
+    # `if parent` leaves out the repository's root, "", which is above every file.
     is_searched = any(parent in inputs.searched for parent in list_parents(path) if parent)
     return is_searched and path.endswith(MANIFEST_SUFFIXES)

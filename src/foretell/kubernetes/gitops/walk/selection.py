@@ -1,14 +1,14 @@
 """Track the sources that a pass has found, and which of them must be rendered.
 
-A source (a directory, chart or file) is in one of three states, and only moves down this list:
+A source (one app's files or charts) is in one of three states, and only moves down this list:
 
     skipped     isn't rendered
     selected    is rendered for some `RenderReason`, although it seems to be unchanged
     affected    is selected, and its objects may differ between the base and the head
 
-The state belongs to a source's *fingerprint*, a digest of its deployer's name and its settings. If
-the Kustomization `web` has the same spec in both revisions, its two entries have one fingerprint,
-so selecting one selects both. If the change edits the spec, the two entries are *unpaired*.
+The state belongs to a source's *fingerprint*, a digest of its cluster, deployer's name, spec and
+settings. If the Kustomization `web` has the same spec in both revisions, its two entries have one
+fingerprint, so selecting one selects both. If the change edits the spec, they are *unpaired*.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence

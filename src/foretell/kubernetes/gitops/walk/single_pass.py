@@ -1,7 +1,7 @@
 """Walk the base and the head once, and render only the sources that the plan needs.
 
-A *source* is a directory, chart or file that renders to objects. A *deployer* is a Flux
-Kustomization, HelmRelease or Argo CD Application among those objects, which names further sources.
+A *source* is the directories or charts that one *deployer* (a Flux Kustomization, HelmRelease or
+Argo CD Application) deploys. Its objects can include further deployers.
 A pass alternates between two phases until neither selects another source for rendering:
 
 1. Follow the deployers down from the root, to the sources that read a changed file. For an edit of
@@ -162,7 +162,7 @@ class WalkPass:
             deploys_files = partial(may_deploy_files, await finder.list_charts())
             await selection.select_matching(deploys_files, entries, RenderReason.DEPLOYS_FILES)
 
-        # Also if all are selected: a chart that fails to download needs `deployed_directories`.
+        # Even if all are selected: a chart that fails to download needs `deployed_directories`.
         if follows_deployers:
             await self._select_deploying_charts(side, entries)
 

@@ -1,6 +1,6 @@
 """Predict which objects a source may have from the words in its inputs, without rendering it.
 
-The objects of a source (a directory, chart or file) are made of the words in its files and values.
+The objects of a source (one app's files or charts) are made of the words in its files and values.
 A directory without the word `repoURL`, for example, has no Argo CD Application to follow.
 
 A false match only costs a render, while a missed one can hide a change. So the `may_` functions err
