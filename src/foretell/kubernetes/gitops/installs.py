@@ -1,8 +1,8 @@
 """Render new Helm releases again, as installs.
 
 The walk renders each revision on its own, so it treats every release as an upgrade. That is wrong
-for a new release whose chart tests `.Release.IsInstall`, for example to add a one-time Job. Helm sets
-that in `Install.RunWithContext`, pkg/action/install.go (Helm 3.19.0).
+for a new release whose chart tests `.Release.IsInstall`, for example to add a one-time Job. Helm
+sets that in `Install.RunWithContext`, pkg/action/install.go (Helm 3.19.0).
 """
 
 from collections.abc import Sequence

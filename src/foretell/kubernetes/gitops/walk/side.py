@@ -227,7 +227,8 @@ def _get_only_directory(spec: DeploySpec | RenderProblem) -> Directory | None:
     match spec:
         case DeploySpec(sources=[Directory() as directory]):
             return directory
-    return None
+        case _:
+            return None
 
 
 def _make_cache_key(objects: Iterable[RenderedObject]) -> list[tuple[str, ...]]:
