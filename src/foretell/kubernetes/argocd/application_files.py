@@ -20,7 +20,12 @@ from typing import Any
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.argocd.application import GENERATE_PATHS, ApplicationSummary
 from foretell.kubernetes.argocd.repository import FileTree
-from foretell.kubernetes.argocd.spec import ApplicationSource, SourceType, normalize_path
+from foretell.kubernetes.argocd.spec import (
+    HELM_SECRETS,
+    ApplicationSource,
+    SourceType,
+    normalize_path,
+)
 from foretell.text.nested import find_strings, get_map, get_maps
 from foretell.text.yaml import load_documents
 
@@ -73,11 +78,11 @@ def _find_paths_in_options(
     helm = source.get_options(SourceType.HELM)
     file_parameters = (str(entry.get("path") or "") for entry in get_maps(helm, "fileParameters"))
     for name in filter(None, (*source.values_files, *file_parameters)):
-        expanded = _APP_NAME_VARIABLE.sub(lambda _: application.name, name)
+        expanded = _APP_NAME_VARIABLE.sub(lambda _: application.name, HELM_SECRETS.sub("", name))
         if file := application.spec.resolve_file(source, expanded):
             if file.path and application.is_local(file.source):
                 paths.add(file.path)
-        elif "://" not in name:
+        elif "://" not in expanded:
             return UnknownPaths(f"the path of the file {name} is unknown")
 
     if application.is_local(source):

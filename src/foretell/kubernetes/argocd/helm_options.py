@@ -22,6 +22,7 @@ from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.patterns import WILDCARD, list_candidates, matches_path
 from foretell.kubernetes.argocd.repository import is_pinned
+from foretell.kubernetes.argocd.spec import HELM_SECRETS
 from foretell.kubernetes.argocd.steps import StepContext
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.remotes import parse_source_url
@@ -38,8 +39,6 @@ from foretell.kubernetes.sources.specs import (
 from foretell.text.urls import HTTP_SCHEMES
 
 _UNESCAPED_COMMA = re.compile(r"(?<!\\),")
-_HELM_SECRETS = re.compile(r"\Asecrets(?:://|\+(?:gpg|age)-import(?:-kubernetes)?://[^?]*+\?)")
-"""The schemes of the plug-in helm-secrets. Source: its wiki, "ArgoCD Integration"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +107,7 @@ class HelmOptions:
                 seen.add(file)
 
                 if isinstance(file, GitPath):
-                    yield EncryptedValues(file) if _HELM_SECRETS.match(name) else file
+                    yield EncryptedValues(file) if HELM_SECRETS.match(name) else file
                 else:
                     description = f"a file of {self.options.prefix}valueFiles"
                     yield Fields.parse(self._read(file), description).value
@@ -152,7 +151,7 @@ class HelmOptions:
 
 def locate_file(source: ArgoSource, name: str, environment: BuildEnvironment) -> HelmFile:
     """Resolve an entry of `valueFiles` or `fileParameters`, without reading it."""
-    name = _HELM_SECRETS.sub("", name)
+    name = HELM_SECRETS.sub("", name)
     # Split off `$values` before substituting, or it would be treated as an unset variable.
     ref, _, path_in_ref = name.partition("/")
     ref_location = source.refs.get(ref)

@@ -7,6 +7,7 @@ name its Go methods, such as `GetSources`.
 """
 
 import posixpath
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -15,6 +16,8 @@ from typing import Any, NamedTuple
 from foretell.model.plan import JsonObject
 from foretell.text.nested import get_field, get_map, get_maps
 
+HELM_SECRETS = re.compile(r"\Asecrets(?:://|\+(?:gpg|age)-import(?:-kubernetes)?://[^?]*+\?)")
+"""The schemes of the plug-in helm-secrets. Source: its wiki, "ArgoCD Integration"."""
 _IN_CLUSTER_NAMES = ("https://kubernetes.default.svc", "in-cluster")
 _SOURCE_FIELDS = ("sourceHydrator", "sources", "source")
 _KEPT_WHEN_EMPTY = frozenset({"enabled"})

@@ -339,3 +339,10 @@ def test_include_and_exclude_select_the_files_of_a_directory(
     assert find_affected_applications(
         [root], CommitRange(files, make_tree({"plain/app.yaml": file}))
     )
+
+
+@pytest.mark.parametrize("scheme", ["secrets://", "secrets+age-import:///keys/key.txt?"])
+def test_an_encrypted_values_file_affects_the_application(scheme: str) -> None:
+    application = app(git_source("charts/web", helm={"valueFiles": [f"{scheme}../../envs/a.yaml"]}))
+    assert is_affected(application, "envs/a.yaml")
+    assert not is_affected(application, "envs/b.yaml")
