@@ -59,6 +59,17 @@ class ApplicationSummary:
         return self.namespace, self.name
 
     @property
+    def instance_names(self) -> tuple[str, ...]:
+        """Return the possible values of `$ARGOCD_APP_NAME`.
+
+        It's NAME in Argo CD's own namespace, and NAMESPACE_NAME elsewhere (`InstanceName`, Argo CD
+        3.5.13). `argocd` is assumed to be that namespace, and any other one might be.
+        """
+        if self.namespace in ("", "argocd"):
+            return (self.name,)
+        return self.name, f"{self.namespace}_{self.name}"
+
+    @property
     def is_temporary(self) -> bool:
         """Return whether Foretell created this Application only to render a plan."""
         return PLAN_LABEL in self.labels

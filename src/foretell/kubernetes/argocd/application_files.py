@@ -15,6 +15,7 @@ import posixpath
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import product
 from typing import Any
 
 from foretell.errors import InvalidRequest
@@ -77,8 +78,9 @@ def _find_paths_in_options(
     paths = set[str]()
     helm = source.get_options(SourceType.HELM)
     file_parameters = (str(entry.get("path") or "") for entry in get_maps(helm, "fileParameters"))
-    for name in filter(None, (*source.values_files, *file_parameters)):
-        expanded = _APP_NAME_VARIABLE.sub(lambda _: application.name, HELM_SECRETS.sub("", name))
+    names = filter(None, (*source.values_files, *file_parameters))
+    for name, instance_name in product(names, application.instance_names):
+        expanded = instance_name.join(_APP_NAME_VARIABLE.split(HELM_SECRETS.sub("", name)))
         if file := application.spec.resolve_file(source, expanded):
             if file.path and application.is_local(file.source):
                 paths.add(file.path)
@@ -104,6 +106,9 @@ def _find_source_paths(
 
     That annotation is trusted even for plug-ins and Jsonnet, whose inputs are otherwise unknown.
     """
+    suffixes = ("", *(f"-{name}" for name in application.instance_names))
+    override_files = [_join(source.directory, f".argocd-source{end}.yaml") for end in suffixes]
+
     paths = _read_manifest_generate_paths(application)
     if not paths:
         if unknown := detect_unknown_paths(source, tree, detected_type):
@@ -111,8 +116,7 @@ def _find_source_paths(
         paths = {source.directory}
 
     # Override files, chart dependencies and Kustomize bases count regardless of the annotation.
-    for name in (".argocd-source.yaml", f".argocd-source-{application.name}.yaml"):
-        paths.add(_join(source.directory, name))
+    paths.update(override_files)
     if tree is not None:
         paths.update(_find_references(tree, source.directory))
     return paths

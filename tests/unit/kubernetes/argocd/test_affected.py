@@ -1,6 +1,7 @@
 """Find the Applications that changed files affect."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -346,3 +347,11 @@ def test_an_encrypted_values_file_affects_the_application(scheme: str) -> None:
     application = app(git_source("charts/web", helm={"valueFiles": [f"{scheme}../../envs/a.yaml"]}))
     assert is_affected(application, "envs/a.yaml")
     assert not is_affected(application, "envs/b.yaml")
+
+
+@pytest.mark.parametrize(
+    "file", ["envs/web.yaml", "envs/team_web.yaml", "charts/web/.argocd-source-team_web.yaml"]
+)
+def test_the_name_of_an_application_may_include_its_namespace(file: str) -> None:
+    source = git_source("charts/web", helm={"valueFiles": ["/envs/$ARGOCD_APP_NAME.yaml"]})
+    assert is_affected(replace(app(source, paths="templates"), namespace="team"), file)
