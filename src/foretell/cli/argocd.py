@@ -3,20 +3,18 @@
 import os
 from collections.abc import Collection
 from dataclasses import dataclass, field
-from pathlib import Path, PurePath
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from foretell.errors import InvalidRequest, NotFound
 from foretell.kubernetes.argocd.application import ApplicationSummary
-from foretell.kubernetes.argocd.application_files import CHART_FILES, KUSTOMIZATION_FILES
+from foretell.kubernetes.argocd.application_files import may_have_references
 from foretell.kubernetes.argocd.inventory import TOKEN_VARIABLE
 from foretell.kubernetes.argocd.repository import FileTree
 from foretell.system.git.changes import read_commit_files
 
 if TYPE_CHECKING:
     from foretell.kubernetes.argocd.server.client import ArgoCD
-
-_FILES_WITH_REFERENCES = frozenset((*CHART_FILES, *KUSTOMIZATION_FILES))
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +83,5 @@ async def read_file_tree(clone: Path, revision: str) -> FileTree:
 
     For example, a `kustomization.yaml` can refer to `../base`.
     """
-    files = await read_commit_files(
-        clone, revision, lambda path: PurePath(path).name in _FILES_WITH_REFERENCES
-    )
+    files = await read_commit_files(clone, revision, may_have_references)
     return FileTree(files.files, files.contents_by_path.get, files.links)

@@ -27,11 +27,13 @@ from foretell.kubernetes.argocd.spec import (
     SourceType,
     normalize_path,
 )
-from foretell.text.nested import find_strings, get_map, get_maps
+from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 from foretell.text.yaml import load_documents
 
-CHART_FILES = ("Chart.yaml", "requirements.yaml")
+_CHART_FILES = ("Chart.yaml", "requirements.yaml")
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+_PATH_OPTIONS = ("valuefiles", "fileparameters", "components", "directory", "plugin")
+"""The options that select files. They are lowercase because override files ignore case."""
 _MAX_PATHS = 10_000
 _APP_NAME_VARIABLE = re.compile(r"\$ARGOCD_APP_NAME\b")  # but not $ARGOCD_APP_NAMESPACE
 
@@ -71,6 +73,12 @@ def find_input_paths(
     return paths if tree is None else _follow_references(paths, tree)
 
 
+def may_have_references(path: str) -> bool:
+    """Return whether `find_input_paths` needs this file's text in its `FileTree`."""
+    name = posixpath.basename(path)
+    return name in (*_CHART_FILES, *KUSTOMIZATION_FILES) or name.startswith(".argocd-source")
+
+
 def _find_paths_in_options(
     application: ApplicationSummary, source: ApplicationSource
 ) -> set[str] | UnknownPaths:
@@ -108,6 +116,9 @@ def _find_source_paths(
     """
     suffixes = ("", *(f"-{name}" for name in application.instance_names))
     override_files = [_join(source.directory, f".argocd-source{end}.yaml") for end in suffixes]
+    for file in override_files:
+        if tree is not None and _has_path_options(_read_yaml(tree, file)):
+            return UnknownPaths(f"{file} may change which files it reads")
 
     paths = _read_manifest_generate_paths(application)
     if not paths:
@@ -120,6 +131,11 @@ def _find_source_paths(
     if tree is not None:
         paths.update(_find_references(tree, source.directory))
     return paths
+
+
+def _has_path_options(override: Any) -> bool:
+    keys = {str(key).lower() for fields in find_maps(override) for key in fields}
+    return not keys.isdisjoint(_PATH_OPTIONS)
 
 
 def _read_manifest_generate_paths(application: ApplicationSummary) -> set[str]:
@@ -169,7 +185,7 @@ def _find_references(tree: FileTree, path: str) -> Iterator[str]:
     """Yield the link targets, local chart dependencies and Kustomize inputs of `path`."""
     yield from map(normalize_path, tree.find_link_targets(path))
 
-    for file_name in CHART_FILES:
+    for file_name in _CHART_FILES:
         chart = _read_yaml(tree, posixpath.join(path, file_name))
         for dependency in get_maps(chart, "dependencies"):
             url = str(dependency.get("repository") or "")

@@ -355,3 +355,19 @@ def test_an_encrypted_values_file_affects_the_application(scheme: str) -> None:
 def test_the_name_of_an_application_may_include_its_namespace(file: str) -> None:
     source = git_source("charts/web", helm={"valueFiles": ["/envs/$ARGOCD_APP_NAME.yaml"]})
     assert is_affected(replace(app(source, paths="templates"), namespace="team"), file)
+
+
+@pytest.mark.parametrize(
+    ("override", "file", "expected"),
+    [
+        ("helm: {valuefiles: [/envs/a.yaml]}", "envs/a.yaml", True),
+        ('{"directory": {"include": "*"}}', "plain/b.yaml", True),
+        ("helm: {parameters: [{name: plugin.tag, value: v2}]}", "envs/a.yaml", False),
+        ("kustomize: {images: ['shop/plugin:v2']}", "envs/a.yaml", False),
+    ],
+)
+def test_an_override_file_can_add_inputs(override: str, file: str, expected: bool) -> None:
+    files = {"plain/.argocd-source-web.yaml": override}
+    change = CommitRange((file,), FileTree(files, files.get), "main")
+    application = app(git_source("plain", directory={"include": "a.yaml"}))
+    assert bool(find_affected_applications([application], change)) is expected
