@@ -26,6 +26,7 @@ from foretell.kubernetes.argocd.spec import (
     ApplicationSource,
     SourceType,
     normalize_path,
+    widen_glob,
 )
 from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 from foretell.text.yaml import load_documents
@@ -183,7 +184,7 @@ def _follow_references(start_paths: set[str], tree: FileTree) -> set[str] | Unkn
 
 def _find_references(tree: FileTree, path: str) -> Iterator[str]:
     """Yield the link targets, local chart dependencies and Kustomize inputs of `path`."""
-    yield from map(normalize_path, tree.find_link_targets(path))
+    yield from map(normalize_path, tree.find_link_targets(widen_glob(path)))
 
     for file_name in _CHART_FILES:
         chart = _read_yaml(tree, posixpath.join(path, file_name))

@@ -239,6 +239,16 @@ def normalize_path(path: str) -> str:
     return "" if normalized == "." else normalized
 
 
+def widen_glob(path: str) -> str:
+    """Return the directory that contains all matches of a glob. Any other path is unchanged.
+
+    >>> widen_glob("envs/{eu,us}/*.yaml"), widen_glob("envs/a.yaml")
+    ('envs', 'envs/a.yaml')
+    """
+    wildcard = re.search(r"[*?\[{]", path)
+    return posixpath.dirname(path[: wildcard.start()]) if wildcard else path
+
+
 def _get_text(value: JsonObject, *path: str) -> str:
     return str(get_field(value, *path) or "")
 

@@ -371,3 +371,10 @@ def test_an_override_file_can_add_inputs(override: str, file: str, expected: boo
     change = CommitRange((file,), FileTree(files, files.get), "main")
     application = app(git_source("plain", directory={"include": "a.yaml"}))
     assert bool(find_affected_applications([application], change)) is expected
+
+
+@pytest.mark.parametrize("links", [{"envs/a.yaml": "../common/a.yaml"}, {"envs/eu": "../common"}])
+def test_a_glob_can_match_a_symbolic_link(links: dict[str, str]) -> None:
+    application = app(git_source("charts/web", helm={"valueFiles": ["/envs/**/*.yaml"]}))
+    assert is_affected(application, "common/a.yaml", links=links)
+    assert not is_affected(application, "README.md", links=links)
