@@ -20,8 +20,8 @@ _CONSTRAINT = re.compile(r"[\s*~^<>=]")
 def is_same_repository(repository: str, url: str) -> bool:
     """Return whether `url` points to `repository` (a URL, or OWNER/NAME on any host).
 
-    The scheme, user name, port, case and a trailing `.git` are ignored, as when Argo CD matches a
-    push to its Applications: see `GetWebURLRegex` in util/webhook/webhook.go (Argo CD 3.5.13).
+    The scheme, user name, port, case, an `ssh.` or `altssh.` subdomain and a trailing `.git` are
+    ignored. Mirrors `GetWebURLRegex` in util/webhook/webhook.go (Argo CD 3.5.13).
 
     >>> is_same_repository("https://example.com/shop/web", "git@example.com:Shop/web.git")
     True
@@ -40,7 +40,7 @@ def _split_repo_url(url: str) -> tuple[str, str]:
     except InvalidRequest:
         return "", _normalize_repo_path(url)
     if isinstance(parsed, Url):
-        return parsed.host, parsed.repository
+        return parsed.host.removeprefix("ssh.").removeprefix("altssh."), parsed.repository
     return "", _normalize_repo_path(str(parsed))
 
 

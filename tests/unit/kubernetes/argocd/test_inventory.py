@@ -207,3 +207,10 @@ def test_a_long_slug_keeps_the_start_and_the_end_of_its_path() -> None:
     assert slug.startswith("clusters-eu-")
     assert "-billing-overlays-production-" in slug
     assert len(slug) <= 63
+
+
+@pytest.mark.parametrize("subdomain", ["ssh", "altssh"])
+def test_a_host_for_ssh_over_port_443_has_the_same_repositories(subdomain: str) -> None:
+    url = f"ssh://git@{subdomain}.example.com:443/shop/web.git"
+    assert is_same_repository("https://example.com/shop/web", url)
+    assert is_same_repository(url, "https://example.com/shop/web")
