@@ -140,15 +140,11 @@ def _has_path_options(override: Any) -> bool:
 
 
 def _read_manifest_generate_paths(application: ApplicationSummary) -> set[str]:
-    """Resolve an annotation such as `.; /shared` against each source in this repository.
-
-    Mirrors `GetSourceRefreshPaths` in util/app/path/path.go (Argo CD 3.5.13).
-    """
     annotation = str(application.annotations.get(GENERATE_PATHS) or "")
     return {
-        _join(source.directory, path)
-        for path in filter(None, map(str.strip, annotation.split(";")))
+        path
         for source in application.local_sources
+        for path in source.resolve_generate_paths(annotation)
     }
 
 

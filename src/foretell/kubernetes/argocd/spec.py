@@ -114,6 +114,14 @@ class ApplicationSource:
         """Return the options of each tool that has some."""
         return list(filter(None, map(self.get_options, _TOOLS)))
 
+    def resolve_generate_paths(self, annotation: str) -> list[str]:
+        """Resolve a `manifest-generate-paths` annotation, such as `.; /shared/*.yaml`.
+
+        Mirrors `GetSourceRefreshPaths` in util/app/path/path.go.
+        """
+        entries = filter(None, map(str.strip, annotation.split(";")))
+        return [normalize_path(posixpath.join(self.directory, entry)) for entry in entries]
+
     def with_fields(self, **fields: Any) -> "ApplicationSource":
         """Return a copy with these fields set."""
         return replace(self, fields={**self.fields, **fields})

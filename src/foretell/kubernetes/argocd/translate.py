@@ -8,7 +8,6 @@ The `read_*` functions ignore `objects`: they share their signature with the Flu
 `gitops/readers.py`. Go functions that are named below are in util/argo/argo.go (Argo CD 3.5.13).
 """
 
-import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -18,14 +17,13 @@ from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd import allow_lists
 from foretell.kubernetes.argocd.application import GENERATE_PATHS
 from foretell.kubernetes.argocd.clusters import has_cluster_generator
-from foretell.kubernetes.argocd.patterns import WILDCARD
 from foretell.kubernetes.argocd.source import TOOLS
 from foretell.kubernetes.argocd.spec import (
     ApplicationSource,
     ApplicationSpec,
     Destination,
     SourceType,
-    normalize_path,
+    widen_glob,
 )
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
@@ -173,16 +171,9 @@ def _list_watched_paths(application: Fields, source: ApplicationSource) -> tuple
     """Return the paths in which a change makes Argo CD render the source again.
 
     That is the whole repository (""), unless the annotation `manifest-generate-paths` lists paths.
-    A glob such as `/shared/*.yaml` is widened to its directory.
     """
     annotation = application.get_map("metadata").get_map("annotations").get_str(GENERATE_PATHS)
-    paths = []
-    for entry in filter(None, annotation.split(";")):
-        path = posixpath.join(source.directory, entry.strip())
-        if wildcard := WILDCARD.search(path):
-            path = posixpath.dirname(path[: wildcard.start()])
-        paths.append(normalize_path(path))
-    return tuple(paths) or ("",)
+    return tuple(map(widen_glob, source.resolve_generate_paths(annotation))) or ("",)
 
 
 def list_paths(deployer: RenderedObject) -> list[GitPath]:

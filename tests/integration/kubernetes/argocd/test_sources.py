@@ -265,3 +265,11 @@ def test_a_plugin_is_rendered_by_its_equivalent(tmp_path: Path) -> None:
     assert resolve_release(tmp_path, {}, source).assignments[0].text == "a=web-1.33"
     (problem,) = resolve(tmp_path, {}, source).problems
     assert "spec.source.plugin.env B" in problem.message
+
+
+@pytest.mark.parametrize(("paths", "watched"), [(" ", ("",)), ("/lib/*.go; ", ("lib",))])
+def test_blank_generate_paths_are_ignored(paths: str, watched: tuple[str, ...]) -> None:
+    annotations = {"argocd.argoproj.io/manifest-generate-paths": paths}
+    (source,) = read_spec(annotations, source={"repoURL": URL, "path": "app"}).sources
+    assert isinstance(source, ArgoSource)
+    assert source.watched_paths == watched
