@@ -88,13 +88,13 @@ class HelmOptions:
     def _list_values_files(self) -> Iterator[GitPath | EncryptedValues | Mapping[str, Any]]:
         """Yield each values file: by path if it's in git, and otherwise as parsed values.
 
-        A glob skips files that are listed by name or matched earlier (`getResolvedValueFiles`). So
-        `["*.yaml", "a.yaml"]` applies `a.yaml` once, and last. A file that is listed by name twice
-        is applied twice, whereas Argo CD 3.5.13 keeps only the first entry.
+        Each file applies once: where it's first named, or else where a glob first matches it
+        (`getResolvedValueFiles`). So `["*.yaml", "a.yaml"]` applies `a.yaml` last.
         """
         names = self.options.get_strs("valueFiles")
         entries = [locate_file(self.source, name, self.environment) for name in names]
-        seen = set(entries)
+        named = set(entries)
+        seen = set()
         for name, entry in zip(names, entries, strict=True):
             files = self._expand_glob(entry)
             if not files and not self.options.get_bool("ignoreMissingValueFiles"):
@@ -102,7 +102,7 @@ class HelmOptions:
 
             for file in files:
                 is_from_glob = file != entry
-                if is_from_glob and file in seen:
+                if file in seen or (is_from_glob and file in named):
                     continue
                 seen.add(file)
 

@@ -273,3 +273,9 @@ def test_blank_generate_paths_are_ignored(paths: str, watched: tuple[str, ...]) 
     (source,) = read_spec(annotations, source={"repoURL": URL, "path": "app"}).sources
     assert isinstance(source, ArgoSource)
     assert source.watched_paths == watched
+
+
+def test_a_repeated_values_file_keeps_its_first_position(tmp_path: Path) -> None:
+    source = read_source(helm={"valueFiles": ["a.yaml", "b.yaml", "./a.yaml"]})
+    release = resolve_release(tmp_path, {}, source)
+    assert release.values == (GitPath("app/a.yaml", URL), GitPath("app/b.yaml", URL), {})
