@@ -68,7 +68,7 @@ def read_application(deployer: RenderedObject, objects: Sequence[RenderedObject]
     sources_to_render = tuple(
         ArgoSource(
             location=_read_location(source, prefix),
-            options=_read_options(spec, source),
+            options=_read_options(source),
             prefix=prefix,
             application=deployer.name,
             application_namespace=deployer.namespace,
@@ -146,17 +146,15 @@ def _read_refs(sources: Mapping[str, ApplicationSource]) -> dict[str, GitPath | 
     return refs
 
 
-def _read_options(spec: ApplicationSpec, source: ApplicationSource) -> dict[str, Any]:
+def _read_options(source: ApplicationSource) -> dict[str, Any]:
     """Return the fields `helm`, `kustomize`, `directory` and `plugin` that select a tool.
 
     Argo CD removes empty options such as `helm: {}`, but not `plugin: {}` (`NormalizeSource`).
-    Foretell does that only for `spec.source`, whereas Argo CD 3.5.13 also does for `spec.sources`.
     """
     options = {}
     for tool in TOOLS:
         value = source.fields.get(tool)
-        keeps_empty = spec.has_multiple_sources or tool == "plugin"
-        if value is not None and (keeps_empty or _has_content(value)):
+        if value is not None and (tool == "plugin" or _has_content(value)):
             options[tool] = value
     return options
 

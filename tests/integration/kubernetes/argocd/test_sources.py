@@ -79,7 +79,8 @@ def set_parameter(value: str, **fields: Any) -> dict[str, Any]:
         (CHART | OVERLAY, read_source(helm={"skipTests": True}), [Release]),
         (CHART, read_source(directory={"jsonnet": {}}), [Release]),
         (CHART, read_source(directory={"recurse": True}), []),
-        (CHART, read_source({"repoURL": URL, "ref": "a"}, directory={}), []),
+        (CHART, read_source({"repoURL": URL, "ref": "a"}, directory={}), [Release]),
+        (CHART, read_source({"repoURL": URL, "ref": "a"}, directory={"recurse": False}), [Release]),
         ({"app/a.jsonnet": "", "app/b.libsonnet": ""}, read_source(), [JsonnetSource]),
     ],
 )
