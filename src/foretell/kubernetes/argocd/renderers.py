@@ -11,11 +11,8 @@ from foretell.kubernetes.argocd.application_set import (
     generate_applications,
     record_generator_inputs,
 )
-from foretell.kubernetes.argocd.source import (
-    list_named_paths,
-    resolve_source,
-    resolve_without_documents,
-)
+from foretell.kubernetes.argocd.named_paths import list_named_paths
+from foretell.kubernetes.argocd.source import resolve_source, resolve_without_documents
 from foretell.kubernetes.argocd.step_runner import record_step, run_step
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.inspection import SourceInspector

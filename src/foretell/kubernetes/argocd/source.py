@@ -12,14 +12,14 @@ automatic discovery of plug-ins. This module runs in the sandbox: see `steps.py`
 
 import posixpath
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from typing import Literal
 
-from foretell.errors import AgentRejected, ForetellError, NotRenderable
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd.allow_lists import SOURCE, describe_undeclared
 from foretell.kubernetes.argocd.directory import read_directory
 from foretell.kubernetes.argocd.environment import UNKNOWN_REVISION, BuildEnvironment
-from foretell.kubernetes.argocd.helm_options import HelmOptions, locate_file
+from foretell.kubernetes.argocd.helm_options import HelmOptions
 from foretell.kubernetes.argocd.kustomize_options import read_kustomize_source
 from foretell.kubernetes.argocd.overrides import apply_overrides
 from foretell.kubernetes.argocd.plugins import (
@@ -36,9 +36,9 @@ from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource, GitPath, RemoteChart, SourceSpec
 from foretell.reasons import Reason
-from foretell.text.nested import find_strings, get_field, get_maps
 
-TOOLS = ("kustomize", "helm", "directory", "plugin")
+_Tool = Literal["kustomize", "helm", "directory", "plugin", "jsonnet"]
+TOOLS: tuple[_Tool, ...] = ("kustomize", "helm", "directory", "plugin")
 _UNKNOWN_REVISION_PROBLEM = RenderProblem(
     "it uses $ARGOCD_APP_REVISION, which is known only after the merge. The diff has "
     f"`{UNKNOWN_REVISION}` in its place",
@@ -83,7 +83,7 @@ def resolve_source(context: StepContext, source: ArgoSource) -> ResolvedSource:
         resolved = resolver.resolve_tool(tool, options.get_map(tool))
 
     if isinstance(files, _GitDirectory):
-        problems += files.reader.problems
+        problems += files.reader.problems  # collected while the resolver read files
     problems += resolved.problems
     uses_planned_commit = environment.uses_unknown_revision
     if uses_planned_commit:
@@ -143,8 +143,9 @@ def _apply_override_files(
     """Return the overridden options, and a problem for each unknown field in an override file."""
     names = (
         ".argocd-source.yaml",
+        # Argo CD reads only one of these two: the first if the Application is in Argo CD's own
+        # namespace, or else the second. That namespace is unknown here, so both apply.
         f".argocd-source-{source.application}.yaml",
-        # Outside of Argo CD's own namespace, an Application is called NAMESPACE_NAME.
         f".argocd-source-{source.application_namespace}_{source.application}.yaml",
     )
 
@@ -160,7 +161,7 @@ def _apply_override_files(
     return Fields(options, source.prefix), problems
 
 
-def _choose_tool(options: Fields, files: _SourceFiles) -> str:
+def _choose_tool(options: Fields, files: _SourceFiles) -> _Tool:
     declared = [tool for tool in TOOLS if tool in options]
     if len(declared) > 1:
         raise AgentRejected(
@@ -190,28 +191,25 @@ class _ToolResolver:
         equivalent = find_equivalent(self.source, plugin)
         add_plugin_variables(self.environment, self.source, plugin)
 
-        tool = "jsonnet" if "jsonnet" in equivalent else _choose_tool(equivalent, self.files)
+        tool: _Tool = "jsonnet" if "jsonnet" in equivalent else _choose_tool(equivalent, self.files)
         resolved = self.resolve_tool(tool, equivalent.get_map(tool))
         # The environment has now recorded which variables the tool's options use.
         return replace(resolved, problems=tuple(check_plugin_inputs(plugin, self.environment)))
 
-    def resolve_tool(self, tool: str, options: Fields) -> ResolvedSource:
-        if isinstance(self.files, _PackedChart):
-            if tool != "helm":
-                raise NotRenderable(
-                    f"{options.prefix.rstrip('.')} isn't supported for a packed chart"
-                )
-            helm = HelmOptions(
-                self.context,
-                self.source,
-                options,
-                self.environment,
-                packed_files=self.files.contents,
-            )
-            return ResolvedSource((helm.read_release(self.files.location),))
+    def resolve_tool(self, tool: _Tool, options: Fields) -> ResolvedSource:
+        if isinstance(self.files, _GitDirectory):
+            return self._resolve_in_git(self.files, tool, options)
 
-        reader = self.files.reader
-        location = replace(self.files.location, path=posixpath.normpath(self.files.location.path))
+        if tool != "helm":
+            raise NotRenderable(f"{options.prefix.rstrip('.')} isn't supported for a packed chart")
+        helm = HelmOptions(
+            self.context, self.source, options, self.environment, packed_files=self.files.contents
+        )
+        return ResolvedSource((helm.read_release(self.files.location),))
+
+    def _resolve_in_git(self, files: _GitDirectory, tool: _Tool, options: Fields) -> ResolvedSource:
+        reader = files.reader
+        location = replace(files.location, path=posixpath.normpath(files.location.path))
         match tool:
             case "helm":
                 helm = HelmOptions(self.context, self.source, options, self.environment)
@@ -223,29 +221,6 @@ class _ToolResolver:
                 name = self.environment.substitute(options.get_str("path"))
                 file = replace(location, path=posixpath.join(location.path, name))
                 return ResolvedSource((JsonnetSource(file, is_standalone=True),))
-            case _:
+            case _:  # "directory": plain manifests and Jsonnet files
                 documents, jsonnet = read_directory(reader, location, options, self.environment)
                 return ResolvedSource(tuple(jsonnet), tuple(documents))
-
-
-def list_named_paths(source: ArgoSource) -> list[GitPath]:
-    """Return the git paths in a source's fields, without reading files. Skips invalid options."""
-    options = source.options
-    location = source.location
-    paths = []
-    if isinstance(location, GitPath):
-        paths.append(location)
-        for name in find_strings(get_field(options, "kustomize", "components")):
-            paths.append(replace(location, path=f"{location.path}/{name}"))
-        for name in find_strings(get_field(options, "directory", "jsonnet", "libs")):
-            paths.append(replace(location, path=name.lstrip("/")))
-
-    # The commit is unknown, so `$ARGOCD_APP_REVISION.yaml` becomes the glob `*.yaml`.
-    environment = BuildEnvironment.for_source(source, revision="*")
-    parameters = [entry.get("path") for entry in get_maps(options, "helm", "fileParameters")]
-    for name in find_strings([get_field(options, "helm", "valueFiles"), parameters]):
-        with suppress(ForetellError):
-            file = locate_file(source, name, environment)
-            if isinstance(file, GitPath):
-                paths.append(file)
-    return paths

@@ -9,8 +9,7 @@ The `read_*` functions ignore `objects`: they share their signature with the Flu
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
@@ -36,10 +35,8 @@ from foretell.kubernetes.sources.specs import (
     RemoteChart,
 )
 from foretell.reasons import Reason
-from foretell.text.nested import find_maps, find_strings, get_field, get_maps
 
 _REF = re.compile(r"[\w-]+", re.ASCII)
-_REF_OR_ROOT = re.compile(r"\$[\w-]+/|/")
 
 
 def read_application_set(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
@@ -100,7 +97,10 @@ def _read_sources(spec: ApplicationSpec, fields: Fields) -> dict[str, Applicatio
 
 
 def _read_destination(spec: ApplicationSpec, fields: Fields) -> Destination:
-    name, server, _ = map(fields.get_map("destination").get_str, Destination._fields)
+    destination = fields.get_map("destination")
+    name = destination.get_str("name")
+    server = destination.get_str("server")
+    destination.get_str("namespace")  # rejects other types
     if name and server:
         raise AgentRejected("spec.destination can't have both name and server: remove one")
     return spec.destination
@@ -151,7 +151,7 @@ def _read_options(source: ApplicationSource) -> dict[str, Any]:
 
     Argo CD removes empty options such as `helm: {}`, but not `plugin: {}` (`NormalizeSource`).
     """
-    options = {}
+    options: dict[str, Any] = {}
     for tool in TOOLS:
         value = source.fields.get(tool)
         if value is not None and (tool == "plugin" or _has_content(value)):
@@ -160,6 +160,10 @@ def _read_options(source: ApplicationSource) -> dict[str, Any]:
 
 
 def _has_content(options: Any) -> bool:
+    """Return whether any option is set. `valuesObject` is raw JSON, so even `{}` counts.
+
+    Approximates the options' `IsZero` methods in pkg/apis/application/v1alpha1/types.go.
+    """
     if not isinstance(options, dict):
         return bool(options)
     return "valuesObject" in options or any(map(_has_content, options.values()))
@@ -172,38 +176,3 @@ def _list_watched_paths(application: Fields, source: ApplicationSource) -> tuple
     """
     annotation = application.get_map("metadata").get_map("annotations").get_str(GENERATE_PATHS)
     return tuple(map(widen_glob, source.resolve_generate_paths(annotation))) or ("",)
-
-
-def list_paths(deployer: RenderedObject) -> list[GitPath]:
-    """Estimate the paths that an Application or ApplicationSet reads, even if it's invalid.
-
-    Every map with a `repoURL` counts as a source, including git generators. The paths may contain
-    templates and wildcards.
-    """
-    sources = [fields for fields in find_maps(deployer.value.get("spec")) if "repoURL" in fields]
-    paths = [path for source in sources for path in _list_source_paths(source)]
-    if any("directories" in source for source in sources):
-        # A path such as `{{path}}` stands for the generator's directories, not for any path.
-        return [location for location in paths if not location.path.startswith("{{")]
-    return paths
-
-
-def _list_source_paths(source: dict[str, Any]) -> Iterator[GitPath]:
-    revision = source.get("targetRevision") or source.get("revision") or ""
-    directory = GitPath(str(source.get("path", "")), str(source["repoURL"]), str(revision))
-    generator_rules = (*get_maps(source, "directories"), *get_maps(source, "files"))
-    for path in find_strings([fields.get("path") for fields in (source, *generator_rules)]):
-        yield replace(directory, path=path)
-
-    option_paths = [
-        get_field(source, "helm", "valueFiles"),
-        [entry.get("path") for entry in get_maps(source, "helm", "fileParameters")],
-        get_field(source, "kustomize", "components"),
-        [f"/{name}" for name in find_strings(get_field(source, "directory", "jsonnet", "libs"))],
-    ]
-    for name in find_strings(option_paths):
-        # Assume that `$values/prod.yaml` and `/prod.yaml` are in the planned repository.
-        if prefix := _REF_OR_ROOT.match(name):
-            yield GitPath(name[prefix.end() :])
-        elif "path" in source:
-            yield replace(directory, path=f"{directory.path}/{name}")

@@ -2,8 +2,7 @@
 
 from collections.abc import Sequence
 
-from foretell.kubernetes.argocd.source import list_named_paths
-from foretell.kubernetes.argocd.translate import list_paths
+from foretell.kubernetes.argocd.named_paths import estimate_paths, list_named_paths
 from foretell.kubernetes.flux.references import FluxReference, list_references
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.sources.specs import ArgoSource, DeploySpec, GitPath, Release
@@ -15,7 +14,7 @@ def list_git_paths(source: ObjectSource) -> Sequence[GitPath]:
     The paths of an ApplicationSet may contain templates, as in `apps/{{ .name }}`.
     """
     if source.deployer and source.deployer.kind == "ApplicationSet":
-        return list_paths(source.deployer)
+        return estimate_paths(source.deployer)
     if not isinstance(source.spec, DeploySpec):
         return []
 

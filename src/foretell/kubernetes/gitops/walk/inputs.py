@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from foretell.kubernetes.argocd import translate as argo
+from foretell.kubernetes.argocd import named_paths as argo
 from foretell.kubernetes.flux import references as flux
 from foretell.kubernetes.gitops.pairs import Render
 from foretell.kubernetes.gitops.walk.selection import SourceEntry
@@ -94,7 +94,7 @@ async def _estimate_from_paths(
     """Return all files that may be read through the paths in a deployer's manifest."""
     inspector = SourceInspector(finder, side.context)
     if deployer.group == "argoproj.io":
-        paths = await finder.compute(deployer.text, argo.list_paths, deployer)
+        paths = await finder.compute(deployer.text, argo.estimate_paths, deployer)
         return await inspector.find_possible_inputs(paths)
 
     # The groups are `source.toolkit.fluxcd.io` and `source.extensions.fluxcd.io`.
