@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.argocd import go_templates
+from foretell.kubernetes.argocd.go_template_rewriter import MissingKey
 from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
 from foretell.model.inventory import CLUSTER_LABEL
@@ -56,7 +57,7 @@ MISSING_KEYS = {
 def render(request: Any, real_tool: Callable[[str], Path], tmp_path: Path) -> Any:
     helm = HelmClient(HelmBinary(real_tool(request.param), ""), tmp_path)
 
-    async def run(templates: Any, missing_key: str) -> Any:
+    async def run(templates: Any, missing_key: MissingKey) -> Any:
         job = GoTemplateJob(tuple(templates), json.dumps(PARAMETERS), missing_key)
         values = json.dumps(go_templates.make_chart_values([job])).encode()
         chart = str(go_templates.GO_TEMPLATE_CHART)

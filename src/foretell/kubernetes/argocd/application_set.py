@@ -51,23 +51,10 @@ def generate_applications(context: StepContext, source: ApplicationSet) -> Rende
     inputs, problems = _run_generators(templates, source)
     applications = map_together(lambda entry: _make_application(templates, entry), inputs)
 
-    names = [Fields(manifest).get_map("metadata").get_str("name") for manifest in applications]
-    problems += (
-        RenderProblem(
-            f"it generates several Applications named {name}. Only the first one is deployed",
-            Reason.SEVERAL_DEFINITIONS,
-            is_error=True,
-            lacks_objects=False,
-        )
-        for name, count in Counter(names).items()
-        if count > 1
-    )
+    applications, duplicate_problems = _drop_duplicate_names(applications)
+    problems += duplicate_problems
     problems += _list_cluster_problems(source)
-
-    # Fill the dict backward, so that the first Application with a name overwrites later ones.
-    # Argo CD 3.5.13 is stricter: it skips all Applications that share a name.
-    by_name = dict(zip(reversed(names), reversed(applications), strict=True))
-    documents = tuple(YamlDocument(dump(manifest)) for manifest in reversed(by_name.values()))
+    documents = tuple(YamlDocument(dump(manifest)) for manifest in applications)
     return RenderResult(documents, problems=tuple(problems))
 
 
@@ -111,6 +98,30 @@ def _needs_cluster_metadata(generator: Fields, spec: Fields) -> bool:
     return uses_metadata and has_cluster_generator(Fields({"generators": [generator.value]}))
 
 
+def _drop_duplicate_names(
+    applications: list[dict[str, Any]],
+) -> tuple[list[dict[str, Any]], list[RenderProblem]]:
+    """Keep the first Application with each name, and return an error for each repeated name.
+
+    This is a known difference: Argo CD 3.5.13 skips all Applications that share a name.
+    """
+    names = [Fields(manifest).get_map("metadata").get_str("name") for manifest in applications]
+    problems = [
+        RenderProblem(
+            f"it generates several Applications named {name}. Only the first one is deployed",
+            Reason.SEVERAL_DEFINITIONS,
+            is_error=True,
+            lacks_objects=False,
+        )
+        for name, count in Counter(names).items()
+        if count > 1
+    ]
+    by_name: dict[str, dict[str, Any]] = {}
+    for name, manifest in zip(names, applications, strict=True):
+        by_name[name] = by_name.pop(name, manifest)  # the first manifest, at the last position
+    return list(by_name.values()), problems
+
+
 def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
     if source.clusters is None and source.uses_clusters:
         yield RenderProblem(
@@ -152,6 +163,7 @@ def _make_application(templates: SetTemplates, entry: _ApplicationInput) -> dict
 
     template = rendered.get_map("template")
     metadata = template.get_map("metadata").pick("name", "labels", "annotations", "finalizers")
+    # `RenderTemplateParams` adds this finalizer too, but only if there are any parameters.
     if not templates.spec.get_map("syncPolicy").get_bool("preserveResourcesOnDeletion"):
         metadata.setdefault("finalizers", [RESOURCES_FINALIZER])
     application = Fields({"metadata": metadata, "spec": template.get_map("spec").value})

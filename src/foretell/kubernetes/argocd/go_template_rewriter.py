@@ -16,10 +16,13 @@ Mirrors `init` and `Replace` in applicationset/utils/utils.go (Argo CD 3.5.13).
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.text.nested import get_map
+
+MissingKey = Literal["default", "invalid", "zero", "error"]
+"""The values of Go's `missingkey` option. "invalid" is the same as "default"."""
 
 _COMMENT = re.compile(r"(?s)\{\{(?:-\s)?/\*.*?\*/(?:\s-)?\}\}")
 _ACTION_START = re.compile(r"\{\{(?:-\s)?")
@@ -40,8 +43,17 @@ _FIELD_ACCESS = re.compile(r"(?P<base>\$\w*+|[^\W\d]\w*+)?(?P<fields>(?>\.[^\W\d
 _KEYWORDS = frozenset({"if", "else", "range", "with", "template"})
 _MAX_DECLARATION_TOKENS = len(("$key", ",", "$value", ":="))
 _HELM_ONLY_FUNCTION = re.compile(
-    r"include|tpl|required|lookup|getHostByName|(?:to|from|mustTo)Toml|fromJsonArray|toYamlPretty"
-    r"|mustTo(?:Yaml|Duration)|duration(?!Round$)[A-Z]\w*+"
+    r"""
+    # From `funcMap` in pkg/engine/funcs.go (Helm 4.2.0):
+    include | tpl | required | lookup
+    | toToml | fromToml | mustToToml
+    | fromJsonArray | toYamlPretty | mustToYaml
+    # Argo CD removes this one from Sprig:
+    | getHostByName
+    # Argo CD has no duration helpers other than Sprig's `duration` and `durationRound`:
+    | mustToDuration | duration(?!Round$)[A-Z]\w*+
+    """,
+    re.VERBOSE,
 )
 _REPLACED_FUNCTIONS = {
     "normalize": 'include "argo.normalize"',
@@ -58,7 +70,7 @@ In Helm it would be nil. Sprig's `get` returns "" too, so it replaces the lookup
 """
 
 
-def rewrite_template(text: str, missing_key: str) -> str:
+def rewrite_template(text: str, missing_key: MissingKey) -> str:
     """Return the equivalent template for Helm. Raises AgentRejected if it's invalid.
 
     >>> rewrite_template("web-{{normalize .values.env}}", missing_key="zero")
@@ -150,7 +162,7 @@ def _parse_operand(token: str) -> _Operand:
 class _ActionRewriter:
     """A recursive descent parser for one action. Each `_read_*` method consumes tokens."""
 
-    def __init__(self, tokens: Sequence[str], missing_key: str) -> None:
+    def __init__(self, tokens: Sequence[str], missing_key: MissingKey) -> None:
         self._pending = list(reversed(tokens))  # a stack, with the next token on top
         self._missing_key = missing_key
 
@@ -222,7 +234,12 @@ class _ActionRewriter:
         return _Operand(f"({pipeline})", fields)
 
     def _rewrite_access(self, operand: _Operand) -> str:
-        """Return an expression for the operand that treats a missing key as Argo CD does."""
+        """Return an expression for the operand that treats a missing key as Argo CD does.
+
+        error:    .a.b       ->  (and (include "argo.require" (list . "a" "b")) .a.b)
+        zero:     .values.b  ->  (get .values "b"), but .a.b is unchanged
+        default:  .a.b       ->  ((.a).b)
+        """
         if not operand.fields:
             return operand.base
 
@@ -235,6 +252,6 @@ class _ActionRewriter:
             parent, _, key = str(operand).rpartition(".")
             return f'(get {parent} "{key}")' if parent.endswith(_STRING_MAPS) else str(operand)
 
-        # If `a` is missing, Helm fails on `.a.b`, but `((.a).b)` gives Go's default, "no value".
+        # Without parentheses, Helm fails if a parent is missing. Go's default is "no value".
         expression = "(" * len(operand.fields) + operand.base
         return expression + "".join(f".{name})" for name in operand.fields)

@@ -14,15 +14,15 @@ from base64 import b64decode
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import cast, get_args
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.argocd.go_template_rewriter import rewrite_template
+from foretell.kubernetes.argocd.go_template_rewriter import MissingKey, rewrite_template
 from foretell.kubernetes.sources.fields import Fields
 
 GO_TEMPLATE_CHART = Path(__file__).with_name("go_template")
 _ERROR_PREFIX = re.compile(r"(?:>|:\d{1,9}\)?):\s")
 """The end of a position in helm's error, such as `at <.name>: ` or `(run.yaml:1:10): `."""
-_MISSING_KEY_MODES = ("default", "invalid", "zero", "error")
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,24 +31,23 @@ class GoTemplateJob:
 
     Attributes:
         parameters: A JSON object. It's text because a job must be hashable.
-        missing_key: Go's `missingkey` option, from `read_missing_key_option`.
     """
 
     templates: tuple[str, ...] = field(repr=False)
     parameters: str = field(repr=False)
-    missing_key: str
+    missing_key: MissingKey
 
 
-def read_missing_key_option(options: Sequence[str]) -> str:
+def read_missing_key_option(options: Sequence[str]) -> MissingKey:
     """Return the last value of `missingkey`, the only option that text/template has."""
     mode = "default"
     for option in options:
         name, _, mode = option.partition("=")
-        if name != "missingkey" or mode not in _MISSING_KEY_MODES:
+        if name != "missingkey" or mode not in get_args(MissingKey):
             raise AgentRejected(
                 "spec.goTemplateOptions: expected missingkey=default, zero or error"
             )
-    return mode
+    return cast(MissingKey, mode)
 
 
 def make_chart_values(jobs: Sequence[GoTemplateJob]) -> dict[str, str]:

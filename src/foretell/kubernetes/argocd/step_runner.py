@@ -34,6 +34,8 @@ from foretell.system.reads import Reads
 
 SourceT = TypeVar("SourceT", bound=ArgoSource | ApplicationSet)
 ResultT = TypeVar("ResultT")
+_MAX_ATTEMPTS = MAX_REMOTES
+"""A step may discover only one remote per attempt, so both limits are reported as remotes."""
 _NOT_FETCHED = RenderProblem("")
 """Makes a step fail in `record_step`, which discards the message."""
 
@@ -67,7 +69,7 @@ async def record_step(
         # Every attempt starts over, so only the inputs of the last one matter.
         nonlocal inputs
         inputs, outcome = await inspector.record(try_step, step, source, answers)
-        return outcome
+        return outcome  # None if the step failed, which ends `_repeat`
 
     result: ResultT | None = None
     with suppress(AgentRejected):
@@ -91,7 +93,7 @@ async def _repeat(
         answers.append((first_request, await _fetch(context, location, may_fetch=may_fetch)))
 
     remote_count = 0
-    for _ in range(MAX_REMOTES):
+    for _ in range(_MAX_ATTEMPTS):
         outcome = await attempt(tuple(answers))
         if not isinstance(outcome, OpenRequests):
             return outcome
@@ -111,7 +113,7 @@ async def _repeat(
             answers += zip(jobs, await _render_templates(context, jobs), strict=True)
 
     raise NotRenderable(
-        f"it has more than {MAX_REMOTES} remote repositories and files", Reason.LIMIT
+        f"it has more than {_MAX_ATTEMPTS} remote repositories and files", Reason.LIMIT
     )
 
 
@@ -146,6 +148,7 @@ async def _render_templates(
     except RendererError as error:
         raise RendererError(go_templates.describe_template_error(error.message)) from None
 
+    # `second_render` is the output of running helm again on the same input, if there is one.
     if rendered.second_render not in (None, rendered.text):
         raise NotRenderable("its template uses the time or a random value", Reason.RANDOM)
     return await context.tools.isolation.run(go_templates.read_chart_output, rendered.text)
