@@ -90,7 +90,8 @@ def _remove_excluded(
     """Remove the files that `directory.include` and `directory.exclude` leave out.
 
     Removes nothing if the Application could read an excluded file in another way, such as through
-    a second source, a symbolic link or a Jsonnet import.
+    a second source, a symbolic link or a Jsonnet import. An override file that sets `directory`
+    needs no check here, because it makes the input paths unknown.
     """
     source, *other_sources = application.spec.sources
     options = source.get_options(SourceType.DIRECTORY)
@@ -138,6 +139,7 @@ def _affects_path(file: str, path: str) -> bool:
 
 def _matches_pattern(file: str, pattern: str) -> bool:
     """Return whether `file` may match a glob in `valueFiles` or `manifest-generate-paths`."""
+    # Braces alone don't make a glob (`isGlobPath` in Argo CD 3.5.13).
     if not any(character in pattern for character in "*?["):
         return False
 

@@ -3,7 +3,8 @@
 Each `AllowList` describes one map. Its strings are field names, separated by spaces:
 
 - The first argument lists the fields that Foretell handles.
-- `irrelevant` fields can't change the deployed objects.
+- `irrelevant` fields are ignored. Most can't change the deployed objects, but a tool's `version`
+  and `managedNamespaceMetadata` can.
 - `unsupported` fields make the plan's result Unknown if they are set.
 - Any other keyword is a field that contains a map or a list of maps.
 

@@ -118,8 +118,7 @@ def read_application(
 ) -> ApplicationSummary:
     """Return the Application. Its sources in `repository` are local.
 
-    `source_types` is `status.sourceTypes`, or `status.sourceType` for a single source. Values of
-    an unexpected type count as absent.
+    `source_types` is `status.sourceTypes`, or `status.sourceType` for a single source.
     """
     annotations = _to_string_map(metadata.get("annotations"))
     return ApplicationSummary(

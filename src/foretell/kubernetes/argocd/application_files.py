@@ -8,7 +8,8 @@ dependencies, kustomizations and symbolic links:
     file://../lib in its Chart.yaml    -> charts/lib
 
 An extra path only costs a render, but a missing path hides a change. So if a source may read files
-that can't be listed, the result is `UnknownPaths`.
+that can't be listed, the result is `UnknownPaths`. One known exception: paths inside the
+configuration file of a Kustomize transformer or generator are missed.
 """
 
 import posixpath
@@ -33,6 +34,7 @@ from foretell.text.yaml import load_documents
 
 _CHART_FILES = ("Chart.yaml", "requirements.yaml")
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+"""From `RecognizedKustomizationFileNames` in api/konfig/general.go (Kustomize 5.8.1)."""
 _PATH_OPTIONS = ("valuefiles", "fileparameters", "components", "directory", "plugin")
 """The options that select files. They are lowercase because override files ignore case."""
 _MAX_PATHS = 10_000

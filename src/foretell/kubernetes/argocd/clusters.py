@@ -43,6 +43,7 @@ def read_clusters(secrets: Sequence[RenderedObject]) -> list[ArgoCluster]:
 
 
 def _read_cluster(manifest: RenderedObject) -> ArgoCluster:
+    """Read a cluster Secret. Compare `SecretToCluster` in util/db/cluster.go (Argo CD 3.5.13)."""
     secret = manifest.fields
     unreadable = ArgoCluster(
         manifest.title, server="", namespace=manifest.namespace, host=manifest.cluster

@@ -90,6 +90,7 @@ def _has_manifests(content: bytes, file: str) -> bool:
 
     Argo CD silently skips other YAML, such as Helm values. But an invalid document is an error if
     the file looks like a manifest, or starts with a valid object (`getObjsFromYAMLOrJSON`).
+    Unlike this function, Argo CD also tolerates JSON that decodes as an OCI manifest.
     """
     looks_like_manifest = file.endswith(".json") or all(key in content for key in _MANIFEST_KEYS)
     try:

@@ -1,7 +1,8 @@
 """Substitute variables such as `$ARGOCD_APP_NAME` in the options of an Application's source.
 
 Mirrors `newEnv` in reposerver/repository/repository.go, and `Envsubst` in
-pkg/apis/application/v1alpha1/types.go (Argo CD 3.5.13).
+pkg/apis/application/v1alpha1/types.go (Argo CD 3.5.13). One difference: outside Argo CD's own
+namespace, which is unknown here, the real `$ARGOCD_APP_NAME` is NAMESPACE_NAME.
 """
 
 import re

@@ -125,6 +125,7 @@ class GeneratorRunner:
 
         An entry of `values` may use the second generator's own parameters, which don't exist yet.
         It then stays a template (`RenderGeneratorParams` in applicationset/utils/utils.go).
+        Foretell looks for such parameters in all branches, and Argo CD only in those that run.
         """
         render_value = partial(self.templates.render_if_defined, parameters=parameters)
         rendered = generator.pick("selector")

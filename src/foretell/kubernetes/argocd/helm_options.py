@@ -173,6 +173,7 @@ def locate_file(source: ArgoSource, name: str, environment: BuildEnvironment) ->
 
 
 def _check_ref(ref: str, origin: GitPath | RemoteChart, chart: GitPath | RemoteChart) -> None:
+    """Reject a `$ref` as `resolveReferencedSources` and `runManifestGenAsync` do."""
     if isinstance(origin, RemoteChart):
         raise AgentRejected(f"{ref} is a chart, and Helm charts aren't supported for `ref` sources")
 
@@ -192,6 +193,9 @@ def _make_assignment(entry: Fields, value: str, *, force_string: bool) -> Assign
 
 
 def _sort_matches(paths: Iterable[str], pattern: str) -> list[str]:
-    """Return the matching paths, with a directory's files before those of its subdirectories."""
+    """Return the matching paths, with a directory's files before those of its subdirectories.
+
+    Argo CD gets its order from `doublestar.FilepathGlob`, in `getResolvedValueFiles`.
+    """
     matches = (path for path in paths if matches_path(path, pattern))
     return sorted(matches, key=lambda path: (path.split("/")[:-1], path))

@@ -46,7 +46,7 @@ def build_inventory(
 ) -> dict[str, Any]:
     """Return the inventory of `applications`, which are all in `repository`, as one document.
 
-    Each AppProject becomes an environment. The Argo CD token comes from an environment variable.
+    The Argo CD token comes from an environment variable.
 
     A deployment lists the paths that it's rendered from in its metadata, under `github/reads`.
     Without `tree`, that list lacks chart dependencies and Kustomize bases.

@@ -46,7 +46,7 @@ class SetTemplates:
         return self.spec.get_bool("goTemplate")
 
     def render(self, value: Any, parameters: Parameters) -> Any:
-        """Return a copy with the templates in all keys and strings rendered."""
+        """Render the templates in all keys and strings. May return `value` itself if unchanged."""
         # Collect all templates first, so that one helm run can evaluate them.
         texts: list[str] = []
         map_strings(value, texts.append, keys=True)

@@ -209,7 +209,7 @@ class ApplicationSpec:
 
     @property
     def dry_source(self) -> ApplicationSource | None:
-        """Return the source hydrator's source, which has the unrendered files (`GetDrySource`)."""
+        """Return the source with the unrendered files (`SourceHydrator.GetDrySource`)."""
         fields = get_map(self.fields, "sourceHydrator", "drySource")
         return ApplicationSource(fields) if self.is_hydrated else None
 
