@@ -10,7 +10,7 @@ from typing import Any
 
 import re2
 
-_MAX_PATTERN_BYTES = 1024**2
+_RE2_MEMORY_BYTES = 1024**2
 _GLOB_ESCAPE = re.compile(r"\\(?:([*?[])|(.))")
 
 
@@ -35,7 +35,7 @@ def _compile(pattern: str, *, captures: bool) -> Any:
     options = re2.Options()
     options.log_errors = False
     options.never_capture = not captures
-    options.max_mem = _MAX_PATTERN_BYTES
+    options.max_mem = _RE2_MEMORY_BYTES
     try:
         return re2.compile(pattern, options)
     except re2.error as error:

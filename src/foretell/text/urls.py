@@ -157,10 +157,13 @@ def _parse_with_scheme(scheme: str, remainder: str) -> UrlOrPath:
 def _parse_scp_syntax(text: str) -> Url:
     """Parse `user@host:path`. Reject a Windows path such as `C:/charts`."""
     user, at, server = text.partition("/")[0].rpartition("@")
+    if ":" in user:  # otherwise, the colon that the caller found is in `server`
+        raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
+
     colon = server.find("]:") + 1 if "]:" in server else server.find(":")  # IPv6 has brackets
     host = server[:colon]
     path = text.removeprefix(f"{user}{at}{host}:")
-    if len(host) < 2 or not path or ":" in user:
+    if len(host) < 2 or not path:
         raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
     return _make_url("ssh", f"{user}{at}{host}", path)
 
