@@ -158,14 +158,11 @@ def _prune(live: Any, templates: list[Any], *, drop_injected: bool) -> Any:
 
 
 def _is_fully_applied_map(key: str, templates: list[Any]) -> bool:
-    """Return whether the map at `key` is atomic, like a selector, and has no server defaults."""
-    if _APPLIED_AS_WHOLE not in templates:
-        return False
-    if key.lower().endswith("selector"):
-        return True
-    # A reference is atomic but gets defaults, such as `fieldRef.apiVersion`. A map that was applied
-    # empty, such as `strategy: {}`, only looks atomic in `managedFields`.
-    return not key.endswith("Ref") and {} not in templates
+    """Return whether the map at `key` is an atomic selector, whose keys were all applied.
+
+    Other maps may have server defaults: `strategy: {}` looks atomic in `managedFields` too.
+    """
+    return _APPLIED_AS_WHOLE in templates and key.lower().endswith("selector")
 
 
 def _prune_list(live: list[Any], templates: list[Any], *, drop_injected: bool) -> list[Any]:

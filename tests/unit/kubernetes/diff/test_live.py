@@ -110,11 +110,12 @@ def test_removed_key_of_a_config_map_is_a_change() -> None:
 @pytest.mark.parametrize(
     ("key", "live", "desired", "has_changes"),
     [
-        ("sel", {"a": "1", "b": "2"}, {"a": "1"}, True),
+        ("nodeSelector", {"a": "1", "b": "2"}, {"a": "1"}, True),
         ("podSelector", {"matchLabels": {"a": "1", "b": "2"}}, {"matchLabels": {"a": "1"}}, True),
         ("podSelector", {"matchLabels": {"a": "1"}}, {}, True),
         ("fieldRef", {"apiVersion": "v1", "fieldPath": "a"}, {"fieldPath": "a"}, False),
         ("strategy", {"type": "RollingUpdate"}, {}, False),
+        ("strategy", {"type": "A", "rollingUpdate": {"maxSurge": 1}}, {"type": "A"}, False),
     ],
 )
 def test_removed_key_of_an_atomic_map_is_a_change_but_a_default_is_not(
