@@ -75,14 +75,19 @@ def _read_ignore_rule(rule: Spec) -> IgnoredFields:
 def read_resource_set_rules(
     deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
-    """Return the rules of a ResourceSet. Mirrors `IsDisabled` in api/v1/resourceset_types.go."""
+    """Return the rules of a ResourceSet.
+
+    Mirrors `IsDisabled` and `IsForceEnabled` in api/v1/resourceset_types.go (Flux Operator 0.59.0).
+    """
     annotations = get_map(deployer.value, "metadata", "annotations")
     is_disabled = (
         str(annotations.get(f"{DeployTool.FLUX_OPERATOR}/reconcile")).lower() == "disabled"
     )
+    is_forced = str(annotations.get(f"{DeployTool.FLUX_OPERATOR}/force")).lower() == "enabled"
+    force = "its ResourceSet has force: enabled" if is_forced else ""
     suspension = "its ResourceSet is suspended" if is_disabled else ""
     deployer_rules = DeployerRules(
-        DeployTool.FLUX_OPERATOR, suspension=suspension, no_cascade=suspension
+        DeployTool.FLUX_OPERATOR, suspension=suspension, no_cascade=suspension, force=force
     )
     return ReleaseObjects(deployer_rules, deployer=deployer.title)
 

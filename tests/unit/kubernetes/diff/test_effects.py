@@ -541,3 +541,12 @@ def test_a_misspelled_value_does_not_wait_for_a_new_chart_version() -> None:
     result = plan([(old, [settings("fast")])], [(new, [settings("default")])])
 
     assert describe(result, "settings") == "updated"
+
+
+def test_a_resource_set_forces_all_its_objects() -> None:
+    value = {"metadata": {"annotations": {"fluxcd.controlplane.io/force": "Enabled"}}}
+    resource_set = RenderedObject("", "ResourceSet", "ci", "web", "", value)
+    deployer = flux_rules.read_resource_set_rules(resource_set, [])
+    current = [(deployer, [claim(storageClassName="slow")])]
+    result = plan(current, [(deployer, [claim(**IMMUTABLE)])])
+    assert describe(result) == "recreated: its ResourceSet has force: enabled"
