@@ -28,7 +28,6 @@ from foretell.kubernetes.diff.source_comments import split_crds_directory
 from foretell.model.change import format_object_title
 
 _CRD = "CustomResourceDefinition"
-_PVC = "PersistentVolumeClaim"
 _HOOK_ANNOTATION = "helm.sh/hook"
 _DELETE_POLICY = "helm.sh/hook-delete-policy"
 _RESOURCE_POLICY = "helm.sh/resource-policy"
@@ -253,11 +252,10 @@ def _is_replaced_by_hook(existing: _HelmObject, hook: _HelmObject) -> bool:
     if _conflicts_with_hook(existing, hook) and is_protected:
         return False
 
-    # If both have `resource-policy: keep`, show an update although Helm recreates the object.
-    # A PVC still shows as replaced, because it may lose its data.
-    if existing.has_keep_policy and hook.has_keep_policy:
-        return hook.key.kind == _PVC
-    return True
+    # Helm ignores the keep policy when it makes room for a hook. A kept ConfigMap still counts as
+    # updated, because its manifest restores its content. Other kinds may lose data or dependents.
+    is_kept = existing.has_keep_policy and hook.has_keep_policy
+    return not (is_kept and hook.key.kind == "ConfigMap")
 
 
 def _split_release(release: ReleaseObjects) -> list[_Document]:

@@ -550,3 +550,13 @@ def test_a_resource_set_forces_all_its_objects() -> None:
     current = [(deployer, [claim(storageClassName="slow")])]
     result = plan(current, [(deployer, [claim(**IMMUTABLE)])])
     assert describe(result) == "recreated: its ResourceSet has force: enabled"
+
+
+def test_a_kept_namespace_that_becomes_a_hook_loses_its_objects() -> None:
+    old, new = (
+        {**NAMESPACE, "metadata": {"name": "shop", "annotations": annotations}}
+        for annotations in (KEEP, {**KEEP, "helm.sh/hook": "pre-upgrade"})
+    )
+    result = plan([(helm(), [old, claim()])], [(helm(), [new, claim()])])
+    assert describe(result, "shop") == "recreated: it becomes a hook"
+    assert describe(result) == "recreated: its Namespace is recreated"
