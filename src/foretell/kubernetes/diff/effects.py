@@ -244,10 +244,11 @@ def _explain_replacement(case: ObjectCase) -> str:
     if new.is_sync_hook and not old.is_sync_hook:
         return _HOOK_REASON
 
-    # The annotations of both the live and the new object count, as in `applyObject`
+    # Each option counts if either the live or the new object has it, as in `applyObject`
     # (Argo CD 3.5.13) and `shouldForceApply` (fluxcd/pkg/ssa 0.76.2).
-    replacement = new.replacement or old.replacement
+    has_force = old.has_force_option or new.has_force_option
+    has_replace = old.has_replace_option or new.has_replace_option
     applies_unchanged = case.is_synced and _SELECTIVE_SYNC not in deployer_rules.sync_options
-    if replacement and (case.is_changed or applies_unchanged):
-        return replacement
+    if has_force and has_replace and (case.is_changed or applies_unchanged):
+        return "Force=true and Replace=true"
     return (new.force or old.force) if case.changes_immutable_field else ""

@@ -32,7 +32,8 @@ class ObjectRules:
         no_cascade: It stays in the cluster when its deployer is deleted.
         prune_delay, cascade_delay: That deletion happens later, such as "after confirmation".
         force: It's recreated if an immutable field changes.
-        replacement: It's recreated whenever it's applied.
+        has_force_option, has_replace_option: Argo CD's `Force=true` and `Replace=true`. With both,
+            it's recreated whenever it's applied.
         is_sync_hook: Argo CD creates it in each sync, but doesn't compare it.
     """
 
@@ -43,7 +44,8 @@ class ObjectRules:
     prune_delay: str = ""
     cascade_delay: str = ""
     force: str = ""
-    replacement: str = ""
+    has_force_option: bool = False
+    has_replace_option: bool = False
     is_sync_hook: bool = False
 
 
@@ -207,22 +209,18 @@ def _read_argo_rules(deployer_rules: DeployerRules, manifest: KubeObject) -> Obj
     elif "IgnoreExtraneous" in _split_annotation(manifest, "argocd.argoproj.io/compare-options"):
         prune_delay = "at the next sync"  # the leftover object doesn't start a sync itself
 
-    force = replacement = ""
-    if "Force=true" in options.of_object:  # the Application's options can't force
-        if "Replace=true" in (*options.of_object, *options.of_application):
-            # CRDs and Namespaces are updated in place, as deleting one deletes its objects.
-            if kind not in (CRD, NAMESPACE) and not is_hook:
-                replacement = "Force=true and Replace=true"
-        elif not options.find("ServerSideApply", "true"):  # only client-side apply can force
-            force = "Force=true"
-
+    has_force = "Force=true" in options.of_object  # the Application's options can't force
+    has_replace = "Replace=true" in (*options.of_object, *options.of_application)
+    is_client_side_apply = not (has_replace or options.find("ServerSideApply", "true"))
     return ObjectRules(
         no_prune=no_prune,
         no_cascade=no_cascade,
         prune_delay=prune_delay,
         cascade_delay="after confirmation" if options.find("Delete", "confirm") else "",
-        force=force,
-        replacement=replacement,
+        force="Force=true" if has_force and is_client_side_apply else "",
+        has_force_option=has_force,
+        # CRDs and Namespaces are updated in place, as deleting one deletes its objects.
+        has_replace_option=has_replace and kind not in (CRD, NAMESPACE) and not is_hook,
         is_sync_hook=is_hook,
     )
 

@@ -560,3 +560,9 @@ def test_a_kept_namespace_that_becomes_a_hook_loses_its_objects() -> None:
     result = plan([(helm(), [old, claim()])], [(helm(), [new, claim()])])
     assert describe(result, "shop") == "recreated: it becomes a hook"
     assert describe(result) == "recreated: its Namespace is recreated"
+
+
+@pytest.mark.parametrize(("old", "new"), [("Force", "Replace"), ("Replace", "Force")])
+def test_live_and_new_sync_options_combine(old: str, new: str) -> None:
+    current, proposed = ([(argo(), [claim({SYNC: f"{option}=true"})])] for option in (old, new))
+    assert describe(plan(current, proposed)) == "recreated: Force=true and Replace=true"
