@@ -25,8 +25,8 @@ _INPUT_KEYS: Final = frozenset(
 """All strings below these keys are inputs of a render, and may end up in a Secret."""
 _LOCATOR_KEYS: Final = ("apiVersion", "kind", "name", "namespace", "labelSelector", "path")
 """These identify a parameter or the target of a patch, which a reviewer needs to read a change."""
-_SETTING_LINE: Final = re.compile(r"([ \t-]*+([\w./-]++): ++)(.++)")
-"""A YAML line such as `  - key: value`. Captures the prefix `  - key: `, the key and the value."""
+_YAML_LINE: Final = re.compile(r"""([ \t-]*+(?:["']?([\w./-]++)["']?:(?:\s++|$))?)(.*+)""")
+"""Captures the prefix (`  - key: `), the key and the value of a line. Each may be missing."""
 
 
 def omit_unchanged_inputs(old: Any, new: Any) -> tuple[Any, Any]:
@@ -73,12 +73,12 @@ def _omit_in_lists(old: list[Any], new: list[Any], *, is_input: bool) -> tuple[A
 
 
 def _omit_in_texts(old: str, new: str) -> tuple[str, str]:
-    """Omit the values of the unchanged `key: value` lines in embedded YAML, such as a patch."""
+    """Omit the values of the unchanged lines in embedded YAML, such as a patch."""
     old_lines = old.split("\n")
     new_lines = new.split("\n")
     for i, j in _pair_in_order(old_lines, new_lines):
-        if old_lines[i] == new_lines[j] and (setting := _SETTING_LINE.fullmatch(old_lines[i])):
-            prefix, key, value = setting.groups()
+        if old_lines[i] == new_lines[j] and (line := _YAML_LINE.fullmatch(old_lines[i])):
+            prefix, key, value = line.groups("")
             if not (_is_locator(key, value) or _is_harmless(value)):
                 old_lines[i] = new_lines[j] = prefix + OMITTED
     return "\n".join(old_lines), "\n".join(new_lines)

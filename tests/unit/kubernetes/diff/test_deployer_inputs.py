@@ -44,3 +44,11 @@ def test_an_unchanged_value_in_a_changed_list_item_is_left_out(key: str) -> None
 
     assert_absent("canary", shown)
     assert all(text in shown for text in ("web-app", "10m30s", "20m30s"))
+
+
+@pytest.mark.parametrize("prefix", ["seed-list:\n- ", "seed: |\n  ", '"seed": ', "'seed': "])
+def test_an_unchanged_line_of_embedded_yaml_keeps_only_its_key(prefix: str) -> None:
+    old, new = ({"values": f"{prefix}canary-weak\nreplicas: {count}"} for count in (1, 2))
+    assert omit_unchanged_inputs(old, new) == tuple(
+        {"values": f"{prefix}(unchanged, not shown)\nreplicas: {count}"} for count in (1, 2)
+    )
