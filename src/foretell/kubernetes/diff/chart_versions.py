@@ -64,43 +64,52 @@ class ChartVersion:
 
     Attributes:
         content_digest: Covers the chart's files, but not the release's values.
+        repeated_keys: (values file, path) for each key that a file sets more than once.
+        values: The values that the release sets.
+        defaults: The default values of the chart and its dependencies.
         known_values: Paths of the release's values for which the chart has a default.
         unknown_values: Paths of the release's other values.
+        value_paths: Paths of all values that were checked for `unread_values`. For a chart in
+            git, this includes its own values.yaml.
         templates_digest: Covers the templates and the files that they may read.
         code_digest: Like `templates_digest`, but ignores comments and NOTES.txt.
         cluster_reads: Cluster data that the templates use and the plan lacks: "lookup", "APIs"
             (`.Capabilities.APIVersions`) or "version" (`.Capabilities.KubeVersion`).
-        value_paths: Paths of all values that were checked for `unread_values`. For a chart in
-            git, this includes its own values.yaml.
-        repeated_keys: (values file, path) for each key that a file sets more than once.
         cluster_queries: A digest of each use of `lookup` or `.Capabilities` in the chart.
         value_queries: The same for the release's values, which `tpl` can evaluate.
-        values: The values that the release sets.
-        defaults: The default values of the chart and its dependencies.
-        is_random: Two renders of the same input differ.
-        tells_install_from_upgrade: It reads `IsInstall`, `IsUpgrade` or `Revision` of `.Release`.
         asked_apis: The APIs whose presence it checks, or None if it may check any.
+        tells_install_from_upgrade: It reads `IsInstall`, `IsUpgrade` or `Revision` of `.Release`.
+        is_random: Two renders of the same input differ.
+        is_rendered_by_helm_4: Implies server-side apply if the user runs helm directly.
+        ci_dependencies: The templates that read values which only CI sets.
     """
 
+    # Compared:
     name: str = ""
     version: str = ""
     content_digest: str = ""
+    unread_values: tuple[UnreadValue, ...] = field(default=(), repr=False)
+    repeated_keys: tuple[tuple[str, str], ...] = ()
+
+    # Values:
+    values: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
+    defaults: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
     known_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
     unknown_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    value_paths: tuple[str, ...] = field(default=(), repr=False, compare=False)
+
+    # Templates, and their use of the cluster:
     templates_digest: str = field(default="", compare=False)
     code_digest: str = field(default="", compare=False)
     cluster_reads: tuple[str, ...] = field(default=(), compare=False)
-    value_paths: tuple[str, ...] = field(default=(), repr=False, compare=False)
-    unread_values: tuple[UnreadValue, ...] = field(default=(), repr=False)
-    repeated_keys: tuple[tuple[str, str], ...] = ()
     cluster_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
     value_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
-    values: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
-    defaults: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
-    is_random: bool = field(default=False, compare=False)
-    tells_install_from_upgrade: bool = field(default=False, compare=False)
-    is_rendered_by_helm_4: bool = field(default=False, compare=False)
     asked_apis: tuple[str, ...] | None = field(default=None, repr=False, compare=False)
+    tells_install_from_upgrade: bool = field(default=False, compare=False)
+
+    # releases/renderer.py adds these after the render:
+    is_random: bool = field(default=False, compare=False)
+    is_rendered_by_helm_4: bool = field(default=False, compare=False)
     ci_dependencies: tuple[ValueDependency, ...] = field(default=(), repr=False, compare=False)
 
     def reads_more_than(self, other: "ChartVersion") -> bool:

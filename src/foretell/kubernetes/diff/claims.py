@@ -3,6 +3,7 @@
 A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. A
 comparison reads the objects of all deployers as one YAML stream, so this module restores the link,
 which is called a *claim*. An object has several claims if, say, two Kustomizations include it.
+`Claim` is in effects.py, as gitops/changed_objects.py also creates claims, without a comparison.
 """
 
 from collections import defaultdict
@@ -12,18 +13,11 @@ from typing import NamedTuple
 from foretell.kubernetes.diff.changes import ObjectDiff
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.effects import Claim
-from foretell.kubernetes.diff.identity import (
-    CRD,
-    Identity,
-)
+from foretell.kubernetes.diff.helm_objects import ObjectKey, find_unmanaged_crds
+from foretell.kubernetes.diff.identity import CRD, Identity
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
-from foretell.kubernetes.diff.releases import (
-    DeployerRules,
-    DeployTool,
-    ReleaseObjects,
-)
+from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.diff.sides import Sides
-from foretell.kubernetes.diff.upgrades import ObjectKey, find_unmanaged_crds
 
 _UNKNOWN_RELEASE = ReleaseObjects(DeployerRules(DeployTool.UNKNOWN))
 _UNKNOWN_DEPLOYER = DeployerChange(_UNKNOWN_RELEASE, _UNKNOWN_RELEASE)

@@ -73,7 +73,11 @@ class DeployerChange:
 
     @property
     def delay(self) -> str:
-        """When its changes are applied, such as "at the next manual sync", or "" for at once."""
+        """When its changes are applied, such as "at the next manual sync", or "" for at once.
+
+        For `reconcileStrategy: ChartVersion`, see helmcharts.md (source-controller 1.10.3). A chart
+        edit marks all changes as delayed, although Flux applies new `spec.values` at once.
+        """
         if self.current and self.rules.needs_new_chart_version:
             old = self.current.chart
             new = self.latest.chart
@@ -84,7 +88,7 @@ class DeployerChange:
 
     @property
     def releases_earlier_edits(self) -> bool:
-        """Whether a new chart version also deploys any edits that were merged without one."""
+        """Whether a new chart version also deploys edits merged without one (see `delay`)."""
         if not (self.current and self.proposed):
             return False
         old = self.current.chart.version
@@ -94,7 +98,10 @@ class DeployerChange:
 
     @property
     def changed_identity_key(self) -> str | None:
-        """The first changed setting that makes it a different Helm release, such as "name"."""
+        """The first changed setting that makes it a different Helm release, such as "name".
+
+        Mirrors `ReleaseTargetChanged` in internal/action/verify.go (helm-controller 1.7.3).
+        """
         old = (self.current or self.latest).identity
         new = self.latest.identity
         for key in ("namespace", "name", *self.rules.reinstalls_for):
@@ -105,10 +112,7 @@ class DeployerChange:
 
     @property
     def is_reinstalled(self) -> bool:
-        """Whether Flux uninstalls the Helm release, because the release gets a new identity.
-
-        Mirrors `ReleaseTargetChanged` in internal/action/verify.go (helm-controller 1.7.3).
-        """
+        """Whether Flux uninstalls the Helm release, because the release gets a new identity."""
         is_suspended = self.rules.suspension or self.suspension
         return self.changed_identity_key in self.rules.reinstalls_for and not is_suspended
 
@@ -135,8 +139,8 @@ def pair_deployers(
 ) -> list[DeployerChange]:
     """Pair the deployers of one cluster by their titles.
 
-    A suspended HelmRelease that is deleted leaves its Helm release installed. A new HelmRelease
-    for the same release then upgrades it, so those two are paired as well.
+    A suspended HelmRelease that is deleted leaves its Helm release installed (`reconcileDelete`,
+    helm-controller 1.7.3). A new HelmRelease for that release upgrades it, so the two are paired.
     """
     unpaired = {release.deployer: release for release in current}
     new_titles = {release.deployer for release in proposed}

@@ -3,6 +3,8 @@
 Only a render shows which values a chart puts into a Secret. If a change edits just the `timeout` of
 a HelmRelease, the chart is skipped, but the report still contains the HelmRelease with all of its
 values. Any of them could be secret, and the reviewer needs none of the unchanged ones.
+
+Keys, numbers, common words, public identifiers and moved items stay visible.
 """
 
 import re

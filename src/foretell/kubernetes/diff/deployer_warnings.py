@@ -11,15 +11,8 @@ from dataclasses import dataclass
 from foretell.kubernetes.diff.changes import ObjectDiff
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction
-from foretell.kubernetes.diff.identity import (
-    Identity,
-    read_hook_phases,
-    summarize_titles,
-)
-from foretell.kubernetes.diff.releases import (
-    DeployTool,
-    ReleaseObjects,
-)
+from foretell.kubernetes.diff.identity import Identity, read_hook_phases, summarize_titles
+from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects
 from foretell.model.change import Impact
 from foretell.text.wording import join_names
 
@@ -86,10 +79,10 @@ def _describe_new_identity(old: ReleaseObjects, new: ReleaseObjects, key: str) -
 def list_object_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
     """Yield warnings about delays, and then about objects that move or have several deployers."""
     for obj in objects:
-        claims = obj.case.new_claims or obj.case.old_claims
         reason = obj.prediction.reason
-        if claims and reason and reason == claims[-1].deployer.delay:
-            yield f"the {claims[-1].deployer.latest.kind} applies its changes {reason}"
+        has_deployer = obj.case.new_claims or obj.case.old_claims
+        if has_deployer and reason and reason == obj.case.deployer.delay:
+            yield f"the {obj.case.deployer.latest.kind} applies its changes {reason}"
 
     # A move that loses data is reported as a finding, so don't also warn about its deployer.
     reported_deployers = {
@@ -128,6 +121,6 @@ def _describe_existing_conflict(case: ObjectCase) -> str | None:
 
 
 def _list_titles(claims: Sequence[Claim]) -> list[str]:
-    """Return the deployers' titles. Omit claims from `crds/`, which `helm upgrade` skips."""
+    """Return the deployers' titles. Omit claims from `crds/`, which upgrades skip by default."""
     titles = {claim.deployer.title for claim in claims if not claim.is_in_crds}
     return sorted(title for title in titles if title)

@@ -25,23 +25,17 @@ from foretell.kubernetes.diff.deployer_warnings import (
     list_object_warnings,
 )
 from foretell.kubernetes.diff.effects import ObjectCase, Prediction, decide_effect
-from foretell.kubernetes.diff.identity import (
-    CRD,
-    NAMESPACE,
-    read_hook_phases,
-)
+from foretell.kubernetes.diff.helm_objects import ObjectKey
+from foretell.kubernetes.diff.identity import CRD, NAMESPACE, read_hook_phases
 from foretell.kubernetes.diff.ignored_fields import (
     JqFilters,
     remove_ignored_fields,
     respects_ignored_fields,
 )
-from foretell.kubernetes.diff.releases import (
-    ReleaseObjects,
-    find_release_moves,
-)
+from foretell.kubernetes.diff.releases import ReleaseObjects, find_release_moves
 from foretell.kubernetes.diff.sides import Sides
-from foretell.kubernetes.diff.upgrades import ObjectKey, find_moves
-from foretell.model.change import Action, Effect
+from foretell.kubernetes.diff.upgrades import find_moves
+from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
@@ -56,6 +50,7 @@ class _ComparedObject:
     """An object's diff, with its input for `decide_effect`.
 
     Attributes:
+        case: Its `scope` and `is_synced` depend on other objects, so only `_decide` sets them.
         skipped_paths: Changed fields that the deployer ignores while it updates other fields.
         immutable_fields: The changed immutable fields, except for skipped ones.
     """
@@ -158,7 +153,7 @@ class Deployers:
         self, diff: ObjectDiff, case: ObjectCase, immutable_fields: tuple[str, ...]
     ) -> _ComparedObject:
         """Evaluate the deployer's ignore rules, which may cover all changed fields or only some."""
-        rules = case.new_claims[-1].deployer.rules
+        rules = case.deployer.rules
         original = diff.unmasked
         filtered = remove_ignored_fields(original, rules, self._jq_filters)
 
@@ -180,7 +175,10 @@ class Deployers:
         return _ComparedObject(diff, case, skipped_paths, immutable_fields)
 
     def _find_synced_deployers(self, objects: Sequence[_ComparedObject]) -> set[DeployerChange]:
-        """Return the deployers that sync, because they gain, lose or change an object."""
+        """Return the deployers that sync, because they gain, lose or change an object.
+
+        `autoSync` in controller/appcontroller.go (Argo CD 3.5.13) requires the status OutOfSync.
+        """
         synced = {deployer for deployer in self._deployers if deployer.latest.has_other_changes}
         for obj in objects:
             case = obj.case
@@ -199,6 +197,7 @@ class Deployers:
         """Return the Namespaces and CRDs that this or another comparison deletes."""
         scopes = list(self._scopes)
         if not self._deployers:
+            # A plain diff of two files shows a removed Namespace without deleting its objects.
             return scopes
 
         for obj in objects:
@@ -250,7 +249,6 @@ def _apply_prediction(
         return obj.diff
 
     mask = sides.secrets.mask_title
-    claims = obj.case.new_claims or obj.case.old_claims
     change = obj.diff.change or differ.describe_unchanged(obj.diff)
     change = replace(
         change,
@@ -258,18 +256,24 @@ def _apply_prediction(
         is_kept=effect is Effect.KEPT,
         is_applied=effect is not Effect.NOT_APPLIED,
         reason=mask(prediction.reason),
-        deployer=mask(claims[-1].deployer.title),
+        deployer=mask(obj.case.deployer.title),
     )
 
     # The impact depends on the action and the immutable fields, so assess those changes again.
     if obj.skipped_paths and effect is Effect.UPDATED:
-        paths = join_names([mask(format_path(path)) for path in obj.skipped_paths])
-        notes = (*change.notes, f"not applied: {paths}")
-        fields = change.fields
-        if not obj.immutable_fields:
-            fields = tuple(structs.replace(field, is_immutable=False) for field in fields)
-        change = replace(change, notes=notes, fields=fields, immutable_fields=obj.immutable_fields)
-        change = assess_change(change)
+        paths = [mask(format_path(path)) for path in obj.skipped_paths]
+        change = assess_change(_mark_skipped_fields(change, paths, obj.immutable_fields))
     elif change.action in (Action.DELETE, Action.REPLACE):
         change = assess_change(change)
     return replace(obj.diff, change=change)
+
+
+def _mark_skipped_fields(
+    change: ResourceChange, paths: Sequence[str], remaining_immutable: tuple[str, ...]
+) -> ResourceChange:
+    """Note the `paths` that aren't applied. The update still fails if immutable fields remain."""
+    notes = (*change.notes, f"not applied: {join_names(paths)}")
+    fields = change.fields
+    if not remaining_immutable:
+        fields = tuple(structs.replace(field, is_immutable=False) for field in fields)
+    return replace(change, notes=notes, fields=fields, immutable_fields=remaining_immutable)

@@ -71,7 +71,7 @@ class ObjectCase:
             that the user configured has a claim without a title. It comes first, because a Flux
             or Argo CD deployer of the same object overrides it.
         is_ignored: The deployer ignores all fields that change.
-        is_synced: A change to any of its objects starts a sync of the Argo CD Application.
+        is_synced: Some change in this plan starts a sync of its Argo CD Application.
         helm_move: DELETED or RECREATED, if Helm does that because the object becomes a hook or
             moves to `crds/` (upgrades.py).
         scope: The object's Namespace or CRD, if that is deleted.
@@ -87,6 +87,11 @@ class ObjectCase:
     is_synced: bool = True
     helm_move: Effect | None = None
     scope: DeletedScope | None = None
+
+    @property
+    def deployer(self) -> DeployerChange:
+        """The deployer whose claim takes precedence: the last one, at the head if there is any."""
+        return (self.new_claims or self.old_claims)[-1].deployer
 
 
 def decide_effect(case: ObjectCase) -> Prediction:
@@ -113,8 +118,7 @@ def decide_effect(case: ObjectCase) -> Prediction:
         return Prediction(Effect.NONE)
     if skip_reason:
         return Prediction(Effect.NOT_APPLIED, skip_reason)
-    delay = case.new_claims[-1].deployer.delay
-    return Prediction(Effect.UPDATED if exists else Effect.CREATED, delay)
+    return Prediction(Effect.UPDATED if exists else Effect.CREATED, case.deployer.delay)
 
 
 def _decide_removal(case: ObjectCase, live: KubeObject) -> Prediction:
@@ -210,6 +214,7 @@ def _explain_skip(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
     if not deployer.title and len(case.new_claims) > 1:
         return "another deployer deploys the configured path"
 
+    # Flux also skips a live object that has `reconcile: disabled`, which isn't predicted.
     rules = claim.read_rules(deployer.rules, case.after)
     if reason := deployer.suspension or rules.no_apply:
         return reason

@@ -2,6 +2,7 @@
 
 These rules affect the deployment: if an Application ignores `/spec/replicas`, an edit of that field
 starts no sync. In contrast, the user's own rules (ignore.py) only hide differences in a report.
+For Flux, see `DriftIgnoreRules` in kustomization_controller.go (kustomize-controller 1.9.6).
 """
 
 import re
@@ -59,6 +60,7 @@ def list_ignore_rules(
 
 
 def _is_selected(entry: IgnoredFields, manifest: KubeObject) -> bool:
+    """Match like `MatchUnstructured` in jsondiff/selector.go (fluxcd/pkg/ssa 0.76.2)."""
     group, _, version = str(manifest["apiVersion"]).rpartition("/")
     metadata = manifest["metadata"]
     values = {**metadata, "group": group, "version": version, "kind": manifest["kind"]}

@@ -6,7 +6,8 @@ adding `protocol: TCP` to a Job's port is no change. Here, both manifests lose t
 
 Add a field that can never change to `_IMMUTABLE`. A rule with a condition belongs in the `match` of
 `find_immutable_changes`. The live object isn't available, so rules that depend on its status are
-approximated: for example, every PVC is assumed to be bound.
+approximated: for example, every PVC is assumed to be bound. Unlike the server, this flags reordered
+`scopes` of a ResourceQuota, and allows a change to a PersistentVolume's existing `nodeAffinity`.
 """
 
 from typing import Any

@@ -8,6 +8,7 @@ translates each tool's annotations to the same `ObjectRules`, which effects.py e
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
 from foretell.kubernetes.diff.releases import CrdPolicy, DeployerRules, DeployTool
@@ -69,8 +70,10 @@ def read_object_rules(
             )
         case DeployTool.HELM:
             rules = _read_helm_rules(deployer_rules, manifest, is_install=is_install)
-        case DeployTool.FLUX | DeployTool.FLUX_OPERATOR:
-            rules = _read_flux_rules(deployer_rules.tool, manifest)
+        case DeployTool.FLUX:
+            rules = _read_flux_rules(manifest)
+        case DeployTool.FLUX_OPERATOR:
+            rules = _read_resource_set_rules(manifest)
         case DeployTool.ARGO_CD:
             rules = _read_argo_rules(deployer_rules, manifest)
         case DeployTool.APPLY | DeployTool.UNKNOWN:
@@ -88,6 +91,7 @@ def read_object_rules(
 
 
 def _read_crd_rules(policy: CrdPolicy) -> ObjectRules:
+    """See `applyCRDs` in internal/action/crds.go (helm-controller 1.7.3) for the policies."""
     no_delete = "Helm never deletes objects of crds/"
     return ObjectRules(
         no_apply="Helm skips crds/" if policy is CrdPolicy.SKIP else "",
@@ -102,11 +106,12 @@ def _read_helm_rules(
 ) -> ObjectRules:
     """Read `helm.sh/resource-policy` and `helm.sh/hook`.
 
-    Mirrors `update` in pkg/kube/client.go and `filterManifestsToKeep` in
-    pkg/action/resource_policy.go (Helm 3.19.0).
+    Mirrors `update` in pkg/kube/client.go, and `filterManifestsToKeep` and the calls of
+    `execHook` in pkg/action (Helm 3.19.0).
     """
     if _HELM_HOOK not in get_map(manifest, "metadata", "annotations"):
-        # `helm upgrade` needs exactly `keep`. `helm uninstall` ignores case and spaces.
+        # `helm upgrade` needs exactly `keep`. `helm uninstall` ignores case and spaces. It even
+        # leaves an object with any other policy, for which this still predicts a deletion.
         policy = _get_annotation(manifest, _RESOURCE_POLICY)
         return ObjectRules(
             no_prune=_KEEP if policy == "keep" else "",
@@ -129,32 +134,13 @@ def _read_helm_rules(
     return ObjectRules(no_apply=no_apply, no_prune=no_delete, no_cascade=no_delete)
 
 
-def _read_flux_rules(tool: DeployTool, manifest: KubeObject) -> ObjectRules:
+def _read_flux_rules(manifest: KubeObject) -> ObjectRules:
     """Read markers such as `kustomize.toolkit.fluxcd.io/prune: disabled`.
 
     Mirrors `apply` and `deleteObjects` in internal/controller/kustomization_controller.go
     (kustomize-controller 1.9.6).
     """
-
-    def find_marker(key: str, value: str) -> str:
-        # As in `AnyInMetadata` (fluxcd/pkg/ssa 0.76.2), labels count too, and case is ignored.
-        for section in ("labels", "annotations"):
-            actual = get_map(manifest, "metadata", section).get(f"{tool}/{key}")
-            if str(actual).lower() == value.lower():
-                return f"{key}: {value}"
-        return ""
-
-    if tool is DeployTool.FLUX_OPERATOR:
-        # A ResourceSet has no `ssa` marker, and only `prune` prevents a deletion. See `apply` and
-        # `uninstall` in internal/controller/resourceset_controller.go (Flux Operator 0.59.0).
-        no_delete = find_marker("prune", "disabled")
-        return ObjectRules(
-            no_apply=find_marker("reconcile", "disabled"),
-            no_prune=no_delete,
-            no_cascade=no_delete,
-            force=find_marker("force", "enabled"),
-        )
-
+    find_marker = partial(_find_marker, manifest, DeployTool.FLUX)
     no_apply = find_marker("reconcile", "disabled") or find_marker("ssa", "Ignore")
     no_delete = find_marker("prune", "disabled") or no_apply
     return ObjectRules(
@@ -164,6 +150,32 @@ def _read_flux_rules(tool: DeployTool, manifest: KubeObject) -> ObjectRules:
         no_cascade=no_delete,
         force=find_marker("force", "enabled"),
     )
+
+
+def _read_resource_set_rules(manifest: KubeObject) -> ObjectRules:
+    """Read markers such as `fluxcd.controlplane.io/prune: disabled`.
+
+    Mirrors `apply` and `uninstall` in resourceset_controller.go (Flux Operator 0.59.0).
+    """
+    find_marker = partial(_find_marker, manifest, DeployTool.FLUX_OPERATOR)
+    no_delete = find_marker("prune", "disabled")
+    return ObjectRules(
+        # Only a label or another letter case matches here. The exact annotation removes the
+        # object from the render (flux/resource_sets.py), so it's pruned.
+        no_apply=find_marker("reconcile", "disabled"),
+        no_prune=no_delete,
+        no_cascade=no_delete,
+        force=find_marker("force", "enabled"),
+    )
+
+
+def _find_marker(manifest: KubeObject, tool: DeployTool, key: str, value: str) -> str:
+    """Return `key: value` if it's set, or "". Mirrors `AnyInMetadata` (fluxcd/pkg/ssa 0.76.2)."""
+    for section in ("labels", "annotations"):
+        actual = get_map(manifest, "metadata", section).get(f"{tool}/{key}")
+        if str(actual).lower() == value.lower():
+            return f"{key}: {value}"
+    return ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,6 +190,7 @@ class _SyncOptions:
         option = f"{name}={value}"
         if any(entry.startswith(f"{name}=") for entry in self.of_object):
             return option if option in self.of_object else ""
+        # Older versions ignore `Prune` and `Delete` on an Application, and the version is unknown.
         return f"{option}, since Argo CD 3.4" if option in self.of_application else ""
 
 
@@ -185,7 +198,8 @@ def _read_argo_rules(deployer_rules: DeployerRules, manifest: KubeObject) -> Obj
     """Read Argo CD's hooks, sync options and compare options.
 
     Mirrors `IsHook`, `pruneObject` and `applyObject` in gitops-engine/pkg/sync, and
-    `shouldBeDeleted` in controller/appcontroller.go (Argo CD 3.5.13).
+    `shouldBeDeleted` in controller/appcontroller.go (Argo CD 3.5.13). See also `CompareAppState`
+    for `IgnoreExtraneous`, and docs/user-guide/sync-options.md for `confirm`.
     """
     hook_types = _split_annotation(manifest, "argocd.argoproj.io/hook")
     if hook_types == ["Skip"]:
@@ -196,7 +210,7 @@ def _read_argo_rules(deployer_rules: DeployerRules, manifest: KubeObject) -> Obj
     kind = read_group_kind(manifest)
     options = _SyncOptions(_split_annotation(manifest, _SYNC_OPTIONS), deployer_rules.sync_options)
 
-    if kind == CRD:  # it gets no tracking annotation, so no Application owns it
+    if kind == CRD:  # reposerver/repository/repository.go gives it no tracking annotation
         no_prune = no_cascade = "Argo CD doesn't delete CRDs"
     else:
         no_prune = "Argo CD doesn't prune hooks" if is_hook else options.find("Prune", "false")
@@ -229,7 +243,7 @@ def _read_rules_of_any_tool(deployer_rules: DeployerRules, manifest: KubeObject)
     """Keep an object if it has the annotation of any tool that may deploy it."""
     if "Prune=false" in _split_annotation(manifest, _SYNC_OPTIONS):
         return ObjectRules(no_prune="Prune=false", no_cascade="Prune=false")
-    if reason := _read_flux_rules(DeployTool.FLUX, manifest).no_prune:
+    if reason := _read_flux_rules(manifest).no_prune:
         return ObjectRules(no_prune=reason, no_cascade=reason)
     if _get_annotation(manifest, _RESOURCE_POLICY).strip().lower() == "keep":
         # Only Helm honors the policy when it prunes. Argo CD does when an Application is deleted.

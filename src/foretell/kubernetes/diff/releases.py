@@ -1,7 +1,8 @@
 """Describe the deployers of one revision, in a form that is the same for all tools.
 
-A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. A
-directory or chart that the user deploys directly counts as a deployer without a title.
+A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects.
+ResourceSets and ApplicationSets count too. So does a directory or chart that the user deploys
+directly, which has no title.
 
 flux/deployer.py and argocd/deployer.py translate manifests to these types, and effects.py evaluates
 them. For example, a Kustomization with `prune: false` becomes:
@@ -159,7 +160,7 @@ class ReleaseObjects:
     chart: ChartVersion = _NO_CHART
     charts: tuple[ChartVersion, ...] = ()
 
-    # gitops/cascade.py derives these from the whole cluster:
+    # gitops/cascade.py derives these from the cluster. argocd/server/plan.py also sets `is_empty`.
     hold: str = ""
     is_recreated: bool = False
     is_empty: bool = False

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from foretell.kubernetes.diff.deployer_changes import pair_deployers
+from foretell.kubernetes.diff.helm_objects import ObjectKey, find_unmanaged_crds
 from foretell.kubernetes.diff.identity import CRD, Identity
 from foretell.kubernetes.diff.releases import ReleaseObjects, find_release_moves
-from foretell.kubernetes.diff.upgrades import ObjectKey, find_unmanaged_crds
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
