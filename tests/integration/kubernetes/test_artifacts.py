@@ -43,6 +43,7 @@ def test_kubectl_reads_hidden_files(tmp_path: Path) -> None:
         ({".sourceignore": "# b.yml\r\n.*\r\na.yaml \r\n"}, Artifact(), "old/b.yml"),
         ({"apps/.sourceignore": ".*\n/a.yaml"}, Artifact(), "old/a.yaml old/b.yml"),
         ({".sourceignore": ".*\nold/\na.yaml/"}, Artifact(), "a.yaml"),
+        ({".sourceignore": ".*\na.yaml\n**//b.yml"}, Artifact(), "old/b.yml"),
         ({".sourceignore": "*.y*ml", "apps/old/.sourceignore": "![^a]*"}, Artifact(), "old/b.yml"),
         ({".sourceignore": "!a.yaml"}, Artifact(ignore="/*\n!/apps/**/b.*"), "old/b.yml"),
         (
@@ -62,6 +63,7 @@ def test_kubectl_reads_hidden_files(tmp_path: Path) -> None:
         "names",
         "anchor",
         "directory",
+        "empty segment",
         "nearest",
         "spec",
         "sparse",

@@ -143,9 +143,9 @@ class _Rule:
         remaining = iter(names)
         may_skip = False
         has_matched = False
-        for glob in filter(None, self.globs):
-            if glob == "**":
-                may_skip = True
+        for glob in self.globs:
+            if glob in ("**", ""):  # an empty segment cancels `**`, so `**//a` means `/a`
+                may_skip = glob == "**"
                 continue
             if "**" in glob:  # `a**b` never matches
                 return False
