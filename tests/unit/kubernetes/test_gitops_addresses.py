@@ -16,6 +16,8 @@ from foretell.kubernetes.sources.specs import GitPath
         ("github.com/a/b/c/d?ref=v1", "https://github.com/a/b", "c/d", "v1"),
         ("https://git.test/a/b/c//d?timeout=9&version=v1", "https://git.test/a/b/c", "d", "v1"),
         ("git@git.test:a/b.git/c", "git@git.test:a/b.git", "c", ""),
+        ("https://git.test/a/b.gitapps?ref=v1", "https://git.test/a/b.git", "apps", "v1"),
+        ("https://git.test/a/b.github.io//c", "https://git.test/a/b.github.io", "c", ""),
         ("git::ssh://git@git.test/a/b/c.git", "ssh://git@git.test/a/b/c.git", ".", ""),
         ("https://git.test/a/b/_git/c/d", "https://git.test/a/b/_git/c", "d", ""),
     ],

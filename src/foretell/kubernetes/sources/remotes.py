@@ -71,13 +71,13 @@ def parse_remote(reference: str) -> Remote | None:
 
 
 def _find_directory_in_url(path: str) -> str:
-    """Return the subdirectory in the path of a git URL: after `//`, `.git/` or `OWNER/NAME`."""
+    """Return the subdirectory in the path of a git URL: after `//`, `.git` or `OWNER/NAME`."""
     if "_git/" in path:  # Azure DevOps
         return path.partition("_git/")[2].partition("/")[2].lstrip("/")
     if "//" in path:
         return path.partition("//")[2]
-    if ".git/" in f"{path}/":
-        return path.partition(".git/")[2]
+    if ".git" in path:  # even within a name: `shop/deploy.gitapps` is `apps` in `shop/deploy.git`
+        return path.partition(".git")[2].removeprefix("/")
     return "/".join(path.split("/")[2:])
 
 
