@@ -27,31 +27,38 @@ _WORKFLOW = re.compile(
     r"(?:\.(?:github|gitea|forgejo|gitlab|circleci|buildkite|woodpecker)/.*"
     r"|\.gitlab-ci|\.drone|azure-pipelines|bitbucket-pipelines)\.ya?ml|Jenkinsfile"
 )
-_SCRIPT = re.compile(r"(?:.*/)?[\w-]++(?:\.sh|\.bash)?")
+_SCRIPT = re.compile(r"(?:.*/)?[\w-]++(?:\.sh|\.bash)?")  # `ci/deploy.sh` or `bin/deploy`
 _TASK_FILE = re.compile(r"(?:.*/)?(?:Makefile|[Jj]ustfile|Taskfile\.ya?ml|[\w-]++\.mk)")
 _WORD = re.compile(r"[\w./-]++")
 _COMMENT_LINE = re.compile(r"(?m)^[ \t]*+#.*+")
 _COMMAND = re.compile(
-    r"\bhelm3? ((?:-\S++ (?:[^-\s]\S*+ )?){0,3})(upgrade|install|template)\b"
-    r"((?>\\\r?\n|\n[ \t]*+(?=--?\w)|[^\n])*+)"
+    r"""
+    \bhelm3?[ ]
+    (?P<leading_options> (?: -\S++[ ] (?:[^-\s]\S*+[ ])? ){0,3} )  # such as `-n shop`
+    (?P<verb> upgrade|install|template )\b
+    (?P<arguments> (?>
+        \\\r?\n                 # continue after a backslash,
+        | \n[ \t]*+(?=--?\w)    # or on a line that starts with an option, as in folded YAML
+        | [^\n]
+    )*+ )
+    """,
+    re.VERBOSE,
 )
-"""Captures the options before the verb (such as `-n shop`), the verb, and the other arguments.
-
-These continue after a backslash, or on a line that starts with an option, as in folded YAML.
-"""
 _APPLIES_MANIFESTS = re.compile(r"\b(?:kubectl|oc)\b[^\n]{0,200}?\bapply\b")
 _ANY_SET_OPTION = re.compile(r"""--set(?:-\w++)?[ =]++["']?([\w.-]++=)""")
+"""Captures `image.tag=` in `--set-string "image.tag=1"`."""
 _VARIABLE = re.compile(r"\$\{\{.{0,200}?\}\}|\$\{[^{}]*+\}|\$\([^()]*+\)|\$\w++|<<[^<>]*+>>")
 """Matches `${{ a }}`, `${A}`, `$(a)`, `$A`, and CircleCI's `<< a >>`."""
 _SHORT_OPTIONS = {"-f": "--values", "-n": "--namespace"}
 _SET_OPTIONS = ("--set", "--set-string", "--set-file", "--set-json", "--set-literal")
 _SET_KEY = re.compile(r"[\w-]++(?>\.[\w-]++(?!\*))*+(?=[^=]*+=)")
-"""Matches the start of a key, up to a list index or a variable."""
+"""Matches a key up to a list index or a variable: `a.b` in `a.b=1`, `a.b[0]=1` and `a.b.*=1`."""
 _OPTIONS_WITH_VALUE = frozenset(
     {"--values", "--namespace", *_SET_OPTIONS}
     | {"--version", "--timeout", "--repo", "--kube-context", "--kubeconfig", "--history-max"}
     | {"--description", "--post-renderer", "--username", "--password", "--labels"}
 )
+"""The common ones of `helm upgrade` (Helm 3.19.0). Any other option is read as a switch."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """Parse the output of `helm template` into the objects that a release deploys."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -30,6 +30,7 @@ def read_release_output(text: str, release: Release, chart: Chart) -> RenderResu
     try:
         return RenderResult(_read_documents(text, source, release, chart))
     except AmbiguousYaml:
+        # Editing one of these can deploy an unchanged ambiguous object, so its problem tracks them.
         options = release.name, release.skips_hooks, release.skips_tests, release.includes_crds
         plain = split_off_malformed_documents(text, source, options)
         documents = _read_documents(plain.text, source, release, chart)
@@ -46,7 +47,7 @@ def _read_documents(
         _reject_repeated_keys(text, source)
 
     templates, crds = (parse_objects(section, source) for section in split_crds_directory(text))
-    # If both `templates/` and `crds/` have a CRD, the template wins.
+    # If both `templates/` and `crds/` have a CRD, the template wins: Helm applies it later.
     _, crd_kind = CRD
     templated_crds = {
         _get_kind_and_name(manifest) for manifest in templates if manifest["kind"] == crd_kind
@@ -57,19 +58,14 @@ def _read_documents(
         if release.includes_crds and _get_kind_and_name(manifest) not in templated_crds
     ]
 
-    def make_documents(
-        manifests: list[dict[str, Any]], *, is_in_crds: bool
-    ) -> Iterator[YamlDocument]:
+    # `crds/` is special only if Helm installs the release. Argo CD applies it like any other file.
+    documents = []
+    for manifests, is_helm_crd in ((crds, release.deployer_rules.runs_helm), (templates, False)):
         for manifest in manifests:
             if not _is_skipped_hook(manifest, release):
                 file = files.get(_get_kind_and_name(manifest), "")
-                yield _make_document(manifest, file, release, is_in_crds=is_in_crds)
-
-    # `crds/` is special only if Helm installs the release. Argo CD applies it like any other file.
-    return (
-        *make_documents(crds, is_in_crds=release.deployer_rules.runs_helm),
-        *make_documents(templates, is_in_crds=False),
-    )
+                documents.append(_make_document(manifest, file, release, is_helm_crd=is_helm_crd))
+    return tuple(documents)
 
 
 def _reject_repeated_keys(text: str, source: str) -> None:
@@ -80,14 +76,15 @@ def _reject_repeated_keys(text: str, source: str) -> None:
 
 
 def _make_document(
-    manifest: Mapping[str, Any], file: str, release: Release, *, is_in_crds: bool
+    manifest: Mapping[str, Any], file: str, release: Release, *, is_helm_crd: bool
 ) -> YamlDocument:
     if release.is_marked_for_kustomize:
         annotations = get_map(manifest, "metadata", "annotations") | _HELM_GENERATED
         manifest = {**manifest, "metadata": {**manifest["metadata"], "annotations": annotations}}
-    # Helm doesn't pass the objects of `crds/` to a post-renderer.
-    skips = is_in_crds or (bool(_read_helm_hook(manifest)) and not release.post_renders_hooks)
-    return replace(YamlDocument.from_object(manifest, file, is_in_crds), skips_post_renderers=skips)
+    # Helm installs `crds/` separately, without a post-renderer: see `installCRDs` (Helm 3.19.0).
+    skips = is_helm_crd or (bool(_read_helm_hook(manifest)) and not release.post_renders_hooks)
+    document = YamlDocument.from_object(manifest, file, is_in_crds=is_helm_crd)
+    return replace(document, skips_post_renderers=skips)
 
 
 def _read_helm_hook(manifest: Mapping[str, Any]) -> str:
@@ -101,6 +98,7 @@ def _get_kind_and_name(manifest: Mapping[str, Any]) -> tuple[str, str]:
 def _is_skipped_hook(manifest: Mapping[str, Any], release: Release) -> bool:
     is_helm_hook = bool(_read_helm_hook(manifest))
     # Argo CD's own annotation takes precedence, and can run a test in a sync.
+    # Mirrors `Types` in pkg/sync/hook/hook.go of Argo CD's gitops-engine (commit c9c369e).
     phases = ",".join(read_hook_phases(manifest)).split(",")
     is_test = all(phase.strip().startswith("test") for phase in phases)
     return is_helm_hook and (release.skips_hooks or (release.skips_tests and is_test))

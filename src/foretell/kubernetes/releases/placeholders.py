@@ -92,14 +92,16 @@ class _PlaceholderSearch:
 
         previous_message = None
         previous_paths: list[ValuePath] = []
-        while True:
+        while True:  # each retry adds a placeholder, up to `_MAX_PLACEHOLDERS`
             try:
                 output = await self._context.run_helm(self._make_inputs(self._placeholders))
             except ChartError as error:
                 if self._context.base is None:  # there is no base revision to compare problems with
                     raise
+
+                # If the last placeholders haven't changed the error, they aren't its cause. But a
+                # refusal (by `required`, `fail` or the schema) may demand several values at once.
                 if error.message == previous_message and not error.failure.is_refusal:
-                    # The last placeholders haven't changed the error, so they aren't its cause.
                     return await self._explain_failure(error, previous_paths)
 
                 previous_message = error.message
@@ -124,7 +126,8 @@ class _PlaceholderSearch:
     async def _add_missing_values(self, error: ChartError) -> bool:
         """Add placeholders for the values that an error may be about. Return False if none is."""
         # With Flux or Argo CD, a nil pointer is a real error: no CI job adds values with `--set`.
-        is_missing_for_controller = error.failure.nil_path and self._release.deployer_rules != HELM
+        uses_helm_cli = self._release.deployer_rules == HELM
+        is_missing_for_controller = error.failure.nil_path and not uses_helm_cli
         if is_missing_for_controller or len(self._placeholders) >= _MAX_PLACEHOLDERS:
             return False
 
@@ -139,6 +142,7 @@ class _PlaceholderSearch:
         remaining = _MAX_PLACEHOLDERS - len(self._placeholders)  # each one can cost a run of helm
         new_values = [value for value in values if value.path not in self._placeholders][:remaining]
         for value in new_values:
+            # UNKNOWN suggests a typo, which is unlikely if CI passes a file that may set the value.
             if value.origin is ValueOrigin.UNKNOWN and await self._may_be_in_ci_file(value.path):
                 value = replace(value, origin=ValueOrigin.DECLARED)
             self._add(value, error.message)
