@@ -20,6 +20,7 @@ from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.renderer import FileRenderer
 from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.scanning import scan_manifests
 from foretell.kubernetes.sources.specs import Directory, GitPath
 from foretell.model.file_formats import FILE_FORMATS, FileFormat
 from foretell.system.process import Limits, run
@@ -133,5 +134,5 @@ def test_a_link_out_of_the_repository_is_not_read(tmp_path: Path) -> None:
 
 def test_a_directory_of_manifests_does_not_hide_its_files() -> None:
     reader = RepositoryReader(Path.cwd())
-    assert not list(reader.list_resources(reader.root, Directory(GitPath("."))))
+    assert not scan_manifests(reader, reader.root, Directory(GitPath("."))).resources
     assert "web.flags needs Flags" in [problem.message for problem in reader.problems]

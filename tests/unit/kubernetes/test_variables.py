@@ -34,13 +34,13 @@ ELSEWHERE = Placeholder("", "Secret/shop/other")
     ],
 )
 def test_expands_each_form(text: str, expected: str) -> None:
-    expansion = Substitution(Variables(VALUES, is_complete=True)).expand(text)
+    expansion = Substitution(Variables(VALUES, is_flux=True)).expand(text)
     assert (expansion.text, expansion.unset) == (expected, frozenset())
 
 
 @pytest.mark.parametrize("text", ["${X}", "${X^^}", "${#X}", "${APP:-${X}}", "${Y:-${X}}"])
 def test_finds_a_variable_without_a_value(text: str) -> None:
-    assert Substitution(Variables(VALUES, is_complete=True)).expand(text).unset == {"X"}
+    assert Substitution(Variables(VALUES, is_flux=True)).expand(text).unset == {"X"}
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def test_finds_a_variable_without_a_value(text: str) -> None:
 )
 def test_only_flux_refuses_an_invalid_expression(text: str) -> None:
     with pytest.raises(InvalidSubstitution):
-        Substitution(Variables(VALUES, is_complete=True)).expand(text)
+        Substitution(Variables(VALUES, is_flux=True)).expand(text)
     assert Substitution(Variables(VALUES)).expand(text).text == text
 
 
@@ -73,7 +73,7 @@ def test_the_variables_of_the_config_leave_other_text_alone() -> None:
 def test_an_unknown_value_stays_a_placeholder(text: str, expected: str, source: str | None) -> None:
     variables = Variables(
         VALUES | {"DOMAIN": "${DOMAIN}", "HOST": "web.${DOMAIN}"},
-        is_complete=True,
+        is_flux=True,
         placeholders={"DOMAIN": (SECRET,), "HOST": (SECRET,)},
         unreadable=(ELSEWHERE,),
     )
@@ -84,17 +84,17 @@ def test_an_unknown_value_stays_a_placeholder(text: str, expected: str, source: 
 
 
 def test_an_absent_optional_source_allows_defaults_and_causes_no_error() -> None:
-    variables = Variables(VALUES, is_complete=True, optional=(ELSEWHERE,))
+    variables = Variables(VALUES, is_flux=True, optional=(ELSEWHERE,))
     expansion = Substitution(variables).expand("${X:=a} ${Y}")
     assert (expansion.text, expansion.unset) == ("a ${Y}", frozenset())
 
 
 def test_the_placeholder_of_a_parent_is_no_missing_variable() -> None:
-    expansion = Substitution(Variables(VALUES, is_complete=True), [SECRET]).expand("${DOMAIN}")
+    expansion = Substitution(Variables(VALUES, is_flux=True), [SECRET]).expand("${DOMAIN}")
     assert (expansion.text, expansion.unset) == ("${DOMAIN}", frozenset())
 
 
 @pytest.mark.parametrize("text", ["${A}" * 1000, "${A//a/${A}}", "${A##*b}", "${A:0:1}" * 1000])
 def test_limits_the_work_and_the_size(text: str) -> None:
     with pytest.raises(AgentRejected, match="expand to more than 2 MB"):
-        Substitution(Variables({"A": "a" * 200_000}, is_complete=True)).expand(text)
+        Substitution(Variables({"A": "a" * 200_000}, is_flux=True)).expand(text)

@@ -9,10 +9,9 @@ tests/real/kubernetes/test_flux_crds.py compares these lists with the real CRDs.
 from dataclasses import replace
 
 from foretell.errors import NotRenderable
-from foretell.kubernetes.sources.allow_lists import AllowList
+from foretell.kubernetes.sources.allow_lists import AllowList, UndeclaredField
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.specs import UndeclaredField
 
 _NAME = AllowList("name")
 _REFERENCE = AllowList("kind name namespace", irrelevant="apiVersion")

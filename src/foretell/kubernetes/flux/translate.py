@@ -135,7 +135,7 @@ def _read_variables(
 
     return Variables(
         values,
-        is_complete=True,
+        is_flux=True,
         placeholders={name: items for name, items in placeholders.items() if items},
         unreadable=tuple(data.hide_other() for data in unreadable if data not in assumed_missing),
         optional=tuple(data.hide_other() for data in assumed_missing),

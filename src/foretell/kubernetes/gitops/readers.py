@@ -31,9 +31,10 @@ from foretell.kubernetes.flux.translate import read_kustomization
 from foretell.kubernetes.gitops.pairs import ROOT_DEPLOYERS
 from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.inputs import encode
+from foretell.kubernetes.sources.allow_lists import UndeclaredField
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import FluxCheck, RaisedError, RenderProblem
-from foretell.kubernetes.sources.specs import DeploySpec, UndeclaredField, find_placeholders
+from foretell.kubernetes.sources.specs import DeploySpec, find_placeholders
 from foretell.reasons import Reason
 
 _MAX_REFERENCED_BYTES = 100 * 1024**2

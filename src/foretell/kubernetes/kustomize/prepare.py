@@ -3,7 +3,6 @@
 These functions parse untrusted files, so they run in the sandbox and download nothing.
 """
 
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -22,10 +21,9 @@ from foretell.kubernetes.sources.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult
-from foretell.kubernetes.sources.problems import (
-    RenderProblem,
-)
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.remotes import Remote
+from foretell.kubernetes.sources.scanning import ManifestScan, scan_manifests
 from foretell.kubernetes.sources.specs import Directory, Release
 from foretell.system.reads import Reads
 from foretell.text.yaml import dump
@@ -33,7 +31,7 @@ from foretell.text.yaml import dump
 
 def prepare_directory(
     root: Path,
-    directory: Directory,
+    source: Directory,
     fetched: FetchedRemotes,
     reads: Reads | None = None,
     *,
@@ -51,49 +49,52 @@ def prepare_directory(
         first remote base or file that `fetched` lacks. Fetch that one, and call again.
     """
     reader = RepositoryReader(root.resolve(), reads=reads)
-    if directory.location.artifact:
-        reader.artifact = ArtifactFiles(directory.location.artifact, reads or Reads(reader.root))
-    path = reader.resolve(reader.root, directory.location.path)
+    if source.location.artifact:
+        reader.artifact = ArtifactFiles(source.location.artifact, reads or Reads(reader.root))
+    path = reader.resolve(reader.root, source.location.path)
     if reader.artifact and not path.is_dir():
-        raise AgentRejected(f"{directory.location.path} is a file: Flux expects a directory")
+        raise AgentRejected(f"{source.location.path} is a file: Flux expects a directory")
 
-    if directory.needs_kustomization or reader.find_kustomization(path):
+    if source.needs_kustomization or reader.find_kustomization(path):
         kustomization = read_kustomization(reader, path)
     elif is_chart(path) and not reader.artifact:
         raise AgentRejected(
             f"{reader.relative_path(path)} is a chart: use the agent helm, or set `helm`"
         )
     else:
-        resources = list(reader.list_resources(path, directory)) if path.is_dir() else [path]
-        if not _needs_kustomize(reader, directory, resources):
+        scan = scan_manifests(reader, path, source)
+        resources = scan.resources
+        if not _needs_kustomize(source, scan):
             documents = tuple(map(reader.read_document, resources))
             return RenderResult(documents, problems=tuple(reader.problems))
+        # Mirrors `findOrGenerateKustomization` (fluxcd/pkg/kustomize 1.35.7).
         path = path if path.is_dir() else path.parent
         kustomization = Fields({"resources": [f"./{file.relative_to(path)}" for file in resources]})
 
-    outermost = KustomizationDirectory(reader, directory.location, path)
-    kustomization = apply_overrides(kustomization, directory, outermost)
+    outermost = KustomizationDirectory(reader, source.location, path)
+    kustomization = apply_overrides(kustomization, source, outermost)
     try:
         build = _copy_outermost(outermost, kustomization, fetched, tracks_origins=tracks_origins)
     except NeedsFetch as error:
         return error.remote
 
     for file, chart in build.charts.items():
-        capabilities = {**chart.release.capabilities, **directory.capabilities}
+        capabilities = {**chart.release.capabilities, **source.capabilities}
         release = replace(chart.release, capabilities=capabilities)
         build.charts[file] = replace(chart, release=release)
+
+    # A build can reuse the output of one that lacks only patches which select nothing. That is
+    # useless if it's never run, and unsafe if it copies fields or has `buildMetadata` annotations.
     if not (reads or build.copies_fields or build.annotation_options):
-        build.deployer_patches = find_deployer_patches(directory, build.files[ROOT_FILE])
+        build.deployer_patches = find_deployer_patches(source, build.files[ROOT_FILE])
     return build
 
 
-def _needs_kustomize(
-    reader: RepositoryReader, directory: Directory, resources: Sequence[Path]
-) -> bool:
+def _needs_kustomize(source: Directory, scan: ManifestScan) -> bool:
     """Return whether a directory without a kustomization still has to go through kustomize."""
     # Without resources, there is nothing to edit. Only a component can still add objects.
-    has_overrides = bool(directory.overrides) if resources else "components" in directory.overrides
-    return has_overrides or reader.needs_kustomize or not all(map(Path.is_file, resources))
+    has_overrides = bool(source.overrides) if scan.resources else "components" in source.overrides
+    return has_overrides or scan.needs_kustomize or not all(map(Path.is_file, scan.resources))
 
 
 def _copy_outermost(
@@ -104,7 +105,7 @@ def _copy_outermost(
     tracks_origins: bool,
 ) -> KustomizeBuild:
     # Mirrors `CheckEmpty` in types/kustomization.go (Kustomize 5.8.1), which our copy would pass
-    # because it gets `buildMetadata`. Flux adds that field too, and so accepts an empty file.
+    # because it gets `buildMetadata`. Flux adds it if `resources` is empty, and so passes too.
     fields = kustomization.value.items()
     is_empty = all(value in (None, "") or key in ("apiVersion", "kind") for key, value in fields)
     if is_empty and not directory.is_built_by_flux:

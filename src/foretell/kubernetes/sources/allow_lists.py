@@ -8,7 +8,12 @@ Tests compare each list with the real CRD (ADR 28). An example:
 
 from collections.abc import Iterator
 
+from foretell.errors import AgentRejected
 from foretell.kubernetes.sources.fields import Fields
+
+
+class UndeclaredField(AgentRejected):
+    """A Flux object has a field that its CRD lacks."""
 
 
 class AllowList:

@@ -6,7 +6,8 @@ symbolic links, files outside `spec.sparseCheckout`, and files that match `spec.
 
 Mirrors the `Exclude*` constants in sourceignore.go, and `ParsePattern`, `simpleNameMatch` and
 `globMatch` in gitignore/pattern.go (fluxcd/pkg/sourceignore 0.18.0). Unlike in git, `!` also
-restores a file in an excluded directory.
+restores a file in an excluded directory. For the precedence of `spec.ignore`, see
+`reconcileArtifact` in gitrepository_controller.go (source-controller 1.10.3).
 """
 
 import os

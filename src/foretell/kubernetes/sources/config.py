@@ -56,7 +56,7 @@ class ClusterConfig(BaseModel):
 class DirectoryConfig(BaseModel):
     """The path to render, and the settings for everything that it deploys.
 
-    A subclass that adds a field must extend each of these class variables that applies to it.
+    A subclass must be passed to `make_config_reader`, and add its fields to these class variables.
 
     Attributes:
         source_fields: Python names of the fields that affect a render only by being copied into a
@@ -64,7 +64,7 @@ class DirectoryConfig(BaseModel):
             configs that differ only in `path` still share the render of a chart.
         version_keys: YAML keys whose templates can use the whole version of a plan request.
         protected_fields: YAML paths that a plan request must not influence on a server, because
-            they select files, URLs or namespaces.
+            they select files, URLs or namespaces. Any other field is silently unprotected.
     """
 
     model_config = STRICT

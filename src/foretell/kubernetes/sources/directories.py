@@ -1,9 +1,9 @@
-"""Read the files of a checkout for a render, and find the manifests in a directory.
+"""Read the files of a checkout for a render.
 
 The files come from an unreviewed pull request. `RepositoryReader` therefore refuses paths and
 links that leave the checkout, and limits how much is read.
 
-It also records each path that it looks up as an *input* of the render. A plan skips a render whose
+It records each path that it looks up in `reads`, as an *input*. A plan skips a render whose
 inputs are unchanged (ADR 23), so a file that is read in another way can cause a false "No changes".
 Call `resolve` on a directory before you list it yourself.
 """
@@ -11,29 +11,21 @@ Call `resolve` on a directory before you list it yourself.
 import os
 import posixpath
 from collections import Counter
-from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from fnmatch import fnmatchcase
 from pathlib import Path
 
-from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, MissingPath, NotRenderable
+from foretell.errors import AgentRejected, MissingPath, NotRenderable
 from foretell.kubernetes.helm.archives import MAX_CHART_BYTES
-from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.malformed_documents import add_hidden_deployers
 from foretell.kubernetes.sources.objects import YamlDocument
-from foretell.kubernetes.sources.problems import FluxCheck, ProblemScope, RenderProblem
-from foretell.kubernetes.sources.specs import Directory
-from foretell.model.file_formats import find_file_format
+from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.system.tree import is_empty_directory, join_without_links, safe_join
-from foretell.text.nested import get_map
-from foretell.text.yaml import LoadedDocument, load_plain_documents
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _MAX_FILES = 20_000
-_KUSTOMIZE_ANNOTATIONS = ("config.kubernetes.io/", "config.k8s.io/")
 
 
 @dataclass(slots=True)
@@ -45,8 +37,6 @@ class RepositoryReader:
         usage: The `bytes` and `files` read so far. Readers for remote bases share this counter.
         reads: The record of the inputs, or None to record nothing.
         artifact: The files that are visible to Flux, if Flux deploys them. Others can't be read.
-        needs_kustomize: Set by `list_resources` if it finds an object that kustomize may change.
-            Flux runs kustomize even on plain manifests, and a plan skips that only if it's safe.
     """
 
     root: Path
@@ -54,7 +44,6 @@ class RepositoryReader:
     usage: Counter[str] = field(default_factory=Counter)
     reads: Reads | None = None
     artifact: ArtifactFiles | None = None
-    needs_kustomize: bool = field(default=False, init=False)
     _real_paths: dict[str, Path] = field(default_factory=dict, init=False)
     _validated_names: set[str] = field(default_factory=set, init=False)
 
@@ -71,6 +60,7 @@ class RepositoryReader:
         if (path := self._real_paths.get(name)) is None:
             if reads := self._get_reads():
                 # The caller may list a directory next, so a file that is added there matters too.
+                # `add` returns None for a path outside the checkout, which is rejected below.
                 reads.searched.add(reads.add(name) or "")
             path = join_without_links(self.root, name) or safe_join(self.root, name)
             self._real_paths[name] = self._real_paths[self.relative_path(path)] = path
@@ -105,7 +95,7 @@ class RepositoryReader:
     def reject_submodule(self, missing: Path) -> None:
         """Raise NotRenderable if a missing path is in a submodule, where it may really exist."""
         directory = next(parent for parent in missing.parents if parent.exists())
-        if self._deploys_submodules and directory != self.root and is_empty_directory(directory):
+        if self.deploys_submodules and directory != self.root and is_empty_directory(directory):
             message = f"{self.relative_path(missing)} is in a submodule: submodules aren't read"
             raise NotRenderable(message, Reason.MISSING_SOURCE)
 
@@ -200,132 +190,9 @@ class RepositoryReader:
         return self.reads if self.reads and self.reads.root == self.root else None
 
     @property
-    def _deploys_submodules(self) -> bool:
+    def deploys_submodules(self) -> bool:
         """Whether the real deployment has the files of submodules. In Flux, that is optional."""
         return self.artifact is None or self.artifact.settings.has_submodules
-
-    def list_resources(self, base: Path, directory: Directory) -> Iterator[Path]:
-        """Yield the manifest files and kustomization directories below `base`, recursively.
-
-        `directory` has the options, such as `exclude`. For Flux, this mirrors `scanManifests` in
-        kustomize_generator.go (fluxcd/pkg/kustomize 1.35.7).
-        """
-        return self._search(base, Path(), directory)
-
-    def _search(self, base: Path, subdirectory: Path, directory: Directory) -> Iterator[Path]:
-        is_flux = self.artifact is not None
-        paths = sorted((base / subdirectory).iterdir())
-        if not paths and self._deploys_submodules:
-            self.record_submodule(base / subdirectory)
-
-        for path in paths:
-            name = subdirectory / path.name
-            if path.name == ".git" or _matches_any(name, directory.exclude):
-                self.record_exclusion(path)
-                continue
-            if path.is_symlink():
-                if is_flux:  # Flux's artifact has no links
-                    continue
-                self.resolve(path.parent, path.name)  # raises if it's broken or leads outside
-
-            if not path.is_dir():
-                has_objects = (
-                    self._scan_flux_file(path) if is_flux else self._scan_file(path, directory)
-                )
-                if has_objects:
-                    yield path
-            elif self.find_kustomization(path):
-                yield path
-            elif not is_flux and (path.is_symlink() or is_chart(path)):
-                reason = f"{self.relative_path(path)} is a chart or a link: plan it separately"
-                self.record_problem(RenderProblem(reason), path)
-            else:
-                yield from self._search(base, name, directory)
-
-    def _scan_file(self, path: Path, directory: Directory) -> bool:
-        """Return whether a file has objects for `kubectl apply`.
-
-        A file that is unreadable or needs another renderer is recorded as a problem. It doesn't
-        raise an error, because kubectl still applies the other files.
-        """
-        file_format = find_file_format(path.name)
-        if file_format and path.suffix == file_format.suffix:
-            self.record_problem(
-                RenderProblem(f"{self.relative_path(path)} needs {file_format.name}"), path.parent
-            )
-        if not path.name.endswith((".yaml", ".yml", ".json")):
-            return False
-
-        content = replace(self, reads=None).read(path)  # it's an input only if it has manifests
-        name = self.relative_path(path)
-        try:
-            if not content.startswith(GIT_CRYPT_HEADER):
-                return any(map(_is_object, self._parse(path, content)))
-            problem = RenderProblem(f"{name} is encrypted with git-crypt", Reason.ENCRYPTED)
-        except AmbiguousYaml as error:
-            problem = RenderProblem.from_error(error)
-        except InvalidRequest as error:
-            problem = RenderProblem(error.message, is_error=True)
-
-        is_standalone = not problem.is_error and not directory.overrides
-        self.skip_file(problem, path, content, is_standalone=is_standalone)
-        return False
-
-    def _scan_flux_file(self, path: Path) -> bool:
-        """Return whether Flux finds objects in the file. Records a problem if Flux refuses it."""
-        if not path.name.endswith((".yaml", ".yml")):
-            return False
-        if not self.exists(path.parent, path.name):
-            self.record_exclusion(path)
-            return False
-
-        content = self.read(path)
-        try:
-            documents = self._parse(path, content)
-        except AmbiguousYaml as error:
-            self.skip_file(RenderProblem.from_error(error), path, content, is_standalone=True)
-            return False
-
-        self.needs_kustomize |= any(map(may_change_in_kustomize, documents))
-        has_objects = any(map(_is_object, documents))
-        if documents and not has_objects:  # for example, a Helm values file
-            reason = (
-                f"failed to decode Kubernetes YAML from {self.relative_path(path)}: missing kind. "
-                "Add a kustomization.yaml without it, or list it in .sourceignore"
-            )
-            problem = RenderProblem(
-                reason, is_error=True, lacks_objects=False, cause=FluxCheck.FILES
-            )
-            self.problems.append(problem)
-        return has_objects
-
-    def _parse(self, path: Path, content: bytes) -> list[LoadedDocument]:
-        documents = load_plain_documents(content, source=self.relative_path(path))
-        return [document for document in documents if document.value != {}]
-
-
-def _is_object(document: LoadedDocument) -> bool:
-    """Return whether the document is meant as a Kubernetes object."""
-    return isinstance(document.value, dict) and bool(document.value.keys() & {"apiVersion", "kind"})
-
-
-def may_change_in_kustomize(document: LoadedDocument) -> bool:
-    """Return whether `kustomize build` may change an object, even without any patches.
-
-    Kustomize parses some YAML differently (`no` is text), unpacks lists, converts annotation values
-    to text, and acts on its own annotations, such as `config.kubernetes.io/local-config`.
-    """
-    annotations = get_map(document.value, "metadata", "annotations")
-    return (
-        not document.is_portable
-        or "items" in get_map(document.value)
-        or not all(isinstance(value, str) for value in annotations.values())
-        or any(domain in key for key in annotations for domain in _KUSTOMIZE_ANNOTATIONS)
-    )
-
-
-def _matches_any(name: Path, patterns: tuple[str, ...]) -> bool:
-    return any(fnmatchcase(name.as_posix(), pattern) for pattern in patterns)
 
 
 def is_chart(directory: Path) -> bool:

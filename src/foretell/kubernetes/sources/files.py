@@ -22,7 +22,6 @@ BASE = 0
 HEAD = 1
 
 _MAX_BYTES = 1024**2
-"""Only the start of a larger file is read."""
 
 
 class RevisionTree:
@@ -49,7 +48,7 @@ class RevisionTree:
         return os.path.isfile(entry) and is_inside_any(Path(entry), [self.root])
 
     def read(self, path: str) -> bytes | None:
-        """Return the content of a file, or None if this revision doesn't have it."""
+        """Return the first 1 MB of a file, or None if this revision doesn't have it."""
         if path not in self.files:
             return None
         with open(f"{self.root}/{path}", "rb", buffering=0) as file:
@@ -86,7 +85,7 @@ class RepositoryFiles:
         return frozenset(i for i, revision in enumerate(self.revisions) if path in revision.paths)
 
     def read(self, path: str) -> str:
-        """Return each distinct version of a file, joined as YAML documents."""
+        """Return each distinct version of a file, cut at 1 MB and joined as YAML documents."""
         versions = dict.fromkeys(revision.read(path) for revision in self.revisions)
         return b"\n---\n".join(filter(None, versions)).decode(errors="replace")
 

@@ -6,6 +6,8 @@
 Flux copies `bases` into the *artifact*, the archive of files that it builds from the repository.
 A kustomization can then refer to `vendor/platform`, which exists in no checkout. So Foretell
 builds the same tree in a temporary directory, and renders from there.
+
+Mirrors `reconcileInclude` in gitrepository_controller.go (source-controller 1.10.3).
 """
 
 import posixpath

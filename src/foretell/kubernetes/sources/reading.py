@@ -144,6 +144,7 @@ def _prepare_for_flux(
     """Return the object as Flux applies it, and the reasons why Flux would refuse it.
 
     `is_cluster_scoped` comes from the object's CRD, and is None if the source has no such CRD.
+    The SOPS check mirrors `apply` in kustomization_controller.go (kustomize-controller 1.9.6).
     """
     refusals = []
     identity = manifest.identity
@@ -196,6 +197,7 @@ def _make_object(
 
 
 def _refuse_duplicates(identities: Iterable[Identity]) -> Iterator[RenderProblem]:
+    """Mirrors `Append` in resmap/reswrangler.go (Kustomize 5.8.1)."""
     seen = set()
     for identity in identities:
         if identity in seen:

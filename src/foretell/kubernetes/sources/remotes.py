@@ -205,7 +205,10 @@ def to_chart_reference(chart: RemoteChart) -> ChartReference:
 
 
 def parse_source_url(text: str) -> Url | None:
-    """Parse the URL of a source, or return None. As in Argo CD, `git@HOST/PATH` is an SSH URL."""
+    """Parse the URL of a source, or return None.
+
+    `git@HOST/PATH` is an SSH URL, as in `IsSSHURL` in util/git/git.go (Argo CD 3.5.13).
+    """
     with suppress(InvalidRequest):
         url = parse_url_or_path(to_git_syntax(text))
         return url if isinstance(url, Url) else None

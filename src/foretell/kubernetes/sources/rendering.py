@@ -4,7 +4,7 @@ A plan has one `RenderContext` for each of the two revisions that it compares. R
 context to fetch files, to run Helm, and to render nested sources. For example, the renderer of a
 kustomization with `helmCharts` calls `context.render` for each chart.
 
-The cache is shared, so a chart that ten clusters deploy with equal settings is rendered once.
+If ten clusters deploy a chart with equal settings, a plan renders it once for each revision.
 """
 
 import tempfile
@@ -42,7 +42,10 @@ _MAX_SOURCES = 4000
 class RenderContext(SourceFetcher):
     """Renders the sources of one revision. Use `dataclasses.replace` to vary a setting.
 
+    It inherits `root` (the checkout), `config`, `tools`, `_fetched` and more from `fetching.py`.
+
     Attributes:
+        compare: The diff settings, which include the names of the values to mask as secrets.
         unresolved_variables: For the title of a Flux Kustomization, the variables that must stay
             `${NAME}` in its objects, because one of the two revisions can't resolve them.
         assumed_values: Paths of Helm values that CI sets, such as `("image", "tag")`. One revision
@@ -97,7 +100,12 @@ class RenderContext(SourceFetcher):
         return output
 
     def _make_cache_key(self, source: SourceSpec) -> str:
-        """Return the key of a render. Add any new field that changes a renderer's output."""
+        """Return the key of a render. Add any new field that changes a renderer's output.
+
+        `plan_id` covers `base` and `assumes_sources`, which are constant within a plan. `clusters`
+        and `crd_apis` reach a renderer only through `source` and `cluster_apis`.
+        `unresolved_variables` applies after the render.
+        """
         inputs = (
             self.plan_id,
             self.settings_key,

@@ -15,41 +15,12 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol, Self
 
-from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.releases import APPLY, DeployerRules
 from foretell.kubernetes.helm.config import ChartReference, OciChoice
 from foretell.kubernetes.sources.problems import RenderProblem
 
 PLACEHOLDER_PREFIX = "placeholder-"
 """The start of a made-up value, which replaces one that isn't available to a plan."""
-
-
-class UndeclaredField(AgentRejected):
-    """A Flux object has a field that its CRD lacks."""
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class Placeholder:
-    """Text, such as `${DOMAIN}`, in place of a value that Foretell can't read or must not show.
-
-    Attributes:
-        text: The text in the render. It's empty if nothing was inserted for the value.
-        source: The title of the object with the value, such as `Secret/shop/vars`.
-        version: A digest that changes whenever the value may have. Never show it.
-        is_defined: The files in git prove that the value exists.
-    """
-
-    text: str
-    source: str
-    version: str = field(default="", repr=False)
-    is_defined: bool = False
-
-
-def find_placeholders(placeholders: Iterable[Placeholder], text: str) -> tuple[Placeholder, ...]:
-    """Return the placeholders that occur in a text."""
-    return tuple(
-        placeholder for placeholder in placeholders if placeholder.text and placeholder.text in text
-    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +114,7 @@ class Release:
         default_values: Files that replace the chart's own `values.yaml`. The paths are in the
             chart's git repository, or else in the packed chart.
         post_renderers: Kustomize `patches` and `images` to apply to Helm's output.
+        post_renders_hooks: The post-renderers also apply to Helm hooks.
         goes_through_kustomize: Kustomize reads the output, so a repeated YAML key is ambiguous.
         is_marked_for_kustomize: Add the annotation by which kustomize recognizes Helm's output.
         capabilities: The `kubeVersion` and `apiVersions` for the chart's `.Capabilities`.
@@ -150,6 +122,7 @@ class Release:
         is_install: Render an install instead of an upgrade. A deployer that only uses
             `helm template`, such as Argo CD, always renders an install.
         has_variants: Render both the install and the upgrade, so that policy rules check both.
+        pulls_dependencies: Download the dependencies that the chart's directory lacks.
         is_installed_by_ci: No deployer or helmfile defines it, so CI may pass more values.
     """
 
@@ -166,7 +139,7 @@ class Release:
     includes_crds: bool = True
     skips_hooks: bool = False
     skips_tests: bool = True
-    post_renderers: tuple[Mapping[str, Any], ...] = ()
+    post_renderers: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
     post_renders_hooks: bool = True
     goes_through_kustomize: bool = False
     is_marked_for_kustomize: bool = False
@@ -220,6 +193,7 @@ class ArgoSource:
         refs: The Application's other sources, by the `$NAME` that values files refer to.
         watched_paths: Argo CD renders again if a commit changes one of these. "" is every path.
         plugins: For each plug-in's name, the `options` that Foretell renders in its place.
+        plugin_variables: Extra environment variables for plug-ins, such as `KUBE_VERSION`.
     """
 
     location: GitPath | RemoteChart
@@ -277,12 +251,36 @@ class ResourceSet:
     location: GitPath = GitPath(".")
 
 
+@dataclass(frozen=True, slots=True, order=True)
+class Placeholder:
+    """Text, such as `${DOMAIN}`, in place of a value that Foretell can't read or must not show.
+
+    Attributes:
+        text: The text in the render. It's empty if nothing was inserted for the value.
+        source: The title of the object with the value, such as `Secret/shop/vars`.
+        version: A digest that changes whenever the value may have. Never show it.
+        is_defined: The files in git prove that the value exists.
+    """
+
+    text: str
+    source: str
+    version: str = field(default="", repr=False)
+    is_defined: bool = False
+
+
+def find_placeholders(placeholders: Iterable[Placeholder], text: str) -> tuple[Placeholder, ...]:
+    """Return the placeholders that occur in a text."""
+    return tuple(
+        placeholder for placeholder in placeholders if placeholder.text and placeholder.text in text
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class Variables:
     """Values for `${NAME}`, from Flux's `postBuild` or from `substitute` in the agent's config.
 
     Attributes:
-        is_complete: Process every `${…}`, as Flux does. If false, those without a value remain.
+        is_flux: Process every `${…}`, as Flux does. If false, those without a value remain.
         placeholders: For a variable's name, the placeholders in its value.
         unreadable: One for each `substituteFrom` object whose keys aren't all known. It may define
             any variable that isn't in `values`.
@@ -291,7 +289,7 @@ class Variables:
     """
 
     values: Mapping[str, str] = field(repr=False)
-    is_complete: bool = False
+    is_flux: bool = False
     placeholders: Mapping[str, tuple[Placeholder, ...]] = field(default_factory=dict)
     unreadable: tuple[Placeholder, ...] = ()
     optional: tuple[Placeholder, ...] = ()
@@ -307,6 +305,7 @@ class DeploySpec:
         cluster: The cluster that the objects go to, or "" for the deployer's own.
         metadata: Labels and annotations to add to every object.
         problems: Problems with fields of the deployer itself.
+        notes: Messages for the report, for example that an optional ConfigMap isn't in git.
         placeholders: The placeholders in `sources`, for example in Helm values.
         lacks_references: The deployer refers to a ConfigMap or Secret that isn't in git.
         is_applied_by_flux: Flux applies the objects itself, and not through Helm.

@@ -22,22 +22,22 @@ from foretell.model.digest import digest
 
 _MAX_DEPTH = 20
 _MAX_ADDED_BYTES = 2 * 1024**2
-"""For all objects of a source. Parsed as a list, text takes up to 50 times its size."""
+"""For all objects of a source. Parsing the result as YAML can take 50 times as much memory."""
 _MAX_STEPS = 20_000_000
 """The number of characters that operators may process, for all objects of a source."""
 
 _START = re.compile(r"\$[${]")  # an expression, or the escape `$$`
-_NAME = re.compile(r"#\w++(?=\})|\w++")
-_OPERATOR = re.compile(r":[-=?+]|[:=]|[,^]{1,2}|/[/#%]?|##?|%%?|(?=\})")
+_NAME = re.compile(r"#\w++(?=\})|\w++")  # `APP`, or `#APP` for its length
+_OPERATOR = re.compile(r":[-=?+]|[:=]|[,^]{1,2}|/[/#%]?|##?|%%?|(?=\})")  # `:-`, `^^`, or none
 _DEFAULT_OPERATORS = ("=", ":=", ":-", ":?", ":+")
 
 # The literal text of an argument. Each pattern stops at its delimiter, or at a nested `${`.
 _WORD = re.compile(r"(?>[^}$]|\$(?!\{))++")
 _OFFSET = re.compile(r"(?>[^}:$]|\$(?!\{))++")
-_SEARCHED = re.compile(r"(?>\$\$|\\[/\\]|[^/$]|\$(?!\{))++")
+_SEARCHED = re.compile(r"(?>\$\$|\\[/\\]|[^/$]|\$(?!\{))++")  # `old` in `${A/old/new}`
 _REPLACEMENT = re.compile(r"(?>\$\$|\\[/\\]|[^}$]|\$(?!\{))++")
 
-_ESCAPE = re.compile(r"\$(\$)|\\([/\\])")
+_ESCAPE = re.compile(r"\$(\$)|\\([/\\])")  # `$$`, `\/` or `\\`
 _COLONS = re.compile(":++")
 _SLASHES = re.compile("/++")
 
@@ -91,14 +91,13 @@ class Substitution:
     def expand(self, text: str) -> Expansion:
         """Substitute a text. Raises InvalidSubstitution, or AgentRejected above a limit."""
         # Unlike Flux, the config's `substitute` leaves `$$` and invalid expressions as they are.
-        is_flux = self._variables.is_complete
         pieces: list[Expansion] = []
         position = 0
         while start := _START.search(text, position):
             pieces.append(Expansion(text[position : start.start()]))
             position = start.end()
             if start[0] == "$$":
-                pieces.append(Expansion("$" if is_flux else "$$"))
+                pieces.append(Expansion("$" if self._variables.is_flux else "$$"))
                 continue
 
             parser = _Parser(text, position, self._expand_expression)
@@ -106,7 +105,7 @@ class Substitution:
                 pieces.append(parser.read_expression(depth=0))
                 position = parser.position
             except InvalidSubstitution:
-                if is_flux:
+                if self._variables.is_flux:
                     raise
                 pieces.append(Expansion("${"))
         return _join([*pieces, Expansion(text[position:])])
@@ -122,7 +121,8 @@ class Substitution:
         variables = self._variables
         name = expression.name
         is_set = name in variables.values
-        if not is_set and (not variables.is_complete or expression.text in self._inherited):
+        # The config's `substitute` leaves other variables alone. A parent's placeholder stays too.
+        if not is_set and (not variables.is_flux or expression.text in self._inherited):
             return Expansion(expression.text)
 
         text = variables.values.get(name, "")
@@ -130,10 +130,10 @@ class Substitution:
         if not self.sources.get(name):
             self.sources[name] = ", ".join(placeholder.source for placeholder in placeholders)
 
-        # If the value is unknown, so is whether a default applies.
         if name in variables.hidden:
+            # A readable value has no placeholder yet, so pass a blank one to carry its digest.
             return self._hide(expression, text, placeholders or (Placeholder("", source=""),))
-        if placeholders and not is_set:
+        if placeholders and not is_set:  # it may be set in the cluster, so a default may not apply
             return self._hide(expression, text, placeholders)
 
         # A value with placeholders, such as `web.${DOMAIN}`, can be inserted but not transformed.

@@ -9,9 +9,10 @@ from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.flux.references import list_paths
 from foretell.kubernetes.flux.releases import read_helm_release
 from foretell.kubernetes.flux.translate import read_kustomization
+from foretell.kubernetes.sources.allow_lists import UndeclaredField
 from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument
 from foretell.kubernetes.sources.reading import read_objects
-from foretell.kubernetes.sources.specs import DeploySpec, Release, UndeclaredField
+from foretell.kubernetes.sources.specs import DeploySpec, Release
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.gitops import CANARY, URL, manifest
 
@@ -59,6 +60,24 @@ def test_merges_the_values_of_a_config_map(
     data = manifest("ConfigMap", "data", data={"values.yaml": text})
     spec = read_release(data, values=inline, valuesFrom=refer(**fields))
     assert get_release(spec).values == (inline | expected,)
+
+
+@pytest.mark.parametrize(
+    "references",
+    [
+        refer(valuesKey="number", targetPath="size"),
+        refer() + refer(valuesKey="number", targetPath="db.port"),
+        refer(valuesKey="user", targetPath="db.user")
+        + refer(valuesKey="number", targetPath="db.port"),
+    ],
+    ids=["top-level key", "map from an earlier entry", "second targetPath in a map"],
+)
+def test_an_inline_value_can_override_a_target_path(references: list[dict[str, Any]]) -> None:
+    inline = {"size": 1, "db": {"port": 1, "user": "web"}}
+    entries = {"values.yaml": "db: {user: web}", "number": "2", "user": "web"}
+    data = manifest("ConfigMap", "data", data=entries)
+    spec = read_release(data, values=inline, valuesFrom=references)
+    assert get_release(spec).values == (inline,)
 
 
 KEY = "values.yaml"
