@@ -12,9 +12,7 @@ from dataclasses import dataclass, field
 
 from foretell.kubernetes.kustomize.deployer_patches import DeployerPatches
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces
-from foretell.kubernetes.sources.problems import (
-    RenderProblem,
-)
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import Release
 
 ROOT_DIRECTORY = "k0"
@@ -61,3 +59,13 @@ class KustomizeBuild:
     annotation_options: list[str] = field(default_factory=list)
     copies_fields: bool = False
     deployer_patches: DeployerPatches | None = None
+
+    @property
+    def is_post_renderer(self) -> bool:
+        """Whether it patches a HelmRelease. Any other build copies a file from the repository."""
+        return not self.origins
+
+    def add_directory(self, shown_name: str) -> str:
+        """Reserve the next numbered directory, and return its name."""
+        self.directories.append(shown_name)
+        return f"k{len(self.directories) - 1}"

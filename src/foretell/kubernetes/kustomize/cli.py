@@ -39,11 +39,17 @@ _ANNOTATIONS = {
 _PATH_IN_ANNOTATION = re.compile(r"(?m)^([- ]*+(?:path|configuredIn): )(.+)")
 _VERSION = re.compile(r"^(?:Kustomize Version: )?v(\d+)\.(\d+)\.(\d+)", re.MULTILINE)
 _COPIED_FILE = re.compile(r"^path: (?:\.\./k\d+/)?(file-\w++)$", re.MULTILINE)
-_QUOTED_INPUT = re.compile(r"`.*`|(?:\{|(?<=map)\[|(?<= )\[(?!noNs)).*", re.DOTALL)
-"""Matches the patches, objects and literals that kustomize's errors quote. They may be secret.
-
-It spares `[noNs]`, which is part of the ID of an object without a namespace.
-"""
+_QUOTED_INPUT = re.compile(
+    r"""
+    `.*`                      # `hunter2`, up to the last backtick
+    | (?: \{                  # {"password": "hunter2"}
+        | (?<=map)\[          # map[password:hunter2]
+        | (?<=[ ])\[(?!noNs)  # sources [password=hunter2], but not [noNs] in an object's ID
+      ) .*                    # and the whole rest of the message
+    """,
+    re.DOTALL | re.VERBOSE,
+)
+"""Matches the patches, objects and literals that kustomize's errors quote. They may be secret."""
 _LOG_LINE = re.compile(r'^E\d{4} [^\]\n]++\] "command failed" err=(".*")$', re.MULTILINE)
 """Matches the log line in which some builds of kubectl report an error."""
 _MAX_ERROR_LENGTH = 1500
@@ -160,13 +166,16 @@ def _unquote_error(match: re.Match[str]) -> str:
 def _format_error(output: bytes, directory: Path, build: KustomizeBuild) -> str:
     """Return kustomize's error without secrets and quoted file content.
 
-    The temporary directories `k0`, `k1` and so on are replaced with their paths in the repository.
+    >>> build = KustomizeBuild(directories=["apps/prod", "apps/base"])
+    >>> _format_error(b"Error: ../k1 has map[password:hunter2]", Path("/build"), build)
+    'apps/base has map…'
     """
     text = _LOG_LINE.sub(_unquote_error, output.decode("utf-8", "replace"))
     text = _QUOTED_INPUT.sub("…", _NOISE.sub("", text))
 
-    copy = rf"(?:(?:{re.escape(str(directory))}|\.\.)/k\d++/)?((?:file|remote)-[0-9a-f]{{32}})"
-    text = re.sub(copy, lambda match: build.file_names.get(match[1], match[1]), text)
+    copied_directory = rf"(?:{re.escape(str(directory))}|\.\.)/k\d++/"
+    copied_file = rf"(?:{copied_directory})?((?:file|remote)-[0-9a-f]{{32}})"
+    text = re.sub(copied_file, lambda match: build.file_names.get(match[1], match[1]), text)
     # Count down, because `k1` is a prefix of `k10`.
     for number, repo_path in reversed(list(enumerate(build.directories))):
         for temp_path in (f"{directory}/k{number}", f"../k{number}"):

@@ -7,7 +7,8 @@ and each of its references is rewritten to point to a copy:
     resources: [../base, service.yaml]   becomes   resources: [../k1, file-3fa9…]
 
 This is a security boundary. To support a new field, add it to `_SUPPORTED_FIELDS`. If it can hold a
-path or a URL, it also needs a case in `_rewrite_field`.
+path or a URL, also add it to `_get_list_copier` (a list of paths), `_LISTS_OF_MAPS` (a list of maps
+with paths) or `_rewrite_field` (anything else).
 """
 
 import os
@@ -22,10 +23,7 @@ from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.kustomize import ksops
-from foretell.kubernetes.kustomize.build import (
-    BuildChart,
-    KustomizeBuild,
-)
+from foretell.kubernetes.kustomize.build import BuildChart, KustomizeBuild
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_charts
 from foretell.kubernetes.kustomize.kustomization import (
     MAX_DEPTH,
@@ -57,7 +55,10 @@ _SUPPORTED_FIELDS = re.compile(
     "|replacements|configMapGenerator|secretGenerator|generators|transformers|validators",
     re.IGNORECASE,
 )
-"""Other fields are rejected: a newer kustomize may use them to open files that aren't checked."""
+"""The fields in types/kustomization.go (Kustomize 5.8.1), except those for Helm.
+
+Others are rejected: a newer kustomize may use them to open files that aren't checked.
+"""
 _EDITED_FIELDS = (
     "namespace", "namePrefix", "nameSuffix", "images", "replicas", "patches", "components",
     "labels", "commonLabels", "commonAnnotations", "resources", "buildMetadata",
@@ -109,20 +110,17 @@ class KustomizationCopier:
         self._is_remote = not self._outermost.is_relative_to(self._reader.root)
         self._namespaces = ChartNamespaces(kustomization.get_str("namespace"), inherited_namespace)
 
-        # Reserve the next numbered directory.
-        self._copy_name = f"k{len(build.directories)}"
-        build.directories.append(
-            f"{directory.name} (remote)" if self._is_remote else directory.name
-        )
-
     def copy(self) -> str:
         """Copy the kustomization, and return the path by which a parent refers to the copy."""
         kustomization = self._kustomization
         self._check_nesting()
+        name = self._directory.name
+        self._copy_name = self._build.add_directory(f"{name} (remote)" if self._is_remote else name)
+
         for key in ("configMapGenerator", "secretGenerator"):
             for generator in kustomization.get_maps(key):
                 self._build.generators.append(generator.get_str("name"))
-        check_key_case(kustomization.value, _EDITED_FIELDS, f"kustomization {self._directory.name}")
+        check_key_case(kustomization.value, _EDITED_FIELDS, f"kustomization {name}")
 
         content = self._rewrite(kustomization)
         # Foretell runs helm itself, and passes its output to kustomize as ordinary resources.
@@ -147,7 +145,7 @@ class KustomizationCopier:
             raise AgentRejected(
                 f"kustomization {self._directory.name} includes itself: remove the cycle"
             )
-        if len(self._build.directories) > _MAX_KUSTOMIZATIONS or len(self._parents) >= MAX_DEPTH:
+        if len(self._build.directories) >= _MAX_KUSTOMIZATIONS or len(self._parents) >= MAX_DEPTH:
             raise AgentRejected(
                 f"cannot build more than {_MAX_KUSTOMIZATIONS:,} kustomizations or {MAX_DEPTH} "
                 "levels: plan a smaller directory"
@@ -167,6 +165,7 @@ class KustomizationCopier:
             if not (key.isascii() and key.isalnum()):
                 raise AgentRejected(f"{fields.prefix}{key}: unknown field")
 
+            # `prefix` and `suffix` are fields of plug-ins, such as PrefixTransformer.
             if key.lower() in ("nameprefix", "namesuffix", "prefix", "suffix"):
                 self._build.name_affixes.append(str(value))
             if key.lower() in ("replacements", "vars", "transformers") and value:
@@ -193,20 +192,25 @@ class KustomizationCopier:
 
     def _get_list_copier(self, name: str) -> Callable[[str], str | None] | None:
         """Return the method that copies one entry, if the lowercase field is a list of paths."""
-        return {
-            "resources": self._copy_resource,
-            "bases": self._copy_resource,
-            "components": self._copy_directory,
-            "crds": self._copy_file,
-            "configurations": self._copy_file,
-            "envs": self._copy_generator_input,
-            "files": self._copy_keyed_file,
-            "patchesstrategicmerge": self._copy_patch,
-            "paths": self._copy_patch,
-            "generators": self._copy_generator_plugin,
-            "transformers": self._copy_plugin,
-            "validators": self._copy_plugin,
-        }.get(name)
+        match name:
+            case "resources" | "bases":
+                return self._copy_resource
+            case "components":
+                return self._copy_directory
+            case "crds" | "configurations":
+                return self._copy_file
+            case "envs":
+                return self._copy_generator_input
+            case "files":
+                return self._copy_keyed_file
+            case "patchesstrategicmerge" | "paths":  # `paths` is in PatchStrategicMergeTransformer
+                return self._copy_patch
+            case "generators":
+                return self._copy_generator_plugin
+            case "transformers" | "validators":
+                return self._copy_plugin
+            case _:
+                return None
 
     def _copy_resource(self, reference: str) -> str | None:
         """Copy a file or a base.

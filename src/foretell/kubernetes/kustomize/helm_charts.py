@@ -1,7 +1,8 @@
 """Translate the `helmCharts` of a kustomization into releases that Foretell renders itself.
 
 Mirrors internal/builtins/HelmChartInflationGenerator.go, and `AsHelmArgs` in
-types/helmchartargs.go (Kustomize 5.8.1).
+types/helmchartargs.go (Kustomize 5.8.1). Known difference: kustomize merges `valuesInline` with
+kyaml's `merge2`, and we merge it as Helm merges values files.
 """
 
 import posixpath

@@ -7,9 +7,7 @@ Usually only the values of a Secret are encrypted. A SecretGenerator with the li
 
 from typing import Any
 
-from foretell.kubernetes.kustomize.kustomization import (
-    KustomizationDirectory,
-)
+from foretell.kubernetes.kustomize.kustomization import KustomizationDirectory
 from foretell.kubernetes.kustomize.plugins import load_plugin_configs
 from foretell.text.nested import find_strings, get_map
 from foretell.text.yaml import load_plain_documents

@@ -8,9 +8,7 @@ Argo CD runs `kustomize edit`: see `Build` in util/kustomize/kustomize.go (Argo 
 from dataclasses import replace
 from typing import Any
 
-from foretell.kubernetes.kustomize.kustomization import (
-    KustomizationDirectory,
-)
+from foretell.kubernetes.kustomize.kustomization import KustomizationDirectory
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import Directory
 

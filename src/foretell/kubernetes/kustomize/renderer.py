@@ -11,6 +11,7 @@ then has a *render problem*: a reason why it's incomplete.
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 from foretell.engine.agent.errors import RendererError
 from foretell.errors import ForetellError, NotRenderable
@@ -33,6 +34,11 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.reads import Reads
 
 
+class _SeenRemote(NamedTuple):
+    remote: Remote
+    is_local: bool  # its URL refers to this checkout
+
+
 class DirectoryRenderer(Renderer[Directory]):
     """Renders a kustomization, or plain manifests."""
 
@@ -45,13 +51,13 @@ class DirectoryRenderer(Renderer[Directory]):
             return add_ignore_files(inputs) if source.location.artifact else inputs
 
         source = without_inline_patches(source)
-        remotes: list[tuple[Remote, bool]] = []
+        remotes: list[_SeenRemote] = []
         # As in `render`, start again after each remote. Here, none is downloaded.
         while True:
             inputs, result = await inspector.record(_record_directory, source, remotes)
-            if result is None or isinstance(result, list):
+            if result is None or isinstance(result, list):  # reading has failed, or has finished
                 break
-            remotes.append((result, inspector.is_local(result)))
+            remotes.append(_SeenRemote(result, inspector.is_local(result)))
 
         external = [remote for remote, is_local in remotes if not is_local]
         inputs |= Inputs(has_remote_files=bool(external))
@@ -80,12 +86,9 @@ class DirectoryRenderer(Renderer[Directory]):
 
 
 def _record_directory(
-    reads: Reads, directory: Directory, remotes: Sequence[tuple[Remote, bool]]
+    reads: Reads, directory: Directory, remotes: Sequence[_SeenRemote]
 ) -> list[Release] | Remote:
     """Record the files that a directory's render reads.
-
-    Args:
-        remotes: The remote bases and files met so far, each with whether it's in this checkout.
 
     Returns:
         The releases of its `helmCharts`, or the first remote that `remotes` lacks.
@@ -135,7 +138,8 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
         if second_docs != first_docs:
             second_render = (await _run_cached(context, build, second_docs)).documents
     except RendererError:
-        # A patch may have failed only because its object couldn't be rendered.
+        # A patch may have failed only because its object couldn't be rendered. Placeholders and
+        # Flux's own checks (`flux_check`) remove no object, so they can't be the cause.
         causes = [
             problem for problem in problems if not (problem.flux_check or problem.has_placeholder)
         ]
@@ -181,8 +185,7 @@ def _adjust_scope(problem: RenderProblem, build: KustomizeBuild) -> RenderProble
     if build.copies_fields:  # any manifest may supply a field of a hidden object
         return replace(problem, scope=ProblemScope.SOURCE)
 
-    is_post_renderer = not build.origins  # it copies no file from the repository
-    if problem.scope is ProblemScope.FINGERPRINT and is_post_renderer:
+    if problem.scope is ProblemScope.FINGERPRINT and build.is_post_renderer:
         patches = [content.decode() for content in build.files.values()]
         return replace(problem, fingerprint=digest("patched", problem.fingerprint, patches))
 
