@@ -24,6 +24,7 @@ ENCRYPTED = "ENC[AES256_GCM,"
 _ENCRYPTED_VALUE = re.compile(r"ENC\[AES256_GCM,[\w:,+/=]*+\]")
 _VARIABLE = re.compile(r"\$\{[^{}\n]{1,200}+\}")
 _COPY_ANNOTATION = "fluxcd.controlplane.io/copyFrom"
+"""Copies the data of another object: see docs/api/v1/resourceset.md (Flux Operator 0.59.0)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,8 +4,6 @@ A *deployer* is a Kustomization, HelmRelease or ResourceSet. Most of its rules h
 a report shows, such as "its Kustomization is suspended", or "" if the rule doesn't apply. The
 readers return a `ReleaseObjects` without objects yet. A field of the wrong type counts as unset
 here, because translating the spec reports it.
-
-Upstream names refer to kustomize-controller 1.9.6, helm-controller 1.7.3 and Flux Operator 0.59.0.
 """
 
 from collections.abc import Mapping, Sequence
@@ -39,7 +37,8 @@ def read_kustomization_rules(
     suspension = "its Kustomization is suspended" if spec.get("suspend") is True else ""
     no_prune = "its Kustomization has prune: false" if spec.get("prune") is False else ""
 
-    # Do the objects outlive the Kustomization? Mirrors `finalizerShouldDeleteResources`.
+    # Do the objects outlive the Kustomization?
+    # Mirrors `finalizerShouldDeleteResources` (kustomize-controller 1.9.6).
     policy = spec.get("deletionPolicy")
     if suspension:
         no_cascade = suspension
@@ -109,7 +108,8 @@ def read_helm_release_rules(
     chart = get_map(spec, "chart", "spec") or _find_source(spec, deployer.namespace, objects)
     is_from_git = get_field(chart, "sourceRef", "kind") == "GitRepository"
 
-    # Changing one of these uninstalls the old release. Mirrors `ReleaseTargetChanged`.
+    # Changing one of these uninstalls the old release. Mirrors `ReleaseTargetChanged`, and for
+    # `InPlaceUpdate` its caller in helmrelease_controller.go (helm-controller 1.7.3).
     identity = ["namespace", "name", "storage namespace"]
     if upgrade.get("chartNameChangeStrategy") != "InPlaceUpdate":
         identity.append("chart")
@@ -136,7 +136,7 @@ def read_helm_release_rules(
 
 
 def read_release_name(deployer: RenderedObject, spec: Spec) -> str:
-    """Return the name of the Helm release. Mirrors `ShortenName` in internal/release/name.go."""
+    """Return the name of the Helm release. Mirrors `ShortenName` (helm-controller 1.7.3)."""
     namespace = spec.get("targetNamespace")
     default = f"{namespace}-{deployer.name}" if namespace else deployer.name
     name = str(spec.get("releaseName") or default)
@@ -152,7 +152,8 @@ def read_crd_policies(spec: Spec) -> DeployerRules:
 
     def read(action: str) -> CrdPolicy:
         # Flux's docs say that upgrades default to Skip, but its `crdPolicyOrDefault` uses Create.
-        # The deprecated `skipCRDs` follows the CRD's description. The controller never reads it.
+        # Known difference: we honor the deprecated `skipCRDs`, as the CRD describes it, but
+        # helm-controller 1.7.3 ignores it and installs the CRDs.
         default = CrdPolicy.SKIP if get_field(spec, action, "skipCRDs") else CrdPolicy.CREATE
         try:
             return CrdPolicy(get_field(spec, action, "crds") or default)

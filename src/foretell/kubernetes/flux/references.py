@@ -56,7 +56,10 @@ class FluxReference:
 
     @classmethod
     def to(cls, referent: RenderedObject) -> Self:
-        """Return the reference to an object. A SealedSecret or ExternalSecret is a Secret."""
+        """Return the reference to an object. A SealedSecret or ExternalSecret is a Secret.
+
+        Unlike `data.py`, this uses an ExternalSecret's own name, even if `target.name` differs.
+        """
         kind = "Secret" if referent.kind.endswith("Secret") else referent.kind
         return cls(referent.cluster, kind, referent.namespace, referent.name)
 

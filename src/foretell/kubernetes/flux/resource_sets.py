@@ -39,10 +39,24 @@ _GROUP = "fluxcd.controlplane.io"
 _CLUSTER_DATA_ANNOTATIONS = ("checksumFrom", "convertKubeConfigFrom", "copyFrom")
 _MAX_RENDERS = 5000
 _STRING = r'"(?>\\.|[^"\\\n])*+"?|`[^`]*+`?'
-_BRACE_OR_ACTION = re.compile(rf"\{{|<<(?P<body>(?>{_STRING}|(?!>>).)*+)(?P<end>>>)?", re.DOTALL)
-"""Matches a `{` in plain text, or a whole `<< action >>`, whose strings may contain `>>`."""
-_STRING_OR_NAME = re.compile(rf"{_STRING}|(?<![\w$.)])(?P<name>\$?\w*+)(?P<keys>(?>\.\w++)*+)")
-"""Matches a string, or a name with its keys, such as `inputs` with `.app.name`."""
+"""A Go string in double quotes or backticks, even if it's never closed."""
+_BRACE_OR_ACTION = re.compile(
+    rf"""
+    \{{                                       # a brace in plain text
+    | << (?P<body>(?>{_STRING}|(?!>>).)*+)    # an action, whose strings may contain >>
+      (?P<end>>>)?
+    """,
+    re.DOTALL | re.VERBOSE,
+)
+_STRING_OR_NAME = re.compile(
+    rf"""
+    {_STRING}
+    | (?<![\w$.)])              # not the rest of a longer expression
+      (?P<name>\$?\w*+)         # inputs, $item, or nothing
+      (?P<keys>(?>\.\w++)*+)    # .app.name
+    """,
+    re.VERBOSE,
+)
 _HELM_EQUIVALENTS = {
     "inputs": "$inputs",
     "slugify": 'include "slugify"',
@@ -102,7 +116,11 @@ def _translate_action(match: re.Match[str]) -> str:
 
 
 def _translate_name(match: re.Match[str]) -> str:
-    """Replace a name that Helm lacks, and mimic the operator's `missingkey=error`."""
+    """Replace a name that Helm lacks, and mimic the operator's `missingkey=error`.
+
+    >>> _STRING_OR_NAME.sub(_translate_name, "inputs.a.b")
+    '(and (include "require" (list $inputs "a" "b")) $inputs.a.b)'
+    """
     if match["name"] is None:  # a string
         return match[0]
 
@@ -128,7 +146,10 @@ def translate_error(message: str) -> AgentRejected:
 
 
 def parse_template_output(output: str) -> RenderResult:
-    """Return the objects in the helper chart's output. The first definition of an object wins."""
+    """Return the objects in the helper chart's output. The first definition of an object wins.
+
+    Known difference: without inputs, `BuildResourceSet` keeps duplicate and disabled `resources`.
+    """
     objects: dict[str, YamlDocument] = {}
     used_annotations = set[str]()
     for text in Fields.parse(output, "the rendered templates").get_strs("texts"):

@@ -3,9 +3,9 @@
 A Secret's values must not reach a render, so each becomes a *placeholder*: `db.password` gets the
 text `placeholder-for-db-password`, and a digest shows whether a pull request changes the value.
 
-Mirrors `ChartValuesFromReferences` in values.go (fluxcd/pkg/chartutil 1.36.0), except for the
-precedence of `targetPath`. That version applies it last. Here it's applied in list order, and an
-inline value can still override it (see `_add_reference`).
+Mirrors `ChartValuesFromReferences` in values.go (fluxcd/pkg/chartutil 1.35.0, which helm-controller
+1.7.3 pins). Despite Flux's docs, an inline value can override a `targetPath`. chartutil 1.36.0
+applies `targetPath` last: follow it once a controller pins that version.
 """
 
 import re
@@ -79,8 +79,9 @@ def _add_reference(
         )
 
     if target_path:
-        # If no earlier entry has added the map `db`, this merge shares it with `inline`. Setting
-        # `db.port` then edits `inline` too. Otherwise, an inline `db.port` wins in the final merge.
+        # As in Flux, a `targetPath` overrides an inline value only by editing `inline` itself. For
+        # `db.port`, this merge shares the map `db` with `inline`, so it must not make a deep copy.
+        # The inline value wins if an earlier entry has added `db`, or if it's a top-level scalar.
         result.values = merge_values(result.values, inline)
         _set_target_path(result, reference, data, text)
     elif text is None or text.startswith(ENCRYPTED):
@@ -118,7 +119,8 @@ def _set_target_path(
     is_literal = reference.get_bool("literal")
     is_quoted = False
 
-    # The cases that hide the text must come before those that use it.
+    # The cases that hide the text must come before those that use it. A Secret's booleans
+    # and empty values stay, because a template would treat any placeholder as true.
     if text is None:
         value = _name_placeholder(path)
         result.placeholders.append(data.hide_other(value))
