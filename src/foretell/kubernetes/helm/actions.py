@@ -8,18 +8,20 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 
 _STRING = rb'"(?>[^"\\\n]|\\.)*+"?|`[^`]*+`?'
-_COMMENT = rb"/\*(?>[^*]|\*(?!/))*+(?:\*/)?"
+_OPEN_COMMENT = rb"/\*(?>[^*]|\*(?!/))*+"  # from `/*` to just before `*/`
+_COMMENT = _OPEN_COMMENT + rb"(?:\*/)?"
 _LITERAL = b"|".join((_STRING, _COMMENT, rb"'[^'\n]*+'?"))
 ACTION = re.compile(rb"\{\{(?>" + _LITERAL + rb"|[^}]|\}(?!\}))*+")
 """Matches an action without its closing `}}`. Skips over braces in strings and comments."""
-_GO_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?>[^*]|\*(?!/))*+(?:\*/(?: -)?\}\})?")
+_GO_COMMENT = re.compile(rb"\{\{(?:- )?" + _OPEN_COMMENT + rb"(?:\*/(?: -)?\}\})?")
 _TOKEN_PATTERNS = (
     _STRING,
     rb"'(?>[^'\\\n]|\\.)*+'?",  # a character
     _COMMENT,
     rb"[.$\w]++",  # a function, field, variable or number
     rb"[()|]",
-    rb"(?:\s-)?\}\}|\Z",  # the end of the action
+    rb"(?:\s-)?\}\}",  # the end of the action
+    rb"\Z",  # an empty token, which ends an unterminated action
 )
 _TOKEN = re.compile(b"|".join(_TOKEN_PATTERNS))
 
@@ -68,21 +70,27 @@ def remove_comments(template: bytes) -> bytes:
     lines = []
     has_seen_block_scalar = False
     for line in _GO_COMMENT.sub(b"", template).splitlines():
-        code, hash_sign, comment = line.partition(b"#")
-        starts_comment = hash_sign and not code[-1:].strip()  # not in `page#anchor`
-        has_action = b"{{" in comment  # helm runs it even in a YAML comment
-        is_quoted = code.count(b'"') % 2 or code.count(b"'") % 2
-        # Below `script: |`, a `#` is content. The block's end isn't tracked, so from there on
-        # only a `#` in the first column counts as a comment.
-        may_be_content = has_seen_block_scalar and code
-        if starts_comment and not (has_action or is_quoted or may_be_content):
-            line = code.rstrip()
-
+        if b"#" in line:
+            line = _remove_yaml_comment(line, may_be_in_block_scalar=has_seen_block_scalar)
         if line.rstrip(b"+- 0123456789").endswith((b"|", b">")):  # also `|-` or `>2`
             has_seen_block_scalar = True
         if line.strip():
             lines.append(line)
     return b"\n".join(lines)
+
+
+def _remove_yaml_comment(line: bytes, *, may_be_in_block_scalar: bool) -> bytes:
+    code, _, comment = line.partition(b"#")
+    if b"{{" in comment:  # helm runs an action even in a YAML comment
+        return line
+    if line.startswith(b"#"):
+        return b""
+    if may_be_in_block_scalar:  # below `script: |`, an indented `#` is content
+        return line
+
+    follows_space = code[-1:].isspace()  # unlike in `page#anchor`
+    has_open_quote = code.count(b'"') % 2 == 1 or code.count(b"'") % 2 == 1
+    return code.rstrip() if follows_space and not has_open_quote else line
 
 
 def _list_actions(template: bytes) -> Iterator[list[re.Match[bytes]]]:
@@ -102,17 +110,16 @@ def _find_calls(
     tokens: list[re.Match[bytes]], names: Collection[bytes]
 ) -> Iterator[tuple[int, bytes]]:
     """Yield where each call of these functions in one action ends, with the function's name."""
-    # For each level of parentheses, the function of the current command if it's one of `names`.
-    open_calls: list[bytes | None] = [None]
+    depth = 0  # of parentheses
+    call_by_depth: dict[int, bytes] = {}
     for token in tokens:
         text = token[0]
         if text in names:
-            open_calls[-1] = text
+            call_by_depth[depth] = text
         elif text == b"(":
-            open_calls.append(None)
+            depth += 1
         elif text in (b"|", b")") or token is tokens[-1]:
-            if name := open_calls.pop():
-                yield token.start(), name
-            # A pipe starts the next command. An unbalanced `)` must not leave the stack empty.
-            if text == b"|" or not open_calls:
-                open_calls.append(None)
+            if depth in call_by_depth:
+                yield token.start(), call_by_depth.pop(depth)
+            if text == b")":
+                depth -= 1

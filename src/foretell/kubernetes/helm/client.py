@@ -32,6 +32,8 @@ MAX_MEMORY_BYTES = 1024**3
 GO_MEMORY_ENV = {"GOMEMLIMIT": str(MAX_MEMORY_BYTES * 9 // 10), "GOGC": "400"}
 """Fewer garbage collections, because helm and kustomize are short-lived processes."""
 RENDER_TIMEOUT = timedelta(seconds=60)
+MAKE_RELATIVE = ""
+"""In `format_helm_error`, makes the paths below a directory relative to it."""
 _NETWORK_TIMEOUT = timedelta(minutes=2)
 _MINIMUM_VERSION = (3, 17)
 _MAX_ERROR_LENGTH = 1500
@@ -77,7 +79,8 @@ async def inspect_helm(path: Path) -> HelmBinary:
     if completed.returncode != 0 or version is None:
         raise ToolUnusable(f"{path} is not a working helm: {tail(completed.stderr, 300)}")
     if (int(version[1]), int(version[2])) < _MINIMUM_VERSION:
-        raise ToolUnusable(f"helm at {path} is {version[0]}: install 3.17 or newer")
+        major, minor = _MINIMUM_VERSION
+        raise ToolUnusable(f"helm at {path} is {version[0]}: install {major}.{minor} or newer")
     return HelmBinary(path, version[0].removeprefix("v"))
 
 
@@ -86,7 +89,7 @@ class HelmClient:
     """Runs helm commands in the scratch directory `directory`.
 
     `network` decides which hosts helm may connect to. If it's None, helm has no network access.
-    `credentials` are sent to helm's standard input: see `with_credentials`.
+    `credentials` are sent to helm's standard input: see `create_credentials_file`.
     """
 
     binary: HelmBinary
@@ -122,7 +125,7 @@ class HelmClient:
         except OutputTooLarge as error:
             raise AgentRejected(f"{error.message} (helm {arguments[0]})") from error
 
-    def with_credentials(self, file: Path, text: str) -> "HelmClient":
+    def create_credentials_file(self, file: Path, text: str) -> "HelmClient":
         """Return a client whose helm process finds the credentials `text` at the path `file`.
 
         On Linux, `file` is a link to standard input, which keeps the credentials off the disk.
@@ -158,8 +161,7 @@ def _make_environment(directory: Path) -> Mapping[str, str]:
 def format_helm_error(completed: CompletedProcess, paths: Mapping[Path, str] | None = None) -> str:
     """Return helm's error output, shortened and without credentials. Values aren't masked.
 
-    `paths` maps local paths to the names to show instead. The name "" makes the paths below a
-    directory relative to it.
+    `paths` maps local paths to the names to show instead, or to `MAKE_RELATIVE`.
     """
     text = completed.stderr.decode("utf-8", "replace").replace(_DEBUG_HINT, "")
     text = _UNKNOWN_ANCHOR.sub("unknown anchor: quote the value that starts with *", text)
@@ -168,5 +170,8 @@ def format_helm_error(completed: CompletedProcess, paths: Mapping[Path, str] | N
     names = {str(path): name for path, name in (paths or {}).items()}
     for path in sorted(names, key=len, reverse=True):
         name = names[path]
-        text = text.replace(f"{path}/", f"{name}/" if name else "").replace(path, name or ".")
+        if name == MAKE_RELATIVE:
+            text = text.replace(f"{path}/", "").replace(path, ".")
+        else:
+            text = text.replace(f"{path}/", f"{name}/").replace(path, name)
     return tail(text, _MAX_ERROR_LENGTH)

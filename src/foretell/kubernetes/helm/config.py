@@ -134,6 +134,13 @@ class PulledChart:
     version: RemoteVersion
 
 
+def split_oci_tag(path: str) -> tuple[str, str | None]:
+    """Split `web:1.2.3` or `web@sha256:…` into the name and its tag or digest, if any."""
+    if separator := re.search("[:@]", path):
+        return path[: separator.start()], path[separator.end() :]
+    return path, None
+
+
 def make_chart_reference(config: HelmConfig) -> ChartReference | None:
     """Return the chart to pull, or None if `chart` is a path.
 
@@ -148,10 +155,8 @@ def make_chart_reference(config: HelmConfig) -> ChartReference | None:
     # Helm 3.19.0 rejects such a mismatch instead (`ValidateReference` in pkg/registry/client.go).
     registry = parse_url_or_path(chart) if "://" in chart else None
     if isinstance(registry, Url) and registry.scheme == "oci":
-        path, *tag = re.split("[:@]", registry.path, maxsplit=1)
-        return ChartReference(
-            replace(registry, path=path), chart="", version="".join(tag) or version
-        )
+        path, tag = split_oci_tag(registry.path)
+        return ChartReference(replace(registry, path=path), chart="", version=tag or version)
 
     if not isinstance(url, Url):
         return None

@@ -27,8 +27,14 @@ _READ_BY_HELM = re.compile(
 _DOCS_AND_TESTS = re.compile(
     r"OWNERS|LICENSE|[^/]*\.md(?:\.gotmpl)?|(?:ci|docs|tests|unittests)/.*"
 )
-_PATH_START = re.compile(rb'["`]([\w.-]++/|[\w.-]++(?=["`]))')
-"""Captures `ci/` in `"ci/%s.yaml"`, and all of `"README.md"`."""
+_QUOTED_TOP_NAME = re.compile(
+    rb"""
+    ["`] ( [\w.-]++/         # a directory: ci/ in "ci/%s.yaml"
+         | [\w.-]++(?=["`])  # a file: "README.md"
+         )
+    """,
+    re.VERBOSE,
+)
 _VERSION_KEY = re.compile(r"(?i)(?:version|tag|revision|digest|sha|sha256)\Z")
 _FULL_VERSION = re.compile(r"v?\d++\.\d++\.\d++(?:[-+@]\S*+)?", re.ASCII)
 
@@ -50,6 +56,15 @@ class ChartFingerprint:
     cluster_queries: tuple[str, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class _ChartFile:
+    """A file. `name` is its path in its own chart, and `location` identifies it across versions."""
+
+    name: str
+    location: str
+    content: bytes
+
+
 def fingerprint_chart(files: Mapping[str, bytes], definitions: Definitions) -> ChartFingerprint:
     """Return the fingerprint of a chart's files, in which a packed dependency is a directory."""
     unused = find_unused_data_files(files)
@@ -57,30 +72,31 @@ def fingerprint_chart(files: Mapping[str, bytes], definitions: Definitions) -> C
     file_readers = [
         text for path, text in files.items() if "templates/" in path and b"Files" in text
     ]
-    quoted_paths = {start.decode() for text in file_readers for start in _PATH_START.findall(text)}
+    quoted = {name.decode() for text in file_readers for name in _QUOTED_TOP_NAME.findall(text)}
 
-    file_hashes: list[tuple[str, str]] = []
-    code_hashes: list[tuple[str, str]] = []
+    all_files = list(_locate_files(files, definitions))
+    used_names = {
+        file.name
+        for file in all_files
+        if file.name not in unused and _may_render(file.name, quoted)
+    }
+
+    file_hashes = []
+    code_hashes = []
+    for file in all_files:
+        if file.name in used_names:
+            file_hash = hashlib.sha256(file.content).hexdigest()
+            code_hash = _hash_code(file) if file.name.startswith("templates/") else file_hash
+            file_hashes.append((file.location, file_hash))
+            code_hashes.append((file.location, code_hash))
+
+    # With `tpl`, any value can be a template, and so can any file that `.Files` reads.
+    may_read_any_file = bool(file_readers)
     queries: list[str] = []
-    for path, content in files.items():
-        directory = find_chart_directory(path)
-        name = path.removeprefix(directory)
-        # `charts/redis-1.2.3.tgz/` changes with each version, so use its depth and chart name.
-        location = f"{directory.count('/')}:{definitions.get(directory, {}).get('name')}/{name}"
-
-        top_name, slash, _ = name.partition("/")
-        is_unread = _DOCS_AND_TESTS.fullmatch(name) and top_name + slash not in quoted_paths
-        is_code = not (_READ_BY_HELM.fullmatch(name) or is_unread or name in unused)
-        if is_code:
-            file_hash = hashlib.sha256(content).hexdigest()
-            code_hash = _hash_code(name, content) if name.startswith("templates/") else file_hash
-            file_hashes.append((location, file_hash))
-            code_hashes.append((location, code_hash))
-
-        # With `tpl`, any value can be a template, and so can any file that `.Files` reads.
-        if is_code or file_readers or name == "values.yaml":
-            actions = find_queries(content, helpers)
-            queries.extend(digest("query", location, action) for action in actions)
+    for file in all_files:
+        if may_read_any_file or file.name in used_names or file.name == "values.yaml":
+            actions = find_queries(file.content, helpers)
+            queries.extend(digest("query", file.location, action) for action in actions)
 
     settings = list(_hash_settings(definitions))
     return ChartFingerprint(
@@ -90,8 +106,28 @@ def fingerprint_chart(files: Mapping[str, bytes], definitions: Definitions) -> C
     )
 
 
-def _hash_code(name: str, template: bytes) -> str:
-    code = b"" if name == "templates/NOTES.txt" else remove_comments(template)
+def _locate_files(files: Mapping[str, bytes], definitions: Definitions) -> Iterator[_ChartFile]:
+    for path, content in files.items():
+        directory = find_chart_directory(path)
+        name = path.removeprefix(directory)
+        # `charts/redis-1.2.3.tgz/` changes with each version, so use its depth and chart name.
+        depth = directory.count("/")
+        chart_name = definitions.get(directory, {}).get("name")
+        yield _ChartFile(name, f"{depth}:{chart_name}/{name}", content)
+
+
+def _may_render(name: str, quoted_top_names: set[str]) -> bool:
+    """Return whether a file is a template, or data that a template may read."""
+    if _READ_BY_HELM.fullmatch(name):
+        return False
+    if _DOCS_AND_TESTS.fullmatch(name):
+        top_name = name.partition("/")[0] + "/" if "/" in name else name
+        return top_name in quoted_top_names
+    return True
+
+
+def _hash_code(template: _ChartFile) -> str:
+    code = b"" if template.name == "templates/NOTES.txt" else remove_comments(template.content)
     return hashlib.sha256(code).hexdigest()
 
 

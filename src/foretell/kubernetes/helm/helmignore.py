@@ -16,9 +16,16 @@ from foretell.text.patterns import make_matcher
 HELMIGNORE = ".helmignore"
 _DEFAULT_PATTERN = "templates/.?*"
 """Helm always ignores hidden files in `templates/`."""
-_GLOB_TOKEN = re.compile(r"\\.|\[(?>\\.|[^\]\\])*+\]?|\*\*|.")
-"""Matches an escaped character, a `[…]` class (possibly unclosed), `**`, or one character."""
-_CLASS_MEMBER = re.compile(r"\\(.)|([^-^])")
+_GLOB_TOKEN = re.compile(
+    r"""
+      \\.                           # an escaped character
+    | \[ (?> \\. | [^\]\\] )*+ \]?  # a class such as [a-z], possibly unclosed
+    | \*\*
+    | .
+    """,
+    re.VERBOSE,
+)
+_CLASS_MEMBER = re.compile(r"\\(?P<escaped>.)|(?P<plain>[^-^])")
 """Matches a literal character in a class: an escaped one, or any except `-` and `^`."""
 _LAST_UNICODE_SPACE = 0x3000
 _PYTHON_SPACES = set(filter(str.isspace, map(chr, range(_LAST_UNICODE_SPACE + 1))))
@@ -40,7 +47,7 @@ class _Pattern:
         """Return whether Helm skips this path. Unlike in git, `!a` skips everything but `a`."""
         name = name if self.matches_whole_path else name.rpartition("/")[2]
         matches = (is_directory or not self.only_matches_directories) and self.matches_name(name)
-        return matches != self.is_negated
+        return not matches if self.is_negated else matches
 
 
 def list_chart_files(chart: Path) -> Iterator[str]:
@@ -121,5 +128,7 @@ def _translate_token(token: str) -> str:
         return token  # an unclosed class, which `make_matcher` rejects
 
     # Escape the members anew, because in Go's patterns `[\w]` contains only the letter w.
-    members = _CLASS_MEMBER.sub(lambda member: re.escape(member[1] or member[2]), token[1:-1])
+    members = _CLASS_MEMBER.sub(
+        lambda member: re.escape(member["escaped"] or member["plain"]), token[1:-1]
+    )
     return f"[{members}]"

@@ -46,7 +46,7 @@ async def read_live_release(
 
     with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as name:
         helm = HelmClient(binary, Path(name), config.timeout).with_network(network)
-        helm = helm.with_credentials(helm.directory / _KUBECONFIG, kubeconfig)
+        helm = helm.create_credentials_file(helm.directory / _KUBECONFIG, kubeconfig)
         query = partial(_query_release, helm, release_name, config.namespace)
         history = json.loads(await query("history", "--output=json") or "[]")
         if not history or history[-1]["status"] == "uninstalled":

@@ -48,7 +48,7 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
     }
 
     def mask(manifest: dict[str, Any]) -> Any:
-        if string_data := _get_string_data(manifest):
+        if string_data := _get_secret_texts(manifest):
             masked = {key: replacements.get(text, text) for key, text in string_data.items()}
             return {**manifest, "stringData": masked}
         # Another object may repeat a Secret's value, for example in an environment variable.
@@ -67,21 +67,22 @@ def _name_differing_values(
     """
     names: dict[str, str] = {}
     for manifest in objects:
-        proposed_data = _get_string_data(proposed.get(_get_kind_and_name(manifest), {}))
-        for key, text in _get_string_data(manifest).items():
+        proposed_data = _get_secret_texts(proposed.get(_get_kind_and_name(manifest), {}))
+        for key, text in _get_secret_texts(manifest).items():
             if text != proposed_data.get(key):
                 names.setdefault(text, f"live-secret-{len(names) + 1}")
     return names
 
 
-def has_same_secrets(live: Any, proposed: Any, placeholders: Mapping[str, MaskedSecret]) -> bool:
-    """Return whether the live release was deployed with the secrets of the proposed values.
+def has_same_secrets(
+    live_values: Any, proposed_values: Any, placeholders: Mapping[str, MaskedSecret]
+) -> bool:
+    """Return whether the proposed values have secrets, and the live release has the same ones.
 
-    The `live` values contain the real secrets, and the `proposed` values contain placeholders.
-    Return False if `proposed` has no placeholders.
+    The live values contain the real secrets, and the proposed values contain placeholders.
     """
-    expected = _find_strings_with_placeholders(proposed, (), placeholders)
-    masked_live = mask_deployed_secrets(live, proposed, placeholders)
+    expected = _find_strings_with_placeholders(proposed_values, (), placeholders)
+    masked_live = mask_deployed_secrets(live_values, proposed_values, placeholders)
     deployed = _find_strings_with_placeholders(masked_live, (), placeholders)
     return bool(expected) and all(deployed.get(path) == text for path, text in expected.items())
 
@@ -139,7 +140,7 @@ def _parse_objects(text: str) -> Iterator[dict[str, Any]]:
             yield _decode_secret(document.value)
 
 
-def _get_string_data(manifest: Mapping[str, Any]) -> dict[str, str]:
+def _get_secret_texts(manifest: Mapping[str, Any]) -> dict[str, str]:
     """Return the `stringData` of a Secret, or {} for any other object."""
     string_data = get_map(manifest, "stringData") if manifest.get("kind") == "Secret" else {}
     return {key: str(item) for key, item in string_data.items()}

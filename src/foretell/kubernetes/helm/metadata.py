@@ -48,10 +48,13 @@ class Dependency:
 
     @property
     def location(self) -> UrlOrPath | None:
-        """Return the parsed `repository`, None if it's an alias such as `@stable`."""
-        with suppress(InvalidRequest):
-            return parse_url_or_path(self.repository) if "://" in self.repository else None
-        return None
+        """Return the parsed `repository`, or None if it's empty, invalid or an alias."""
+        if "://" not in self.repository:
+            return None
+        try:
+            return parse_url_or_path(self.repository)
+        except InvalidRequest:
+            return None
 
 
 def parse_chart_file(files: Mapping[str, bytes], name: str) -> dict[str, Any]:

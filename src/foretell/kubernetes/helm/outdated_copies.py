@@ -63,15 +63,21 @@ def _list_warnings(chart: Path, root: Path, visited: set[Path]) -> Iterator[str]
             source = find_local_chart(chart, root, dependency)
 
         versions = [copy.version for copy in copies if copy.name == dependency.name]
-        if versions:
-            if not any(is_in_range(version, dependency.version or version) for version in versions):
-                yield _format_warning(name, dependency, "its version in Chart.yaml or Chart.lock")
-            elif source and not has_identical_copy(source):
-                yield _format_warning(name, dependency, "its file:// source")
+        is_copied = bool(versions)
+        if is_copied and not any(_allows(dependency, version) for version in versions):
+            yield _format_warning(name, dependency, "its version in Chart.yaml or Chart.lock")
+        elif is_copied and source and not has_identical_copy(source):
+            yield _format_warning(name, dependency, "its file:// source")
 
         if source and source not in visited:
             with suppress(AgentRejected):  # helm renders the copy, so its source may be invalid
                 yield from _list_warnings(source, root, visited)
+
+
+def _allows(dependency: Dependency, version: str) -> bool:
+    if dependency.version:
+        return is_in_range(version, dependency.version)
+    return is_in_range(version, version)  # without a constraint, it only has to be valid
 
 
 def _format_warning(chart_name: str, dependency: Dependency, expected: str) -> str:

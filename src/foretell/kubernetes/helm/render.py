@@ -20,16 +20,23 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.source_comments import correct_source_comments, split_crds_directory
 from foretell.kubernetes.helm.apis import APIS_NOTE
-from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error, get_helm
+from foretell.kubernetes.helm.client import (
+    MAKE_RELATIVE,
+    HelmBinary,
+    HelmClient,
+    format_helm_error,
+    get_helm,
+)
 from foretell.kubernetes.helm.failures import TemplateFailure, read_failure
 from foretell.kubernetes.helm.key_order import pack_with_sorted_keys
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.revision import copy_with_revision
-from foretell.kubernetes.helm.template_features import TemplateFeature, encode_templates
+from foretell.kubernetes.helm.template_features import TemplateFeature, values_to_search_text
 from foretell.kubernetes.helm.values import encode_values
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings
 from foretell.secrets.names import get_name_patterns
+from foretell.system.process import CompletedProcess
 from foretell.system.scratch import get_scratch_directory
 from foretell.system.tool_log import explain_tools
 
@@ -100,7 +107,7 @@ class HelmRenderer:
     async def render(self, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs) -> HelmOutput:
         """Render a chart, repeatedly if it may vary. Raises AgentRejected, without masking."""
         info = inputs.chart.info
-        values_text = encode_templates(inputs.values)
+        values_text = values_to_search_text(inputs.values)
 
         def uses(feature: TemplateFeature) -> bool:
             return feature in info.features or feature.is_used_in(values_text)
@@ -144,7 +151,9 @@ class HelmRenderer:
         """Return enough renders to see the values that vary. They omit `crds/`, which is static."""
         inputs = run.inputs
         chart_may_repeat = TemplateFeature.LOW_ENTROPY in inputs.chart.info.features
-        values_may_repeat = TemplateFeature.LOW_ENTROPY.is_used_in(encode_templates(inputs.values))
+        values_may_repeat = TemplateFeature.LOW_ENTROPY.is_used_in(
+            values_to_search_text(inputs.values)
+        )
 
         # Forcing the order of `keys` is more reliable than chance, but only works in templates.
         if chart_may_repeat and not values_may_repeat:
@@ -189,16 +198,20 @@ class HelmRenderer:
                 )
 
             if completed.returncode != 0:
-                # Keep this machine's directories out of the message.
-                paths = {path: path.name, helm.directory: ""}
-                if inputs.chart.root:  # helm prints the resolved path of a symbolic link
-                    paths = {inputs.chart.root.resolve(): "", **paths}
-                reason = format_helm_error(completed, paths)
-                raise AgentRejected(
-                    f"helm could not render chart {inputs.chart.name} as release "
-                    f"{inputs.release_name}: {reason or f'status {completed.returncode}'}"
-                )
+                raise AgentRejected(_describe_failure(completed, inputs, path, helm.directory))
             return completed.stdout.decode("utf-8", "replace")
+
+
+def _describe_failure(
+    completed: CompletedProcess, inputs: HelmInputs, chart: Path, scratch: Path
+) -> str:
+    """Return helm's error without this machine's directories."""
+    paths = {chart: chart.name, scratch: MAKE_RELATIVE}
+    if inputs.chart.root:  # helm prints the resolved path of a symbolic link
+        paths = {inputs.chart.root.resolve(): MAKE_RELATIVE, **paths}
+    reason = format_helm_error(completed, paths) or f"status {completed.returncode}"
+    subject = f"chart {inputs.chart.name} as release {inputs.release_name}"
+    return f"helm could not render {subject}: {reason}"
 
 
 def _may_need_cluster(inputs: HelmInputs) -> bool:

@@ -43,32 +43,42 @@ class TemplateFeature(Enum):
         return bool(_PATTERNS[self].search(text))
 
 
-_ACTION_START = rb"\{\{[^{}]*(?:(?:\{(?!\{)|\}(?!\}))[^{}]*){0,20}"
-"""Matches from `{{` to a function name in the same `{{ … }}`. Allows single braces in between,
-as in `{{ printf "{%s}" now }}`."""
+_ACTION_START = rb"""
+    \{\{ [^{}]*
+    (?: (?: \{(?!\{) | \}(?!\}) ) [^{}]* ){0,20}  # single braces, as in {{ printf "{%s}" now }}
+"""
+_CLOCK_FUNCTIONS = rb"now | ago"
+_RANDOM_FUNCTIONS = rb"""
+    rand\w* | uuidv4 | shuffle | genPrivateKey | genCA\w* | genSelfSigned\w* | genSigned\w*
+    | htpasswd | bcrypt | encryptAES
+"""
+_LOW_ENTROPY_CALL = rb"""
+      \b (?: randInt | shuffle | rand[A-Z]\w*\s+[1-4] ) \b  # such as `randNumeric 2`
+    | (?<![.$\w]) (?: keys | values ) \s                    # not `.keys` or `$keys`
+      (?! [^{}]{0,200} \bsortAlpha\b )                      # unless sorted in the same action
+"""
 _KUBERNETES_APIS = (
     rb"v1\b|(?:apps|autoscaling|batch|extensions|policy)/|(?:admissionregistration|apiextensions"
     rb"|authentication|authorization|certificates|coordination|discovery|events|networking|node"
     rb"|rbac\.authorization|scheduling|storage)\.k8s\.io/"
 )
+
+
+def _in_action(call: bytes) -> re.Pattern[bytes]:
+    """Compile a verbose pattern that matches only between `{{` and `}}`."""
+    return re.compile(rb"%b(?:%b)" % (_ACTION_START, call), re.VERBOSE)
+
+
 _PATTERNS = {
-    TemplateFeature.RANDOM: re.compile(
-        _ACTION_START + rb"\b(?:now|ago|rand\w*|uuidv4|shuffle|genPrivateKey|genCA\w*"
-        rb"|genSelfSigned\w*|genSigned\w*|htpasswd|bcrypt|encryptAES)\b"
-    ),
-    TemplateFeature.LOW_ENTROPY: re.compile(
-        _ACTION_START + rb"(?:\b(?:randInt|shuffle"
-        rb"|rand[A-Z]\w*\s+[1-4])\b"  # a short string, as in `randNumeric 2`
-        rb"|(?<![.$\w])(?:keys|values)\s"  # the function, and not `.keys` or `$keys`
-        rb"(?![^{}]{0,200}\bsortAlpha\b))"
-    ),
-    TemplateFeature.CLOCK: re.compile(_ACTION_START + rb"\b(?:now|ago)\b"),
+    TemplateFeature.RANDOM: _in_action(rb"\b(?:%b|%b)\b" % (_CLOCK_FUNCTIONS, _RANDOM_FUNCTIONS)),
+    TemplateFeature.LOW_ENTROPY: _in_action(_LOW_ENTROPY_CALL),
+    TemplateFeature.CLOCK: _in_action(rb"\b(?:%b)\b" % _CLOCK_FUNCTIONS),
     TemplateFeature.CAPABILITIES: re.compile(
         rb"\.Capabilities\.APIVersions\b(?!\.Has\s+[\"`](?:" + _KUBERNETES_APIS + rb"))"
         rb"|\.Capabilities\b(?!\.)"
     ),
     TemplateFeature.KUBE_VERSION: re.compile(rb"\.KubeVersion\b"),
-    TemplateFeature.LOOKUP: re.compile(_ACTION_START + rb"\blookup\b"),
+    TemplateFeature.LOOKUP: _in_action(rb"\blookup\b"),
     TemplateFeature.RELEASE_REVISION: re.compile(rb"[.\"`]Revision\b"),
     TemplateFeature.INSTALL_OR_UPGRADE: re.compile(rb"Is(?:Upgrade|Install)\b"),
 }
@@ -97,11 +107,13 @@ def find_features(
     code = _TEMPLATE_COMMENT.sub(b"", content)
     features = {feature for feature in candidates if feature.is_used_in(code)}
 
-    # Removing prose requires parsing the file, so do it only to confirm a match.
-    if unconfirmed := features & _OFTEN_IN_PROSE:
-        code = _remove_prose(name, content)
-        features -= {feature for feature in unconfirmed if not feature.is_used_in(code)}
-    return features
+    # Separating prose requires parsing the file, so do it only to confirm a match.
+    unconfirmed = features & _OFTEN_IN_PROSE
+    if not unconfirmed:
+        return features
+    searchable = _separate_prose(name, content)
+    confirmed = {feature for feature in unconfirmed if feature.is_used_in(searchable)}
+    return (features - unconfirmed) | confirmed
 
 
 def may_repeat_random_values(name: str, content: bytes) -> bool:
@@ -109,7 +121,7 @@ def may_repeat_random_values(name: str, content: bytes) -> bool:
     return bool(find_features(name, content, [TemplateFeature.LOW_ENTROPY]))
 
 
-def encode_templates(values: dict[str, Any]) -> bytes:
+def values_to_search_text(values: dict[str, Any]) -> bytes:
     """Return values as a text to search for template functions, which `tpl` can evaluate."""
     # JSON escapes a line break before `now` as `\nnow`, which would hide the word boundary.
     return re.sub(rb"\\[nrt]", b" ", json.dumps(values).encode())
@@ -120,7 +132,7 @@ def is_template(name: str) -> bool:
     return bool(_TEMPLATE_FILE.match(name))
 
 
-def _remove_prose(name: str, content: bytes) -> bytes:
+def _separate_prose(name: str, content: bytes) -> bytes:
     """Return a text to search in which strings and comments don't look like function calls."""
     if is_template(name):
         return separate_strings(content)
@@ -129,5 +141,5 @@ def _remove_prose(name: str, content: bytes) -> bytes:
         with suppress(AgentRejected):
             files = {name: content}
             documents = [parse_chart_file(files, name), *read_extra_defaults(files)]
-            return b"\n".join(map(encode_templates, documents))
+            return b"\n".join(map(values_to_search_text, documents))
     return content

@@ -96,10 +96,14 @@ def _list_reads(
         if definition.get("type") == "library" or name == "common":
             yield from reads
 
-        # With `alias: cache`, the subchart's `replicas` is `cache.replicas` here. A subchart that
-        # Chart.yaml doesn't list gets its values under its name, like one with an empty entry.
-        subchart_entries = [entry for entry in entries if entry.get("name") == name] or [{}]
-        for entry in subchart_entries:
-            key = str(entry.get("alias") or name)
-            yield _Read((key,), is_open="import-values" in entry)
-            yield from (_Read((key, *read.path), read.is_open) for read in reads)
+        # With `alias: cache`, the subchart's `replicas` is `cache.replicas` here.
+        roots = [
+            _Read((str(entry.get("alias") or name),), is_open="import-values" in entry)
+            for entry in entries
+            if entry.get("name") == name
+        ]
+        if not roots:  # Chart.yaml doesn't list the subchart
+            roots = [_Read((str(name),), is_open=False)]
+        for root in roots:
+            yield root
+            yield from (_Read(root.path + read.path, read.is_open) for read in reads)

@@ -12,7 +12,7 @@ Throughout, `paths` are the values to look for, and `name` is a template's path 
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from foretell.kubernetes.diff.chart_versions import ValueDependency
@@ -26,16 +26,17 @@ from foretell.text.nested import get_maps
 
 _REFERENCE = re.compile(rb"\.Values\b((?>\.\w++)*+)")
 """Captures `.image.tag` in `.Values.image.tag`."""
+_WORD_START = rb"(?<![.$\w])"  # `range`, but not `.Values.range` or `$range`
+_BRANCHES = rb"if|with|range|ternary"
+_FUNCTIONS = rb"include|template|tpl|toYaml|n?indent|index|get|dig"
+_ASSIGNMENT = rb"\$\w++ *+:?="  # `$tag :=`
+_CONTROLS = re.compile(rb"%b(?:%b)\b|%b" % (_WORD_START, _BRANCHES, _ASSIGNMENT))
 _PASSES_ON = re.compile(
-    rb"(?<![.$\w])(?:if|with|range|include|template|tpl|toYaml|n?indent|ternary|index|get|dig)\b"
-    rb"|\.Files\b|\$\w++ *+:?="
+    rb"%b(?:%b|%b)\b|\.Files\b|%b" % (_WORD_START, _BRANCHES, _FUNCTIONS, _ASSIGNMENT)
 )
-"""Matches `if`, `| toYaml` or `$tag :=`, but not a key of that name, as in `.Values.range`."""
-_CONTROLS = re.compile(rb"(?<![.$\w])(?:if|with|range|ternary)\b|\$\w++ *+:?=")
-"""Matches an action that branches or assigns a variable."""
 _DEPENDENCY_CONDITION = re.compile(rb"""\bcondition: *+["']?([\w.,-]++)""")
 """Captures `db.on,global.db` in `condition: db.on,global.db`."""
-_DEFINITION = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
+_HELPER_START = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
 """Captures the helper's name in `{{ define "web.labels" }}`."""
 _STRING = re.compile(rb'"([^"\n]{0,200}+)"')
 _STANDARD_FILE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values[^/]{0,100}\Z)")
@@ -66,11 +67,11 @@ class ChartTemplates:
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
         self._files = files
-        self._definitions = read_definitions(files)
+        self._chart_yamls = read_definitions(files)
         # A string in a template can name a file for `tpl`, or a helper for `include`.
         self._includable = {name: text for name, text in files.items() if b"{{" in text}
         for text in files.values():
-            _, *parts = _DEFINITION.split(text)  # names and bodies alternate
+            _, *parts = _HELPER_START.split(text)  # names and bodies alternate
             for name, body in zip(parts[::2], parts[1::2], strict=True):
                 self._includable[name.decode(errors="replace")] = body
 
@@ -82,20 +83,24 @@ class ChartTemplates:
         for name in sorted(filter(_MANIFEST_TEMPLATE.search, self._files)):
             code = self._expand(name)
             uses = self._find_all_uses(code, name, paths)
+            passed_on = {path for use in uses if use.passes_on for path in use.paths}
             if switches and list_subcharts(name):
                 # A `condition` in Chart.yaml acts like an `if` around each template of a subchart.
-                uses.append(_Use(action=b"", paths=switches, passes_on=True))
-            if not uses:
-                continue
+                passed_on |= switches
 
-            # Hash the code in which an edit may not show in the diff. That is the whole template
-            # if a value is passed on, and otherwise only the actions that print the values.
-            passed_on = [use for use in uses if use.passes_on]
-            affected = code if passed_on else b"".join(use.action for use in uses)
+            # `affected` is the code in which an edit may not show in the diff.
+            if passed_on:
+                reported_paths = passed_on
+                affected = code
+            elif uses:  # the values are only printed
+                reported_paths = {path for use in uses for path in use.paths}
+                affected = b"".join(use.action for use in uses)
+            else:
+                continue
             if any(b".Files" in use.action for use in uses):
                 affected += self._join_readable_files()
 
-            keys = {".".join(path) for use in passed_on or uses for path in use.paths}
+            keys = {".".join(path) for path in reported_paths}
             templates.append(
                 ValueDependency(
                     template=self._remove_archive_version(name),
@@ -124,11 +129,11 @@ class ChartTemplates:
 
     def _remove_archive_version(self, name: str) -> str:
         """Turn `charts/db-1.0.0.tgz/a` into `charts/db/a`, to pair templates across an update."""
-        for directory in sorted(self._definitions, reverse=True):  # inner archives come first
+        for directory in sorted(self._chart_yamls, reverse=True):  # inner archives come first
             if not (directory.endswith(".tgz/") and name.startswith(directory)):
                 continue
-            chart_name = self._definitions[directory].get("name")
-            all_names = [definition.get("name") for definition in self._definitions.values()]
+            chart_name = self._chart_yamls[directory].get("name")
+            all_names = [definition.get("name") for definition in self._chart_yamls.values()]
             if all_names.count(chart_name) == 1:  # two versions of a subchart must stay distinct
                 parent, _, _ = directory.rpartition("charts/")
                 name = f"{parent}charts/{chart_name}/{name.removeprefix(directory)}"
@@ -183,14 +188,7 @@ class ChartTemplates:
         for action in ACTION.findall(code):
             read = set[ValuePath]()
             for reference in _REFERENCE.findall(action):
-                levels = [{key} for key in reference.decode().split(".")[1:]]
-                # In the subchart `db`, `.Values.port` is the user's `db.port`. `global` is shared.
-                if levels[:1] != [{"global"}]:
-                    levels = subchart_keys + levels
-                # Either may be longer: reading a map reads all of it, and `--set` can set a map.
-                for path in paths:
-                    if all(key in level for key, level in zip(path, levels, strict=False)):
-                        read.add(path)
+                read.update(_select_read_paths(paths, reference.decode(), subchart_keys))
             if read:
                 passes_on = bool(_PASSES_ON.search(action))
                 uses.append(_Use(action, frozenset(read), passes_on=passes_on))
@@ -204,12 +202,29 @@ class ChartTemplates:
         levels = []
         directory = ""
         for subchart in list_subcharts(name):
-            entries = get_maps(self._definitions.get(directory), "dependencies")
+            entries = get_maps(self._chart_yamls.get(directory), "dependencies")
             directory += f"charts/{subchart}/"
-            chart_name = self._definitions.get(directory, {}).get("name", subchart)
+            chart_name = self._chart_yamls.get(directory, {}).get("name", subchart)
             aliases = [entry.get("alias") for entry in entries if entry.get("name") == chart_name]
             levels.append({str(alias or chart_name) for alias in aliases} or {str(chart_name)})
         return levels
+
+
+def _select_read_paths(
+    paths: Sequence[ValuePath], reference: str, subchart_keys: list[set[str]]
+) -> Iterator[ValuePath]:
+    """Yield the paths that a reference such as `.image.tag` reads."""
+    keys = reference.split(".")[1:]
+    allowed_by_depth = [{key} for key in keys]
+    # In the subchart `db`, `.Values.port` is the user's `db.port`. `global` is shared.
+    if keys[:1] != ["global"]:
+        allowed_by_depth = subchart_keys + allowed_by_depth
+
+    for path in paths:
+        # Either may be longer: reading a map reads all of it, and `--set` can set a map.
+        common_depth = min(len(path), len(allowed_by_depth))
+        if all(path[depth] in allowed_by_depth[depth] for depth in range(common_depth)):
+            yield path
 
 
 def list_subcharts(template: str) -> list[str]:

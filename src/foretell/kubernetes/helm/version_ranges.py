@@ -6,6 +6,7 @@ Follows the ranges of constraints.go in Masterminds/semver 3.4.0, the library of
 
 import re
 from collections.abc import Iterable
+from itertools import takewhile
 from typing import NamedTuple
 
 EXACT_VERSION = re.compile(r"v?\d+\.\d+\.\d+(?:[-+][\w.+-]+)?", re.ASCII)
@@ -15,9 +16,9 @@ _VERSION = re.compile(
     re.ASCII,
 )
 _CONDITION = re.compile(rf"(?P<operator>[<>!]?=|=[<>]|~>|[<>~^]?){_VERSION.pattern}", re.ASCII)
-_HYPHEN_RANGE = re.compile(r"(?<![^ ,])([^ ,]+) - ")
+_HYPHEN_RANGE = re.compile(r"(?<![^ ,])(?P<lowest>[^ ,]+) - ")
 _SPACE_AFTER_OPERATOR = re.compile(r"(?<=[<>=~^]) ")
-_OPERATOR_ALIASES = {"": "=", "=<": "<=", "=>": ">="}
+_OPERATOR_ALIASES = {"": "=", "=<": "<=", "=>": ">=", "~>": "~"}
 _ALL_NUMBERS = 3
 """A complete version has a major, a minor and a patch number."""
 
@@ -51,12 +52,12 @@ def find_newest(versions: Iterable[str], version_range: str) -> str | None:
     """Return the highest version that the range allows."""
     allowed = (_VERSION.fullmatch(text) for text in versions if is_in_range(text, version_range))
     newest = max(filter(None, allowed), key=_make_sort_key, default=None)
-    return newest[0] if newest else None
+    return newest.string if newest else None
 
 
 def _parse_conditions(text: str) -> list[re.Match[str]]:
     """Return the `_CONDITION` matches of one alternative, or [] if any condition is invalid."""
-    text = _HYPHEN_RANGE.sub(r">=\1 <=", " ".join(text.split()))  # `1 - 2` is `>=1 <=2`
+    text = _HYPHEN_RANGE.sub(r">=\g<lowest> <=", " ".join(text.split()))  # `1 - 2` is `>=1 <=2`
     words = _SPACE_AFTER_OPERATOR.sub("", text).replace(",", " ").split()
     conditions = [match for word in words if (match := _CONDITION.fullmatch(word))]
     return conditions if len(conditions) == len(words) else []
@@ -82,15 +83,17 @@ def _meets_condition(version: re.Match[str], condition: re.Match[str]) -> bool:
     # An incomplete version, such as 1.2 or 1.2.x, equals all versions that start with it.
     is_equal = actual == bound if len(numbers) == _ALL_NUMBERS else is_in_series(numbers)
 
-    operator = condition["operator"]
-    if operator in ("~", "~>"):
+    operator = _OPERATOR_ALIASES.get(condition["operator"], condition["operator"])
+    if operator == "~":
         # ~1.2.3 requires 1.2.x. As an exception, ~0.0.0 means >=0.0.0.
         return actual >= bound if numbers == [0, 0, 0] else is_in_series(numbers[:2])
     if operator == "^":
         # The numbers up to and including the first nonzero number must match:
         # ^1.2.3 requires 1.x, and ^0.2.3 requires 0.2.x.
-        length = next((count for count, number in enumerate(numbers, 1) if number), _ALL_NUMBERS)
-        return is_in_series(numbers[:length])
+        for length, number in enumerate(numbers, start=1):
+            if number != 0:
+                return is_in_series(numbers[:length])
+        return is_in_series(numbers)
 
     comparisons = {
         # Unlike in SemVer, `1.0.0+a` must not select `1.0.0+b`, which is another archive.
@@ -101,12 +104,13 @@ def _meets_condition(version: re.Match[str], condition: re.Match[str]) -> bool:
         ">": actual > bound and not is_equal,
         ">=": actual >= bound,
     }
-    return comparisons[_OPERATOR_ALIASES.get(operator, operator)]
+    return comparisons[operator]
 
 
 def _list_numbers(version: re.Match[str]) -> list[int]:
     """Return the major, minor and patch numbers, up to the first wildcard."""
-    return [int(n) for n in re.split("[xX*]", version["numbers"])[0].split(".") if n]
+    parts = version["numbers"].split(".")
+    return [int(part) for part in takewhile(str.isdigit, parts)]
 
 
 def _make_sort_key(version: re.Match[str]) -> _SortKey:

@@ -139,10 +139,15 @@ class OciRepository:
 
 def read_body(response: Response) -> bytes:
     """Return the body of a successful response. An error never quotes it."""
-    if response.status != 200:
-        error_type = AccessDenied if response.status in (401, 403, 404) else AgentRejected
-        raise error_type(f"status {response.status}")
+    _check_status(response)
     return response.body
+
+
+def _check_status(response: Response) -> None:
+    if response.status in (401, 403, 404):  # a 404 can hide a private repository
+        raise AccessDenied(f"status {response.status}")
+    if response.status != 200:
+        raise AgentRejected(f"status {response.status}")
 
 
 def verify_digest(content: bytes, digest: str) -> bytes:
@@ -153,7 +158,7 @@ def verify_digest(content: bytes, digest: str) -> bytes:
 
 
 def _read_json(response: Response) -> object:
-    read_body(response)  # raises unless the request succeeded
+    _check_status(response)
     with suppress(InvalidRequest):
         return response.json()
     raise AgentRejected("the server doesn't answer as a registry does: check the URL")

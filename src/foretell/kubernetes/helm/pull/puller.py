@@ -50,7 +50,7 @@ from foretell.system.network import Network
 from foretell.text.patterns import make_matcher
 from foretell.text.urls import parse_url
 
-_NO_SUCH_TAG = "the registry has no such version"
+_TAG_LIST_KEY = "?tags"
 T = TypeVar("T")
 
 
@@ -106,13 +106,14 @@ class _Puller:
     async def pull(self) -> PulledChart:
         prefix = f"cannot pull chart {self.reference.name}"
         try:
-            return await self._run_once(self._make_key(self.reference.version), self._pull)
+            key = self._make_key(self.reference.version)
+            return await self._run_once(key, self._resolve_and_download)
         except AccessDenied as error:
             raise AgentRejected(f"{prefix}: {error}. {self._advise_credentials()}") from None
         except (AgentRejected, AgentUnavailable) as error:
             raise type(error)(f"{prefix}: {error}") from error
 
-    async def _pull(self) -> PulledChart:
+    async def _resolve_and_download(self) -> PulledChart:
         reference = self.reference
         if is_unresolved([reference.url.path, reference.chart, reference.version]):
             raise AgentRejected("it has a variable that only the cluster knows")
@@ -121,11 +122,12 @@ class _Puller:
         version = reference.version.rpartition("@")[2]
         find = self._find_in_registry if reference.is_oci else self._find_in_repository
 
-        async def download_exact() -> bytes:
-            return await (await find(version)).download()
+        async def download_on_cache_miss() -> bytes:
+            exact = await find(version)
+            return await exact.download()
 
         if EXACT_VERSION.fullmatch(version) or DIGEST.fullmatch(version):
-            path = await self._download_once(version, download_exact)
+            path = await self._download_once(version, download_on_cache_miss)
             return PulledChart(path, reference.describe(reference.version))
 
         resolved = await find(version)
@@ -174,29 +176,34 @@ class _Puller:
     async def _find_in_registry(self, version: str) -> _ResolvedVersion:
         choice = self.reference.choice
         repository = OciRepository(self.reference.url, self.downloader, self._find_credentials)
-        tag = version if choice.is_tag else version.replace("+", "_")  # a tag can't have a `+`
+        tag = version if choice.is_tag else _to_tag(version)
 
         if choice.is_tag or not is_range(version or "*"):
             if not (TAG.fullmatch(tag) or DIGEST.fullmatch(tag)):
                 raise VersionNotFound("expected a version, a range, a tag or a digest")
-            layer = await repository.find_layer(tag, choice.media_type)
-            if layer is None:
-                raise VersionNotFound(_NO_SUCH_TAG)
+            layer = await self._require_layer(repository, tag)
             # A tag such as `latest` can move, so the layer's digest identifies the version.
             return _ResolvedVersion(layer, partial(repository.read_layer, layer))
 
         # An exact version is usually a tag. If not, treat it as a range: `1.2.3` allows `v1.2.3`.
         # That is more lenient than Helm's `ValidateReference`, which only tries the tag.
-        layer = None
         if EXACT_VERSION.fullmatch(version):
-            layer = await repository.find_layer(tag, choice.media_type)
+            exact_layer = await repository.find_layer(tag, choice.media_type)
+            if exact_layer is not None:
+                return _ResolvedVersion(
+                    _to_version(tag), partial(repository.read_layer, exact_layer)
+                )
+
+        tags = await self._run_once(self._make_key(_TAG_LIST_KEY), repository.list_tags)
+        newest_tag = await self.tools.isolation.run(_choose_tag, tags, version, choice.tag_filter)
+        layer = await self._require_layer(repository, newest_tag)
+        return _ResolvedVersion(_to_version(newest_tag), partial(repository.read_layer, layer))
+
+    async def _require_layer(self, repository: OciRepository, tag: str) -> str:
+        layer = await repository.find_layer(tag, self.reference.choice.media_type)
         if layer is None:
-            tags = await self._run_once(self._make_key("?tags"), repository.list_tags)
-            tag = await self.tools.isolation.run(_choose_tag, tags, version, choice.tag_filter)
-            layer = await repository.find_layer(tag, choice.media_type)
-        if layer is None:
-            raise VersionNotFound(_NO_SUCH_TAG)
-        return _ResolvedVersion(tag.replace("_", "+"), partial(repository.read_layer, layer))
+            raise VersionNotFound("the registry has no such version")
+        return layer
 
     async def _run_once(self, key: str, create: Callable[[], Awaitable[T]]) -> T:
         """Call `create` once per local run or server plan, and remember its result or its error.
@@ -243,12 +250,12 @@ class _Puller:
         )
         return f"Check the URL, or log in with `helm {command} --username USER`"
 
-    def _make_key(self, version: str) -> str:
+    def _make_key(self, subject: str) -> str:
         """Return a cache key. It covers the URL's credentials, and whether stored ones apply."""
         url = self.reference.url
         access = url.user, url.password, self.uses_credentials
         source = str(url), self.reference.chart, repr(self.reference.choice)
-        return digest("chart", source, version, access).partition(":")[2]
+        return digest("chart", source, subject, access).partition(":")[2]
 
     async def _download_once(self, version: str, download: Callable[[], Awaitable[bytes]]) -> Path:
         cache = self.tools.settings.cache_dir / "charts"
@@ -266,8 +273,17 @@ def _choose_tag(tags: Collection[str], wanted: str, tag_filter: str) -> str:
         matches_filter = make_matcher(tag_filter)
     except ValueError:
         raise AgentRejected("its semverFilter isn't a valid regular expression") from None
-    versions = (tag.replace("_", "+") for tag in tags if matches_filter(tag))
-    return _choose_version([*filter(EXACT_VERSION.fullmatch, versions)], wanted).replace("+", "_")
+    versions = (_to_version(tag) for tag in tags if matches_filter(tag))
+    exact_versions = [version for version in versions if EXACT_VERSION.fullmatch(version)]
+    return _to_tag(_choose_version(exact_versions, wanted))
+
+
+def _to_tag(version: str) -> str:
+    return version.replace("+", "_")  # a tag can't have a `+`
+
+
+def _to_version(tag: str) -> str:
+    return tag.replace("_", "+")
 
 
 def _choose_version(versions: Collection[str], wanted: str) -> str:
