@@ -119,14 +119,11 @@ class HelmfileAgent(ManifestsAgent):
 
         base, head = opened
         head_releases = await compute(head)
-        is_same = (
-            finder
-            and base.context.config == head.context.config
-            and await asyncio.to_thread(
-                _edits_only_other_files, finder.changes, head_releases.opened
-            )
-        )
-        return [head_releases if is_same else await compute(base), head_releases]
+        if finder and base.context.config == head.context.config:
+            read_files = head_releases.opened
+            if await asyncio.to_thread(_edits_only_other_files, finder.changes, read_files):
+                return [head_releases, head_releases]
+        return [await compute(base), head_releases]
 
     async def _compute_side(self, side: OpenSide, *, tries_variables: bool) -> ReleaseSet:
         config = side.context.config
@@ -163,11 +160,11 @@ async def _is_untouched(finder: InputFinder, opened: Sequence[OpenSide]) -> bool
     return not await finder.select(finder.changes.head, {"": inputs}, deploys_files)
 
 
-def _edits_only_other_files(changes: Changes, opened: frozenset[str]) -> bool:
+def _edits_only_other_files(changes: Changes, read_files: frozenset[str]) -> bool:
     """Return whether helmfile would find the same files, with the same content, on both sides."""
     # An added or deleted file can change what a glob matches, without being opened.
     paths = (root / file for file in changes.files for root in (changes.base, changes.head))
-    return opened.isdisjoint(changes.files) and all(map(_is_regular_file, paths))
+    return read_files.isdisjoint(changes.files) and all(map(_is_regular_file, paths))
 
 
 def _is_regular_file(path: Path) -> bool:

@@ -27,7 +27,7 @@ from foretell.errors import (
     Unavailable,
 )
 from foretell.kubernetes.diff import collect_secrets
-from foretell.kubernetes.helmfile.checkout_copy import copy_checkout
+from foretell.kubernetes.helmfile.checkout_copy import CheckoutCopy, copy_checkout
 from foretell.kubernetes.helmfile.command import BuildCommand, find_binary
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
 from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFile
@@ -64,7 +64,14 @@ _COMMON_VARIABLES = (
     "CI", "HOME", "USER", "PWD", "SHELL", "HOSTNAME", "LANG", "KUBECONFIG", "GITHUB_ACTIONS",
     "GITHUB_REF", "GITHUB_SHA", "GITLAB_CI", "CI_COMMIT_SHA", "GITEA_ACTIONS", "ARGOCD_APP_NAME",
 )  # fmt: skip
-_QUOTED_INPUT = re.compile(r'(?is)offending yaml.*|`[^`]*+`?| = "[^\n]*+')
+_QUOTED_INPUT = re.compile(
+    r"""
+      offending[ ]yaml .*  # a whole file, to the end of the message
+    | ` [^`]*+ `?          # cannot unmarshal `hunter2`
+    | [ ]=[ ]" [^\n]*+     # password = "hunter2", to the end of the line
+    """,
+    re.IGNORECASE | re.DOTALL | re.VERBOSE,
+)
 """Matches the files and values that helmfile's errors quote. They may be secret."""
 _CONFINED = re.compile(
     r'permission denied|executable file not found|plugin|--chart|://|"values" already defined'
@@ -102,6 +109,20 @@ class Build:
     def features(self) -> set[str]:
         """The features in the opened files that a plan doesn't evaluate, such as `exec`."""
         return {name for file in self.edited.values() for name in file.features}
+
+    @property
+    def has_only_real_inputs(self) -> bool:
+        """Whether helmfile has read files, and none of them needs a placeholder."""
+        return bool(self.opened) and not self.features
+
+
+@dataclass(frozen=True, slots=True)
+class _Runs:
+    """The plain run, and the one with embedded values. If the first one fails, it's also `last`."""
+
+    command: BuildCommand
+    first: CompletedProcess
+    last: CompletedProcess
 
 
 async def build_helmfile(
@@ -143,15 +164,7 @@ async def build_helmfile(
         )
 
         try:
-            if can_confine():
-                with closing(OpenedFiles(copy.root, copy.directories)) as watch:
-                    runs = await _run_twice(tools, command)
-                    opened = frozenset(
-                        file.removesuffix(ORIGINAL_SUFFIX) for file in watch.list_paths()
-                    )
-            else:
-                opened = await tools.isolation.run(_estimate_opened_files, root, path)
-                runs = await _run_twice(tools, command)
+            runs, opened = await _run_and_watch(tools, command, copy, root, path)
         except Unavailable as error:
             raise MachineFailure(error.message) from error
 
@@ -162,12 +175,26 @@ async def build_helmfile(
             return build
 
         names = await tools.isolation.run(_list_unused_variables, root, build)
-        with_variables = await runs.command.run("--embed-values", variables=names)
-        # The order of the states varies from run to run.
-        differs = sorted(runs.last.stdout.splitlines()) != sorted(
-            with_variables.stdout.splitlines()
-        )
-        return replace(build, has_hidden_variable=differs)
+        return replace(build, has_hidden_variable=await _depends_on_variables(runs, names))
+
+
+async def _run_and_watch(
+    tools: AgentTools, command: BuildCommand, copy: CheckoutCopy, root: Path, path: str
+) -> tuple[_Runs, frozenset[str]]:
+    """Return helmfile's output, and the files that it has opened."""
+    if not can_confine():
+        estimate = await tools.isolation.run(_estimate_opened_files, root, path)
+        return await _list_and_embed(tools, command), estimate
+
+    with closing(OpenedFiles(copy.root, copy.directories)) as watch:
+        runs = await _list_and_embed(tools, command)
+        return runs, frozenset(file.removesuffix(ORIGINAL_SUFFIX) for file in watch.list_paths())
+
+
+async def _depends_on_variables(runs: _Runs, names: Sequence[str]) -> bool:
+    with_variables = await runs.command.run("--embed-values", variables=names)
+    # The order of the states varies from run to run.
+    return sorted(runs.last.stdout.splitlines()) != sorted(with_variables.stdout.splitlines())
 
 
 def _estimate_opened_files(root: Path, path: str) -> frozenset[str]:
@@ -176,16 +203,7 @@ def _estimate_opened_files(root: Path, path: str) -> frozenset[str]:
     return frozenset(name for name in reads.paths if (root / name).is_file())
 
 
-@dataclass(frozen=True, slots=True)
-class _Runs:
-    """The plain run, and the one with embedded values. If the first one fails, it's also `last`."""
-
-    command: BuildCommand
-    first: CompletedProcess
-    last: CompletedProcess
-
-
-async def _run_twice(tools: AgentTools, command: BuildCommand) -> _Runs:
+async def _list_and_embed(tools: AgentTools, command: BuildCommand) -> _Runs:
     command, first = await command.run_first()
     if first.returncode != 0:
         return _Runs(command, first, last=first)
@@ -216,8 +234,7 @@ def _read_outputs(copy: Path, build: Build, runs: _Runs) -> Build:
     except NotRenderable as error:
         return replace(build, failure=error.message)
     except InvalidRequest as error:
-        is_error = _fails_deployment(build, helmfile_error="")  # helmfile itself has succeeded
-        return replace(build, failure=error.message, is_error=is_error)
+        return replace(build, failure=error.message, is_error=build.has_only_real_inputs)
 
 
 def _list_unused_variables(root: Path, build: Build) -> list[str]:
@@ -231,11 +248,12 @@ def _list_unused_variables(root: Path, build: Build) -> list[str]:
 
 def _fails_deployment(build: Build, helmfile_error: str) -> bool:
     """Return False if a placeholder or the confinement may have caused a failure."""
-    if not build.opened or _CONFINED.search(helmfile_error):
+    if _CONFINED.search(helmfile_error):
         return False
-    if build.features & {EXEC, ENCRYPTED}:
-        return False  # the real output or plaintext could supply anything, even a missing key
-    return not build.features or bool(_TEMPLATE_ERROR.search(helmfile_error))
+    if _TEMPLATE_ERROR.search(helmfile_error):
+        # A command's real output or a decrypted file could supply anything, even a missing key.
+        return bool(build.opened) and build.features.isdisjoint({EXEC, ENCRYPTED})
+    return build.has_only_real_inputs
 
 
 def _format_error(output: bytes, copy: Path, opened: Collection[str]) -> str:

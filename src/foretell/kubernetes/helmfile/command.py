@@ -55,6 +55,11 @@ class BuildCommand:
         return self.work_dir / "temporary"
 
     @property
+    def _empty_chart(self) -> Path:
+        """Replaces all charts, so that helmfile neither pulls nor converts any."""
+        return self._temp_dir
+
+    @property
     def _template_link(self) -> Path:
         return self.file.with_name(f"{self.file.name}.foretell.gotmpl")
 
@@ -62,7 +67,7 @@ class BuildCommand:
         """Set up `work_dir` and run helmfile. Return the command for later runs, and the output."""
         self._bin_dir.mkdir()
         self._temp_dir.mkdir()
-        (self._temp_dir / "Chart.yaml").touch()
+        (self._empty_chart / "Chart.yaml").touch()
 
         completed = await self._run_with_any_helm()
         is_template = _NEEDS_TEMPLATE_SUFFIX in completed.stderr and self.file.is_file()
@@ -83,20 +88,19 @@ class BuildCommand:
             network=False,
             stop_signal=signal.SIGKILL,
         )
-        env = {
-            "HOME": "/nonexistent",
-            **dict.fromkeys(variables, "true"),
+        default_env = {"HOME": "/nonexistent"}
+        fixed_env = {
             "PATH": str(self._bin_dir),
             "TMPDIR": str(self._temp_dir),
             "HELMFILE_CACHE_HOME": str(self._temp_dir),
             **GO_MEMORY_ENV,
         }
+        env = default_env | dict.fromkeys(variables, "true") | fixed_env
 
         file = self._template_link if self.is_version_0 else self.file
         argv = [
             str(self.helmfile),
-            # With this empty chart in place of all others, helmfile neither pulls nor converts any.
-            f"--chart={self._temp_dir}",
+            f"--chart={self._empty_chart}",
             f"--environment={self.environment}",
             f"--file={file}",
             "build",

@@ -29,64 +29,34 @@ _HAS_OWN_PATHS = re.compile(rb"releases|helmfiles|readFile|readDir|isFile|isDir|
 _HELMFILE_SUFFIXES = (".yaml", ".yml", ".gotmpl")
 _CODE_SUFFIXES = (*_HELMFILE_SUFFIXES, ".tpl")
 _RELEASES = re.compile(rb"(?m)^releases:")
-_INCLUDES_ANY_FILE = re.compile(rb"(?m)helmfiles:|^bases:(?>[^\n{*]|\n(?![a-zA-Z]))*+[{*]")
-"""Matches `helmfiles:`, or `bases:` with a template or a wildcard, which may include any file."""
+_INCLUDES_ANY_FILE = re.compile(
+    rb"""
+      helmfiles:
+    | ^bases:
+      (?> [^\n{*] | \n(?![a-zA-Z]) )*+  # before the next top-level key, there is
+      [{*]                              # a template or a wildcard, as in `- envs/*.yaml`
+    """,
+    re.MULTILINE | re.VERBOSE,
+)
+_ROOT_DIRECTORY = ""
+_VARIABLE_OR_WILDCARD_STARTS = "{$*%?["
 _NAME = re.compile(r"[\w.-]++")
 
 
 def add_possible_inputs(reads: Reads, path: str) -> None:
     """Record the helmfile's directory, and all that its files name as `../…`, recursively."""
-    start = reads.add(path) or ""
+    start = reads.add(path) or _ROOT_DIRECTORY
     _Search(reads, start).run()
 
 
 def add_named_inputs(reads: Reads, path: str) -> None:
     """Like `add_possible_inputs`, but don't assume that a root helmfile reads all files."""
-    start = reads.add(path) or ""
+    start = reads.add(path) or _ROOT_DIRECTORY
     is_root_file = "/" not in start and os.path.isfile(reads.root / start)
-    named_paths = _NamedPaths(reads, start) if is_root_file else None
-    _Search(reads, start, named_paths).run()
-
-
-class _NamedPaths:
-    """Collects the paths that the files of a root helmfile name. See `root_paths.py`."""
-
-    def __init__(self, reads: Reads, helmfile: str) -> None:
-        self._reads = reads
-        self._top_names = os.listdir(reads.root)
-
-        # helmfile loads its lock file and its template helpers implicitly.
-        implicit = (name for name in self._top_names if name.endswith((".lock", ".tpl")))
-        self.patterns = {helmfile, *implicit}
-
-    def add_file(self, file: str, *, may_be_helmfile: bool) -> None:
-        """Add the paths in a file that the helmfile reads."""
-        if "/" not in file and file.endswith(_CODE_SUFFIXES):
-            self._add_root_file(file)
-        elif may_be_helmfile:
-            self._add_paths(self._read(file), is_in_root=False)
-
-    def _add_root_file(self, start: str) -> None:
-        """Add a file whose paths start at the root, and all files that it includes."""
-        for file in find_reachable(start, self._list_included):
-            self._add_paths(self._read(file), is_in_root=True)
-
-    def _list_included(self, file: str) -> Iterator[str]:
-        for pattern in list_included_files(self._read(file)):
-            yield from self._reads.add_files(pattern)
-
-    def _read(self, file: str) -> str:
-        return read_input(self._reads.root, file).decode(errors="replace")
-
-    def _add_paths(self, text: str, *, is_in_root: bool) -> None:
-        for pattern in set(list_named_paths(text, is_in_root=is_in_root)):
-            if pattern == WHOLE_REPOSITORY or self._may_exist(pattern):
-                self.patterns.add(pattern)
-
-    def _may_exist(self, pattern: str) -> bool:
-        """Return whether the root has an entry that starts like the path, as `app{{` for `apps`."""
-        first_name = posixpath.normpath(pattern).partition("/")[0]
-        return any(name.startswith(first_name.rstrip("{$*%?[")) for name in self._top_names)
+    if is_root_file:
+        _RootSearch(reads, start).run()
+    else:
+        _Search(reads, start).run()
 
 
 class _Search:
@@ -96,55 +66,97 @@ class _Search:
     tried from every directory that may have a helmfile.
     """
 
-    def __init__(self, reads: Reads, start: str, named_paths: _NamedPaths | None = None) -> None:
+    def __init__(self, reads: Reads, start: str) -> None:
         self._reads = reads
-        self._named_paths = named_paths
         self._home = start if os.path.isdir(reads.root / start) else posixpath.dirname(start)
         self._other_helmfiles = _list_other_helmfiles(reads, start, self._home)
 
         self._directories = {self._home}
-        self._references = {""}  # each directory itself
+        self._references = set[str]()  # as written, such as `../charts/web`
+        self._paths_from_root = set[str]()  # such as `/deploy/../charts/web`
         self._release_words = {"default"}  # the possible names and namespaces of releases
 
     def run(self) -> None:
         scanned = set[str]()
-        while new_files := self._record_files() - scanned:
-            for file in new_files:
+        while True:
+            files = set[str]()
+            for pattern in self._list_patterns():
+                files.update(add_matching_files(self._reads, pattern, self._release_words))
+            if files <= scanned:
+                return
+
+            for file in files - scanned:
                 self._scan(file)
-            scanned |= new_files
+            scanned |= files
 
-    def _record_files(self) -> set[str]:
-        patterns = {
-            posixpath.join(directory, reference)
-            for directory in self._directories
-            for reference in self._references
-        }
-        if self._named_paths:  # they take the place of the whole root directory
-            patterns = (patterns - {""}) | self._named_paths.patterns
-
-        files = set[str]()
-        for pattern in patterns:
-            files.update(add_matching_files(self._reads, pattern, self._release_words))
-        return files
+    def _list_patterns(self) -> set[str]:
+        patterns = set(self._paths_from_root)
+        for directory in self._directories:
+            patterns.add(_ROOT_DIRECTORY if directory == _ROOT_DIRECTORY else f"{directory}/")
+            patterns.update(posixpath.join(directory, path) for path in self._references)
+        return patterns
 
     def _scan(self, file: str) -> None:
         content = read_input(self._reads.root, file)
         directory = posixpath.dirname(file)
-        may_be_helmfile = file.endswith(_HELMFILE_SUFFIXES) and "/templates/" not in file
-        if may_be_helmfile and _HAS_OWN_PATHS.search(content):
+        if b".." in content:
+            for reference in list_references(content.decode(errors="replace")):
+                self._references.add(reference)
+                self._paths_from_root.add(posixpath.join("/", directory, reference))
+
+        if not _may_be_helmfile(file):
+            return
+        if _HAS_OWN_PATHS.search(content):
             self._directories.add(directory)
-        if self._named_paths:
-            self._named_paths.add_file(file, may_be_helmfile=may_be_helmfile)
 
         # The releases of an unrelated helmfile in the same directory must not widen the search.
         names_releases = b"releases:" in content or file.startswith(self._home)
-        if may_be_helmfile and names_releases and file not in self._other_helmfiles:
+        if names_releases and file not in self._other_helmfiles:
             self._release_words.update(_NAME.findall(content.decode(errors="replace")))
 
-        if b".." in content:
-            for reference in list_references(content.decode(errors="replace")):
-                relative_to_file = posixpath.join("/", directory, reference)
-                self._references.update((reference, relative_to_file))
+
+class _RootSearch(_Search):
+    """For a helmfile at the root, takes the paths that its files name instead of the whole root."""
+
+    def __init__(self, reads: Reads, helmfile: str) -> None:
+        self._top_names = os.listdir(reads.root)
+        # helmfile loads its lock file and its template helpers implicitly.
+        implicit = (name for name in self._top_names if name.endswith((".lock", ".tpl")))
+        self._named_paths = {helmfile, *implicit}
+        super().__init__(reads, helmfile)
+
+    def _list_patterns(self) -> set[str]:
+        return (super()._list_patterns() - {_ROOT_DIRECTORY}) | self._named_paths
+
+    def _scan(self, file: str) -> None:
+        super()._scan(file)
+        if "/" not in file and file.endswith(_CODE_SUFFIXES):
+            # Paths start at the root in this file, and in all files that it includes.
+            for included in find_reachable(file, self._list_included):
+                self._add_named_paths(included, is_in_root=True)
+        elif _may_be_helmfile(file):
+            self._add_named_paths(file, is_in_root=False)
+
+    def _list_included(self, file: str) -> Iterator[str]:
+        text = read_input(self._reads.root, file).decode(errors="replace")
+        for pattern in list_included_files(text):
+            yield from self._reads.add_files(pattern)
+
+    def _add_named_paths(self, file: str, *, is_in_root: bool) -> None:
+        text = read_input(self._reads.root, file).decode(errors="replace")
+        for pattern in set(list_named_paths(text, is_in_root=is_in_root)):
+            if pattern == WHOLE_REPOSITORY or self._may_exist(pattern):
+                self._named_paths.add(pattern)
+
+    def _may_exist(self, pattern: str) -> bool:
+        """Return whether the root has an entry that starts like the path, as `app{{` for `apps`."""
+        first_name = posixpath.normpath(pattern).partition("/")[0]
+        prefix = first_name.rstrip(_VARIABLE_OR_WILDCARD_STARTS)
+        return any(name.startswith(prefix) for name in self._top_names)
+
+
+def _may_be_helmfile(file: str) -> bool:
+    return file.endswith(_HELMFILE_SUFFIXES) and "/templates/" not in file
 
 
 def _list_other_helmfiles(reads: Reads, start: str, directory: str) -> set[str]:

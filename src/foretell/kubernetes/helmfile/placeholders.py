@@ -23,28 +23,36 @@ ENCRYPTED = "encrypted values"
 
 _HELMFILE_KEY = re.compile(r"(?m)^(?:releases|templates|environments|hooks):")
 
-# Templates
-_LITERAL = (
-    r"""(?:"(?>[^"\\\n]|\\.)*+"?|`[^`]*+`?|'(?>[^'\\\n]|\\.)*+'?|/\*(?>[^*]|\*(?!/))*+(?:\*/)?)"""
-)
-"""A string, character or comment, as in Go's text/template. Its text may be `}}`."""
-_ACTION = re.compile(rf"\{{\{{(?>{_LITERAL}|\\.|[^}}]|\}}(?!\}}))*+")
-"""Matches an action up to its closing `}}`. A backslash skips the next character, because quotes
-are escaped if the template is inside a YAML string."""
-_FUNCTIONS = (
-    r"requiredEnv|env|expandenv|exec|envExec|rand(?:AlphaNum|Alpha|Numeric|Ascii)|uuidv4|now"
-    r"|tpl|fetchSecretValue|expandSecretRefs|getHostByName|randInt|randBytes|shuffle|ago"
-)
+_COMMAND_FUNCTIONS = ("exec", "envExec")
+_READERS = ("requiredEnv", "env", "expandenv", *_COMMAND_FUNCTIONS)
+_RANDOM_TEXT_FUNCTIONS = ("randAlphaNum", "randAlpha", "randNumeric", "randAscii")
+_FIXED_RESULTS = {"uuidv4": f'"{PLACEHOLDER_PREFIX}random"', "now": '(toDate "2006" "2000")'}
+_UNEDITED_FUNCTIONS = (
+    "tpl", "fetchSecretValue", "expandSecretRefs", "getHostByName", "randInt", "randBytes",
+    "shuffle", "ago",
+)  # fmt: skip
+_FUNCTIONS = (*_READERS, *_RANDOM_TEXT_FUNCTIONS, *_FIXED_RESULTS, *_UNEDITED_FUNCTIONS)
 """The functions whose result can differ in a deployment. `tpl` can call the others."""
+
+_LITERAL = r"""
+      " (?> [^"\\\n] | \\. )*+ "?          # a string
+    | ` [^`]*+ `?                          # a raw string
+    | ' (?> [^'\\\n] | \\. )*+ '?          # a character
+    | /\* (?> [^*] | \*(?!/) )*+ (?:\*/)?  # a comment
+    | \\.                                  # an escaped quote, if the template is in a YAML string
+"""
+_ACTION = re.compile(r"\{\{ (?>" + _LITERAL + r"| [^}] | \}(?!\}) )*+", re.VERBOSE)
+"""Matches an action up to the first `}}` outside of a literal."""
 _CALL = re.compile(
-    rf"(?P<text>{_LITERAL}|\\.)|(?<![\w.$])(?P<function>{_FUNCTIONS})\b"
-    r'(?:[ \t]++(?P<quote>\\?"|`)(?P<name>\w++)(?P=quote))?'
+    rf"""
+      (?P<text> {_LITERAL} )                                   # so that its words aren't calls
+    | (?<![\w.$]) (?P<function> {"|".join(_FUNCTIONS)} ) \b    # env, but not .env or $env
+      (?: [ \t]++ (?P<quote>\\?"|`) (?P<name>\w++) (?P=quote) )?  # "TAG"
+    """,
+    re.VERBOSE,
 )
-"""Matches a call and its first argument, or else a literal, so that its text is skipped."""
 _INCLUDED_FILE = re.compile(r'tpl\s++\(\s*+readFile\s++"[^"\\]++"\s*+\)')
 """Matches a `tpl` that hides nothing, because the named file is searched too."""
-_READERS = ("requiredEnv", "env", "expandenv", "exec", "envExec")
-"""The functions that read the environment or run a command."""
 _MAX_NESTING = 3
 _ONLY_PRINTS = re.compile(r"\{\{-?\s*+env\s++\S++\s*+(?>\|\s*+(?:s?quote|b64enc)\s*+)*+-?")
 """Matches an action such as `{{ env "TAG" | quote }}`, which has no default and no condition."""
@@ -55,8 +63,16 @@ _OVERRIDDEN = re.compile(r"""\bchartPath["']?\s*+:|(?<![\w)])\.Chart\b(?!\.)""")
 _REFERENCE = re.compile(r"(?:secret)?ref\+(?=[\w%]{1,40}://)")
 _REFERENCED_FILE = re.compile(r"ref\+(?:file|sops|tfstate)://([^\s#?+\"']++)")
 _ENCRYPTED = re.compile(r"ENC\[AES256_GCM,[^\[\]\s]*+\]")
-_EVENTS = re.compile(r"events\"?:(?>[\s\[\],\"'-]++|(?:pre|post)\w++(?!:)|cleanup)++")
-"""Matches a hook's `events`, as a flow list or a block list."""
+_EVENTS = re.compile(
+    r"""
+    events"?:
+    (?> [\s\[\],"'-]++         # the punctuation of a flow list or a block list
+      | (?:pre|post)\w++(?!:)  # an event such as `presync`, but not the next key
+      | cleanup
+    )++
+    """,
+    re.VERBOSE,
+)
 _PLAN_EVENT = re.compile(r"prepare|cleanup")
 """The events that even `helmfile build` triggers."""
 
@@ -85,12 +101,13 @@ def edit_file(path: str, text: str) -> EditedFile:
     is_helmfile = bool(_HELMFILE_KEY.search(text))
     is_template = is_helmfile or path.endswith((".gotmpl", ".tpl"))
 
-    features = set[str]()
-    edited = _ACTION.sub(lambda action: _edit_action(action[0], features), text)
     calls = list(_find_calls(text))
-    if not is_template:
+    features = set(_list_features(text) if calls else ())
+    if is_template:
+        edited = _ACTION.sub(_edit_action, text)
+    else:
         # Its actions are usually for another tool, such as Helm, so they must stay. But helmfile
-        # can evaluate any file with `tpl`, so still record the calls that read outside values.
+        # can evaluate any file with `tpl`, so its features and its `_READERS` still count.
         edited = text
         calls = [(action, call) for action, call in calls if call["function"] in _READERS]
     hidden_uses = {action for action, _ in calls}
@@ -135,34 +152,40 @@ def _find_calls(text: str, depth: int = 0) -> Iterator[tuple[str, re.Match[str]]
                 yield action, call
 
 
-def _edit_action(action: str, features: set[str]) -> str:
-    """Replace the calls in an action, and add those that the report mentions to `features`."""
+def _list_features(text: str) -> Iterator[str]:
+    """Yield the report's name for each call that reads a variable or runs a command."""
+    for action in _ACTION.findall(text):
+        for call in _CALL.finditer(action):
+            function = call["function"]
+            if function in _COMMAND_FUNCTIONS:
+                yield EXEC
+            elif function in ("env", "requiredEnv"):
+                yield function
+            elif function == "expandenv" and not _ONLY_PRINTS.fullmatch(action):
+                yield "env"
 
-    def edit_call(call: re.Match[str]) -> str:
-        function = call["function"]
-        match function:
-            case "env" | "expandenv" if not _ONLY_PRINTS.fullmatch(action):
-                features.add("env")
-                return call[0]  # the variable is unset, so a default applies
-            case "env" | "requiredEnv":
-                features.add(function)
-                if not call["name"]:  # it's computed, as in `requiredEnv $name`
-                    return f'printf "{PLACEHOLDER_PREFIX}%v"'
-                name = call["name"].lower().replace("_", "-")
-                return call["quote"] + PLACEHOLDER_PREFIX + name + call["quote"]
-            case "now":
-                return '(toDate "2006" "2000")'  # the same date in both revisions
-            case "uuidv4":
-                return f'"{PLACEHOLDER_PREFIX}random"'
-            case "exec" | "envExec":
-                features.add(EXEC)
-                return _print_instead(call, "exec")
-            case "randAlphaNum" | "randAlpha" | "randNumeric" | "randAscii":
-                return _print_instead(call, "random")
-            case _:
-                return call[0]
 
-    return _CALL.sub(edit_call, action)
+def _edit_action(action: re.Match[str]) -> str:
+    text = action[0]
+    return _CALL.sub(lambda call: _edit_call(call, text), text)
+
+
+def _edit_call(call: re.Match[str], action: str) -> str:
+    function = call["function"]
+    if function in _FIXED_RESULTS:
+        return _FIXED_RESULTS[function]
+    if function in _COMMAND_FUNCTIONS:
+        return _print_instead(call, "exec")
+    if function in _RANDOM_TEXT_FUNCTIONS:
+        return _print_instead(call, "random")
+
+    # In any other call of `env`, the variable stays unset, so that its default applies.
+    if function == "requiredEnv" or (function == "env" and _ONLY_PRINTS.fullmatch(action)):
+        if not call["name"]:  # it's computed, as in `requiredEnv $name`
+            return f'printf "{PLACEHOLDER_PREFIX}%v"'
+        name = call["name"].lower().replace("_", "-")
+        return call["quote"] + PLACEHOLDER_PREFIX + name + call["quote"]
+    return call[0]
 
 
 def _print_instead(call: re.Match[str], name: str) -> str:

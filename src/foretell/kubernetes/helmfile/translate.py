@@ -19,6 +19,7 @@ from typing import Any
 from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
 from foretell.kubernetes.diff.releases import HELM, DeployerRules
 from foretell.kubernetes.gitops.readers import make_problem
+from foretell.kubernetes.helm.config import split_oci_tag
 from foretell.kubernetes.helmfile.build import Build
 from foretell.kubernetes.helmfile.fields import (
     OPTION_FIELDS,
@@ -60,7 +61,7 @@ _PATH_FIELDS = (
     "dependencies",
 )
 """The fields of a release that can name files."""
-_NOT_SHOWN = (
+_NOT_IN_SETTINGS = (
     "chartPath",
     "labels",
     "hooks",
@@ -70,7 +71,7 @@ _NOT_SHOWN = (
     "setTemplate",
     UNREADABLE_KEY,
 )
-"""The fields to leave out of a release's settings in the report."""
+"""The fields to leave out of a release's settings, which are both reported and hashed."""
 
 
 def read_releases(
@@ -191,17 +192,30 @@ class _Translator:
             message = "its `secrets` changed, and a plan never decrypts them"
             steps.append(_make_step(message, Reason.ENCRYPTED, secrets))
 
-        settings = {key: value for key, value in entry.value.items() if key not in _NOT_SHOWN}
-        spec: DeploySpec | UnevaluatedStep
+        release = replace(release, unevaluated_steps=tuple(steps))
+        return self._add_spec(release, entry, fields)
+
+    def _add_spec(
+        self, release: HelmfileRelease, entry: Fields, with_defaults: Fields
+    ) -> HelmfileRelease:
+        """Return the release with its settings, and with what to render or why that fails."""
+        unmerged = {key: value for key, value in entry.value.items() if key not in _NOT_IN_SETTINGS}
         if unreadable := entry.value.get(UNREADABLE_KEY):
-            spec = self._describe_failure(unreadable.error, fields, settings, unreadable)
-        else:
-            try:
-                settings["values"] = merge_release_values(fields, self._read_file)
-                spec = self._make_spec(fields, release.deployer.namespace, settings)
-            except (AgentRejected, InvalidRequest) as error:
-                spec = self._describe_failure(error, fields, settings, unreadable=None)
-        return replace(release, spec=spec, settings=settings, unevaluated_steps=tuple(steps))
+            failure = self._describe_failure(unreadable.error, with_defaults, unmerged, unreadable)
+            return replace(release, spec=failure, settings=unmerged)
+
+        try:
+            merged = {**unmerged, "values": merge_release_values(with_defaults, self._read_file)}
+        except (AgentRejected, InvalidRequest) as error:
+            failure = self._describe_failure(error, with_defaults, unmerged, unreadable=None)
+            return replace(release, spec=failure, settings=unmerged)
+
+        try:
+            spec = self._make_spec(with_defaults, release.deployer.namespace, merged)
+        except (AgentRejected, InvalidRequest) as error:
+            failure = self._describe_failure(error, with_defaults, merged, unreadable=None)
+            return replace(release, spec=failure, settings=merged)
+        return replace(release, spec=spec, settings=merged)
 
     def _identify(self, fields: Fields, kube_context: str) -> HelmfileRelease:
         """Return a release without its chart. Top-level fields win, as in `ApplyOverrides`."""
@@ -222,8 +236,10 @@ class _Translator:
         """Mirrors `getKubeContext`, after `ApplyOverrides`. Return "" for the current context."""
         state = self.state.fields
         environment = state.get_map("environments").get_map(self.environment)
-        candidates = (state, entry, environment, state.get_map("helmDefaults"))
-        return next(filter(None, (fields.get_str("kubeContext") for fields in candidates)), "")
+        for fields in (state, entry, environment, state.get_map("helmDefaults")):
+            if kube_context := fields.get_str("kubeContext"):
+                return kube_context
+        return ""
 
     def _make_spec(self, fields: Fields, namespace: str, settings: Mapping[str, Any]) -> DeploySpec:
         source = self._read_source(fields, namespace, settings["values"])
@@ -254,9 +270,9 @@ class _Translator:
         set_entries = fields.pick("set", "setString")
         # helmfile evaluates a patch such as `patch.yaml.gotmpl` with the environment's values.
         has_templates = any(path.endswith(".gotmpl") for path in self._find_paths(path_fields))
-        environment = self.state.fields.value.get("renderedvalues") if has_templates else None
+        state_values = self.state.fields.value.get("renderedvalues") if has_templates else None
 
-        inputs = [path_fields, settings, values_digest, set_entries, environment]
+        inputs = [path_fields, settings, values_digest, set_entries, state_values]
         fingerprint = digest("settings", encode(inputs))
         problem = make_problem(None, error, may_fail=bool(unreadable) and self.has_placeholders)
         return UnevaluatedStep(replace(problem, fingerprint=fingerprint), paths)
@@ -306,9 +322,9 @@ class _Translator:
             return GitPath(path)
 
         if chart.startswith("oci://"):
-            url, _, name = chart.rpartition("/")
-            name, *tag = re.split("[:@]", name, maxsplit=1)
-            return RemoteChart(url, name, "".join(tag) or version)
+            url, _, tagged_name = chart.rpartition("/")
+            name, tag = split_oci_tag(tagged_name)
+            return RemoteChart(url, name, tag or version)
 
         alias, _, name = chart.partition("/")
         for repository in (*self.state.fields.get_maps("repositories"), *self.repositories):

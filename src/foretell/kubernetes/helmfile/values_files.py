@@ -21,7 +21,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from string import Template
 from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
@@ -38,17 +37,18 @@ B = TypeVar("B")
 ORIGINAL_SUFFIX = ".original"
 UNREADABLE_KEY = "foretell: unreadable values"
 """The extra field of a release that holds its `UnreadableValues`."""
-_KEYS = ("values", "secrets")
+_VALUES_FIELDS = ("values", "secrets")
 _REFERENCE = rf"ref\+|{PLACEHOLDER_PREFIX}[\w%]{{1,40}}://"
 """If a file has a secret reference, helmfile parses it in a deployment too."""
 _TEXT_KEY = "foretellText"
-_WRAPPER = Template("""\
-{{- $$text := tpl (readFile $path) . }}
+_PARSED_KEY = "parsed"
+_WRAPPER = """\
+{{- $text := tpl (readFile %(path)s) . }}
 {{- if hasSuffix "releaseTemplateData" (typeOf .) }}
-$key: {{ b64enc $$text | quote }}
-parsed: {{ if regexMatch `$reference` $$text }}{{ fromYaml $$text | toJson }}{{ end }}
-{{- else }}{{ $$text }}{{ end -}}
-""")
+%(text_key)s: {{ b64enc $text | quote }}
+%(parsed_key)s: {{ if regexMatch `%(reference)s` $text }}{{ fromYaml $text | toJson }}{{ end }}
+{{- else }}{{ $text }}{{ end -}}
+"""
 """Outputs base64 only for a release (`releaseTemplateData` in helmfile 1.5.2). An environment can
 use the same file, and must get its real values."""
 
@@ -96,7 +96,7 @@ def create_unused_files(copy: Path, states: Sequence[State]) -> None:
 def _list_literal_paths(state: State, release: Fields) -> Iterator[str]:
     directory = os.path.dirname(state.file)
     prefix = release.get_str("valuesPathPrefix")
-    for key in _KEYS:
+    for key in _VALUES_FIELDS:
         for entry in release.value.get(key) or ():
             if isinstance(entry, str) and "*" not in entry:
                 yield os.path.normpath(os.path.join(directory, prefix + entry))
@@ -107,27 +107,34 @@ def wrap_templates(copy: Path, states: Sequence[State]) -> None:
     files = set[Path]()
     for state in states:
         for release in state.fields.get_maps("releases"):
-            for key in _KEYS:
+            for key in _VALUES_FIELDS:
                 layers = _list_layers(copy, state, release, key)
                 files.update(layer for layer in layers if isinstance(layer, Path))
 
     for path in files:
         if path.suffix == ".gotmpl":
             original = path.rename(f"{path}{ORIGINAL_SUFFIX}")
-            quoted = json.dumps(str(original), ensure_ascii=False)
-            path.write_text(_WRAPPER.substitute(path=quoted, key=_TEXT_KEY, reference=_REFERENCE))
+            parameters = {
+                "path": json.dumps(str(original), ensure_ascii=False),
+                "text_key": _TEXT_KEY,
+                "parsed_key": _PARSED_KEY,
+                "reference": _REFERENCE,
+            }
+            path.write_text(_WRAPPER % parameters)
 
 
-def embed_values(copy: Path, states: Sequence[State], wrapped: Sequence[State]) -> list[State]:
+def embed_values(
+    copy: Path, states: Sequence[State], embedded_states: Sequence[State]
+) -> list[State]:
     """Return the states with the content of each values file in place of its name.
 
-    `wrapped` are the same states, built with `--embed-values` after `wrap_templates`.
+    `embedded_states` are the same states, built with `--embed-values` after `wrap_templates`.
     A release whose values are unknown or invalid gets `UNREADABLE_KEY`. Raises NotRenderable if the
     releases are unknown.
     """
     results = []
-    for state, wrapped_state in _pair(states, wrapped):
-        pairs = _pair(state.fields.get_maps("releases"), wrapped_state.fields.get_maps("releases"))
+    for state, embedded_state in _pair(states, embedded_states):
+        pairs = _pair(state.fields.get_maps("releases"), embedded_state.fields.get_maps("releases"))
         releases = [_embed_release(copy, state, release, embedded) for release, embedded in pairs]
         results.append(State(state.file, Fields({**state.fields.value, "releases": releases})))
     return results
@@ -139,16 +146,16 @@ def _embed_release(copy: Path, state: State, release: Fields, embedded: Fields) 
 
     files: list[str] = []
     try:
-        for key in filter(release.value.get, _KEYS):
+        for key in filter(release.value.get, _VALUES_FIELDS):
             layers = list(_list_layers(copy, state, release, key))
             files += (str(layer.relative_to(copy)) for layer in layers if isinstance(layer, Path))
             fields[key] = [
-                _read(copy, layer, output) if isinstance(layer, Path) else layer
-                for layer, output in _pair(layers, embedded.get_maps(key))
+                _read(copy, layer, embedded_layer) if isinstance(layer, Path) else layer
+                for layer, embedded_layer in _pair(layers, embedded.get_maps(key))
             ]
     except (NotRenderable, InvalidRequest) as error:
-        content = digest("values", encode(embedded.pick(*_KEYS)))
-        unreadable = UnreadableValues(error, tuple(files), content)
+        values_digest = digest("values", encode(embedded.pick(*_VALUES_FIELDS)))
+        unreadable = UnreadableValues(error, tuple(files), values_digest)
         return {**fields, "values": [], "secrets": [], UNREADABLE_KEY: unreadable}
     return fields
 
@@ -180,10 +187,10 @@ def _read(copy: Path, path: Path, embedded: Fields) -> Any:
     # A template that includes another one with `readFile` gets the wrapper instead of its text.
     if _TEXT_KEY not in embedded or _TEXT_KEY.encode() in text:
         raise NotRenderable(f"{source}: including a release's values template isn't supported")
-    return _parse(text, f"the output of {source}", embedded.get_map("parsed"))
+    return _parse(text, f"the output of {source}", embedded.get_map(_PARSED_KEY))
 
 
-def _parse(text: bytes, source: str, parsed_by_helmfile: Fields) -> Any:
+def _parse(text: bytes, source: str, embedded_values: Fields) -> Any:
     documents = load_plain_values(text, source=source)
     if not documents:
         return {}
@@ -194,7 +201,7 @@ def _parse(text: bytes, source: str, parsed_by_helmfile: Fields) -> Any:
         raise AmbiguousYaml.at(location, "a second document of values")
     if not isinstance(values, dict):
         raise InvalidRequest(f"{location}: expected a map")
-    if re.search(_REFERENCE.encode(), text) and values != parsed_by_helmfile.value:
+    if re.search(_REFERENCE.encode(), text) and values != embedded_values.value:
         raise AmbiguousYaml.at(location, "an unquoted `no` or date beside a secret reference")
     return values
 
