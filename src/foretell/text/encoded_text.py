@@ -11,14 +11,19 @@ import zlib
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
 from foretell.text.exact_json import parse_json_container
 
 _BASE64 = re.compile(r"[A-Za-z0-9+/\n]{6,}+={0,2}\n*")
 _BASE64_BLOCK = re.compile(
-    r"(?<![\w+/])[A-Za-z0-9+/]{16,}+(?:\n *+[A-Za-z0-9+/]++(?==*+$))*={0,2}", re.MULTILINE
+    r"""(?<![\w+/]) [A-Za-z0-9+/]{16,}+  # the first line, from the start of a word
+    (?: \n [ ]*+ [A-Za-z0-9+/]++         # more lines, which may be indented,
+        (?= =*+ $ )                      # if only padding follows on them
+    )*
+    ={0,2}""",
+    re.MULTILINE | re.VERBOSE,
 )
 """Matches base64 inside other text, including its continuation on indented lines."""
 _SEPARATOR = re.compile(r"[\s:]")
@@ -61,6 +66,19 @@ class EncodedText:
         return self.prefix + quote(text, safe=_URL_SAFE_CHARACTERS)
 
 
+class _Gunzipped(NamedTuple):
+    """The content of the first gzip stream in a value.
+
+    Attributes:
+        has_more_text: `data` was cut at the size limit, or a second stream follows.
+        is_whole_value: The stream is complete, and no data follows it.
+    """
+
+    data: bytes
+    has_more_text: bool
+    is_whole_value: bool
+
+
 def gunzip_text(value: str) -> str | None:
     """Decode and decompress a value that is gzipped base64. Return "" for any other value.
 
@@ -69,15 +87,25 @@ def gunzip_text(value: str) -> str | None:
     """
     if not value.startswith(_GZIP_PREFIX):
         return ""
-    limit = min(len(value) * _MAX_SEARCHED_EXPANSION, _MAX_SEARCHED_BYTES)
-    try:
-        decompressor = zlib.decompressobj(wbits=_GZIP_WBITS)
-        data = decompressor.decompress(b64decode(value), limit + 1)
-        if len(data) > limit or decompressor.unused_data.startswith(_GZIP_MAGIC):
-            return None
-        return data.decode(errors="replace")
-    except (ValueError, zlib.error):
+    stream = _gunzip(value)
+    if stream is None:
         return ""
+    return None if stream.has_more_text else stream.data.decode(errors="replace")
+
+
+def _gunzip(value: str) -> _Gunzipped | None:
+    """Decompress gzipped base64. Return None if it's corrupt."""
+    limit = min(len(value) * _MAX_SEARCHED_EXPANSION, _MAX_SEARCHED_BYTES)
+    decompressor = zlib.decompressobj(wbits=_GZIP_WBITS)
+    try:
+        data = decompressor.decompress(b64decode(value), limit + 1)
+    except (ValueError, zlib.error):
+        return None
+    return _Gunzipped(
+        data,
+        has_more_text=len(data) > limit or decompressor.unused_data.startswith(_GZIP_MAGIC),
+        is_whole_value=decompressor.eof and not decompressor.unused_data,
+    )
 
 
 def decode_text(value: str) -> EncodedText | None:
@@ -115,8 +143,11 @@ def find_base64_blocks(text: str, *, gunzip: bool) -> Iterator[tuple[tuple[int, 
         joined = "".join(block[0].split())
         if decoded := decode_text(joined):
             yield block.span(), decoded.text
-        elif gunzip and (decompressed := gunzip_text(joined)) != "":
-            yield block.span(), decompressed
+        elif gunzip:
+            decompressed = gunzip_text(joined)
+            is_unreadable = decompressed is None
+            if decompressed or is_unreadable:
+                yield block.span(), decompressed
 
 
 def decode_for_display(masked: str) -> str | None:
@@ -124,7 +155,13 @@ def decode_for_display(masked: str) -> str | None:
     if decoded := decode_text(masked):
         return decoded.text
 
-    text = gunzip_text(masked) if _BASE64.fullmatch(masked) else None
+    if not (masked.startswith(_GZIP_PREFIX) and _BASE64.fullmatch(masked)):
+        return None
+    stream = _gunzip(masked)
+    if stream is None or stream.has_more_text or not stream.is_whole_value:
+        return None  # a diff wouldn't show the rest
+
+    text = stream.data.decode(errors="replace")
     if not text or "\ufffd" in text or _BINARY.search(text):
         return None
     if len(text.encode()) >= min(len(masked) * _MAX_DISPLAYED_EXPANSION, _MAX_DISPLAYED_BYTES):
@@ -133,11 +170,7 @@ def decode_for_display(masked: str) -> str | None:
     # Masking doesn't decode a second layer after decompressing, so that may still have secrets.
     if text.startswith("data:") or _BASE64.fullmatch(text) or parse_json_container(text):
         return None
-
-    # Only the first gzip stream was decoded. Reject trailing data, which a diff wouldn't show.
-    decompressor = zlib.decompressobj(wbits=_GZIP_WBITS)
-    decompressor.decompress(b64decode(masked))
-    return text if decompressor.eof and not decompressor.unused_data else None
+    return text
 
 
 def describe_encoding(encoded: str) -> str:

@@ -82,17 +82,18 @@ def map_strings(value: Any, convert: Callable[[str], Any], *, keys: bool = False
 
 
 def replace_at(value: Any, changes: dict[FieldPath, Any]) -> Any:
-    """Return a copy of `value` with `changes` at their paths.
+    """Return a copy of `value` with `changes` at their paths. Untouched children are shared.
 
     A path that doesn't exist is ignored. MISSING removes the value at its path.
 
     >>> replace_at({"ports": [80, 443], "tls": False}, {("ports", 0): MISSING, ("tls",): True})
     {'ports': [443], 'tls': True}
     """
+    if () in changes:  # the path of `value` itself
+        return changes[()]
+
     changes_by_segment: dict[str | int, dict[FieldPath, Any]] = {}
     for path, new_value in changes.items():
-        if not path:
-            return new_value
         changes_by_segment.setdefault(path[0], {})[path[1:]] = new_value
 
     children = {}

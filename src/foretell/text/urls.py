@@ -20,8 +20,8 @@ _SCHEME: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{0,20}")
 _REMOTE_HELPER: Final = re.compile(r"[\w+.-]{1,100}::")
 """Matches remotes such as `ext::COMMAND`, for which git runs a command (gitremote-helpers(7))."""
 _SSH_WITHOUT_COLON: Final = re.compile(r"\w[\w.-]*@[\w.-]+/")
-_INVALID_IN_PATH: Final = re.compile(r"[\0-\x1f\x7f]")
-_INVALID_IN_URL: Final = re.compile(r"[^!-~]|[\\\"<>^`{|}]")
+_CONTROL_CHARACTER: Final = re.compile(r"[\0-\x1f\x7f]")
+_AMBIGUOUS_CHARACTER: Final = re.compile(r"[^!-~]|[\\\"<>^`{|}]")
 """Characters that different URL parsers handle differently."""
 _HOST_AND_PORT: Final = re.compile(
     r"(?:\[(?P<ipv6>[0-9A-Fa-f:.]{2,45})\]|(?P<host>[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}))"
@@ -98,7 +98,7 @@ def parse_url_or_path(text: str) -> UrlOrPath:
     if (
         not text
         or text.startswith("-")  # git would read it as an option
-        or _INVALID_IN_PATH.search(text)
+        or _CONTROL_CHARACTER.search(text)
         or _REMOTE_HELPER.match(text)
     ):
         raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
@@ -144,7 +144,7 @@ def _parse_with_scheme(scheme: str, remainder: str) -> UrlOrPath:
     """Parse a URL that was split at `://`. A `file` URL becomes a path."""
     if scheme == "file":
         path = unquote(remainder)
-        if not path or _INVALID_IN_PATH.search(path):
+        if not path or _CONTROL_CHARACTER.search(path):
             raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
         return Path(path)
     scheme = scheme.removeprefix("git+")
@@ -160,10 +160,11 @@ def _parse_scp_syntax(text: str) -> Url:
     if ":" in user:  # otherwise, the colon that the caller found is in `server`
         raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
 
-    colon = server.find("]:") + 1 if "]:" in server else server.find(":")  # IPv6 has brackets
-    host = server[:colon]
+    ipv6, bracket, _ = server.partition("]:")
+    host = f"{ipv6}]" if bracket else server.partition(":")[0]
     path = text.removeprefix(f"{user}{at}{host}:")
-    if len(host) < 2 or not path:
+    is_windows_drive = len(host) == 1
+    if is_windows_drive or not host or not path:
         raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
     return _make_url("ssh", f"{user}{at}{host}", path)
 
@@ -172,14 +173,14 @@ def _make_url(scheme: str, authority: str, path: str) -> Url:
     """Validate the parts and return the URL. `authority` is `[user[:password]@]host[:port]`."""
     userinfo, _, host = authority.rpartition("@")
     match = _HOST_AND_PORT.fullmatch(host)
-    if match is None or _INVALID_IN_URL.search(path) or not _is_valid_userinfo(userinfo, scheme):
+    if match is None or _AMBIGUOUS_CHARACTER.search(path):
         raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
 
     port = int(match["port"]) if match["port"] else None
     if port is not None and not 0 < port < 65_536:
         raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
 
-    user, _, password = map(unquote, userinfo.partition(":"))
+    user, password = _parse_userinfo(userinfo, scheme)
     return Url(
         scheme=scheme,
         host=(match["ipv6"] or match["host"]).lower().rstrip("."),
@@ -190,13 +191,13 @@ def _make_url(scheme: str, authority: str, path: str) -> Url:
     )
 
 
-def _is_valid_userinfo(userinfo: str, scheme: str) -> bool:
-    # Other parsers end the host at these characters: `https://evil.test#@good.test` is evil.test.
-    if set(userinfo) & set("\\?#"):
-        return False
-
+def _parse_userinfo(userinfo: str, scheme: str) -> tuple[str, str]:
+    """Return the user and the password. Raises InvalidRequest."""
     user, _, password = map(unquote, userinfo.partition(":"))
-    if _INVALID_IN_PATH.search(user + password):
-        return False
+    # Other parsers end the host at these characters: `https://evil.test#@good.test` is evil.test.
+    hides_host = bool(set(userinfo) & set("\\?#"))
     # An SSH user becomes an argument of `ssh`, so it must not look like an option.
-    return scheme in HTTP_SCHEMES or bool(re.fullmatch(r"(?:\w[\w.-]*)?", user, re.ASCII))
+    is_safe_user = scheme in HTTP_SCHEMES or re.fullmatch(r"(?:\w[\w.-]*)?", user, re.ASCII)
+    if hides_host or not is_safe_user or _CONTROL_CHARACTER.search(user + password):
+        raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
+    return user, password

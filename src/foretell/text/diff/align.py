@@ -16,7 +16,7 @@ from foretell.text.exact_json import dump_canonical, is_same_value
 
 Pairing = list[tuple[int | None, int | None]]
 """(old index, new index) of each element. An added one has no old index, a removed one no new."""
-_Matches = dict[int, int]
+_OldByNewIndex = dict[int, int]
 """The old index of each matched element, by its new index."""
 _Unmatched = dict[int, Any]
 """The elements of one list that have no match yet, by index."""
@@ -42,8 +42,8 @@ def align(old: list[Any], new: list[Any]) -> Pairing:
         return [(i, None) for i in range(len(old))] + [(None, j) for j in range(len(new))]
     if len(old) == len(new) == 1:
         # An object such as `{name: a}` has no other fields by which to recognize a rename.
-        has_single_field = isinstance(old[0], dict) and len(old[0]) == 1
-        if has_single_field or _are_names_compatible(old[0], new[0]):
+        old_has_single_field = isinstance(old[0], dict) and len(old[0]) == 1
+        if old_has_single_field or _are_names_compatible(old[0], new[0]):
             return [(0, 0)]
         return [(0, None), (None, 0)]
 
@@ -70,7 +70,7 @@ def find_moved_elements(pairs: Pairing) -> dict[int, int]:
 
 
 def _find_unmatched(
-    old: list[Any], new: list[Any], matches: _Matches
+    old: list[Any], new: list[Any], matches: _OldByNewIndex
 ) -> tuple[_Unmatched, _Unmatched]:
     matched_old = set(matches.values())
     return (
@@ -79,7 +79,7 @@ def _find_unmatched(
     )
 
 
-def _match_equal_elements(old: list[Any], new: list[Any]) -> _Matches:
+def _match_equal_elements(old: list[Any], new: list[Any]) -> _OldByNewIndex:
     """Match the common prefix and suffix, and then the equal elements between them."""
     old_texts = [dump_canonical(element) for element in old]
     new_texts = [dump_canonical(element) for element in new]
@@ -97,7 +97,7 @@ def _match_equal_elements(old: list[Any], new: list[Any]) -> _Matches:
     return matches
 
 
-def _match_by_identity(old: _Unmatched, new: _Unmatched) -> _Matches:
+def _match_by_identity(old: _Unmatched, new: _Unmatched) -> _OldByNewIndex:
     """Match objects with the same identity, such as `name: web`. If it repeats, the first wins."""
     old_indexes: dict[tuple[str, str], int] = {}
     for i, element in old.items():
@@ -122,7 +122,9 @@ def _find_identity(element: object) -> tuple[str, str] | None:
     return None
 
 
-def _match_by_similarity(old: _Unmatched, new: _Unmatched, constant_keys: set[str]) -> _Matches:
+def _match_by_similarity(
+    old: _Unmatched, new: _Unmatched, constant_keys: set[str]
+) -> _OldByNewIndex:
     """Match elements that share enough fields or lines, the most similar pair first."""
     if len(old) * len(new) > _MAX_COMPARISONS:
         return {}
@@ -145,7 +147,7 @@ def _match_by_similarity(old: _Unmatched, new: _Unmatched, constant_keys: set[st
     return matches
 
 
-def _match_by_position(old: _Unmatched, new: _Unmatched, constant_keys: set[str]) -> _Matches:
+def _match_by_position(old: _Unmatched, new: _Unmatched, constant_keys: set[str]) -> _OldByNewIndex:
     """Match the nth old element with the nth new one, if equally many are left.
 
     The two must share a field or a line. A constant field is enough for that, but doesn't count
@@ -195,7 +197,7 @@ def _omit_keys(element: object, keys: set[str]) -> object:
     return {key: value for key, value in element.items() if key not in keys}
 
 
-def _list_pairs(old_length: int, new_length: int, matches: _Matches) -> Pairing:
+def _list_pairs(old_length: int, new_length: int, matches: _OldByNewIndex) -> Pairing:
     """Return the matched, added and removed elements, in the order of the new list.
 
     A removed element comes before the first matched element that followed it in the old list.

@@ -143,7 +143,7 @@ class _Location(NamedTuple):
         return _Location(path, (*self.old_path, key), (*self.new_path, key), self.element_digest)
 
     def enter_element(
-        self, label: str, old_index: int | None, new_index: int | None
+        self, label: str | int, old_index: int | None, new_index: int | None
     ) -> "_Location":
         old_path = (*self.old_path, _NO_INDEX if old_index is None else old_index)
         new_path = (*self.new_path, _NO_INDEX if new_index is None else new_index)
@@ -165,9 +165,9 @@ class _Walker:
 
         # Compare an added or deleted map or list with an empty one, to get a change per scalar.
         if old is MISSING and _has_children(new):
-            old = type(new)()
+            old = {} if isinstance(new, dict) else []
         elif new is MISSING and _has_children(old):
-            new = type(old)()
+            new = {} if isinstance(old, dict) else []
 
         match old, new:
             case dict(), dict():
@@ -195,16 +195,16 @@ class _Walker:
         old_labels = _label_elements(old)
         new_labels = _label_elements(new)
         for old_index, new_index in _pair_replaced_scalars(pairs, old, new):
-            old_element = new_element = MISSING
-            if old_index is not None:
-                old_element = old[old_index]
-                label = old_labels[old_index]
-            if new_index is not None:  # if both lists have the element, its new label wins
-                new_element = new[new_index]
+            old_element = MISSING if old_index is None else old[old_index]
+            new_element = MISSING if new_index is None else new[new_index]
+            if new_index is not None:
                 label = new_labels[new_index]
+            else:
+                assert old_index is not None
+                label = old_labels[old_index]
 
             location = parent.enter_element(label, old_index, new_index)
-            is_unnamed = label.isdecimal()
+            is_unnamed = isinstance(label, int)
             if is_unnamed and isinstance(old_element, dict):
                 location = location._replace(element_digest=_hash(dump_canonical(old_element)))
 
@@ -269,11 +269,11 @@ def _is_multiline(text: str) -> bool:
     return "\n" in text.rstrip("\n")
 
 
-def _label_elements(elements: list[Any]) -> list[str]:
+def _label_elements(elements: list[Any]) -> list[str | int]:
     """Return the name of each element, or its index if it has no unique name."""
     names = list(map(_find_name, elements))
     counts = Counter(names)
-    return [name if name and counts[name] == 1 else str(i) for i, name in enumerate(names)]
+    return [name if name and counts[name] == 1 else i for i, name in enumerate(names)]
 
 
 def _find_name(element: object) -> str | None:

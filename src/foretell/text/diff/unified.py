@@ -17,8 +17,8 @@ from foretell.text.diff.matching import DiffLimits, find_equal_runs
 _NO_NEWLINE = "\n\\ No newline at end of file"
 _DEFAULT_LIMITS = DiffLimits()
 # A long path in a hunk's header is shortened to this many characters from its start and its end.
-_HEADING_START = 40
-_HEADING_END = 80
+_HEADING_PREFIX_LENGTH = 40
+_HEADING_SUFFIX_LENGTH = 80
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,17 +102,17 @@ def _add_heading(hunk: Hunk) -> str:
     field = hunk.fields[0]
     is_inside_string = bool(field.text_line)
     path = field.path if is_inside_string else "".join(split_path(field.path)[:-1])
-    if len(path) > _HEADING_START + _HEADING_END:
-        path = f"{path[:_HEADING_START]}…{path[-_HEADING_END:]}"
+    if len(path) > _HEADING_PREFIX_LENGTH + _HEADING_SUFFIX_LENGTH:
+        path = f"{path[:_HEADING_PREFIX_LENGTH]}…{path[-_HEADING_SUFFIX_LENGTH:]}"
     return hunk.text.replace("\n", f" {path}\n", 1) if path else hunk.text
 
 
 def _format_hunk(blocks: Sequence[Block], old: Sequence[str], new: Sequence[str]) -> str:
     first = blocks[0]
     last = blocks[-1]
-    current = _format_range(first.current.start, last.current.stop)
-    proposed = _format_range(first.proposed.start, last.proposed.stop)
-    lines = [f"@@ -{current} +{proposed} @@\n"]
+    old_range = _format_range(first.current.start, last.current.stop)
+    new_range = _format_range(first.proposed.start, last.proposed.stop)
+    lines = [f"@@ -{old_range} +{new_range} @@\n"]
     for block in blocks:
         if block.equal:
             lines += [f" {old[i]}\n" for i in block.current]

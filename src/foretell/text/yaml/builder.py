@@ -192,15 +192,10 @@ class DocumentBuilder:
         self._add_value(value, size, line)
 
     def _read_scalar(self, event: yaml.ScalarEvent, line: int) -> Scalar:
+        """Return a scalar's value, and record whether other tools may read it differently."""
         text = event.value
         if event.tag is not None:
-            if self._get_mapping_awaiting_key():
-                is_unambiguous = _is_tagged_merge_key(event)
-            else:
-                is_unambiguous = event.tag == STRING_TAG
-            if not is_unambiguous:
-                self._record_ambiguity("a tag", line)
-            return convert_tagged(event.tag, text, line)
+            return self._read_tagged_scalar(event, event.tag, line)
 
         is_plain, _ = event.implicit  # neither quoted nor a `|` or `>` block
         if not is_plain:
@@ -211,10 +206,17 @@ class DocumentBuilder:
         value: Scalar = self._scalar_cache.get(text, MISSING)
         if value is MISSING:
             value = self._scalar_cache[text] = resolve_scalar(text)
-            # For speed, only check booleans, and text that may be a date such as `2024-01-31`.
-            if (type(value) is bool or text[4:5] == "-") and depends_on_version(text):
+            may_be_date = text[4:5] == "-"  # as in `2024-01-31`; saves most calls below
+            if (type(value) is bool or may_be_date) and depends_on_version(text):
                 self._is_portable = False
         return value
+
+    def _read_tagged_scalar(self, event: yaml.ScalarEvent, tag: str, line: int) -> Scalar:
+        is_key = self._get_mapping_awaiting_key() is not None
+        is_unambiguous = _is_tagged_merge_key(event) if is_key else tag == STRING_TAG
+        if not is_unambiguous:
+            self._record_ambiguity("a tag", line)
+        return convert_tagged(tag, event.value, line)
 
     # Filling the innermost collection
 
@@ -281,7 +283,7 @@ class DocumentBuilder:
             merged.update(mapping)
 
         # In `{a: 1, <<: {a: 2}}`, go-yaml v2 reads `a` as 2, but v3 reads it as 1.
-        if any(entries.get(key, value) != value for key, value in merged.items()):
+        if any(key in entries and entries[key] != value for key, value in merged.items()):
             self._record_ambiguity("a merge key that overrides a key above it", line)
         entries.update(merged)
 
@@ -299,7 +301,7 @@ class DocumentBuilder:
 
 
 class PositionTrackingBuilder(DocumentBuilder):
-    """Keeps every key and scalar as a string, with its offsets in the text."""
+    """Keeps every key and scalar as a string with its offsets, without resolving or checking it."""
 
     def _read_scalar(self, event: Any, _line: int) -> Scalar:
         text = PositionedScalar(event.value)

@@ -44,7 +44,7 @@ def parse_json_stream(text: str, limits: YamlLimits) -> Iterator[ParsedDocument]
     while True:
         try:
             decoded, end = decoder.raw_decode(text, start)
-            value = _sanitize(decoded, limits, line)
+            value = _to_checked_value(decoded, limits, line)
         except RecursionError:
             raise ParseError(line, f"nested deeper than {limits.depth} levels") from None
         except json.JSONDecodeError as error:
@@ -120,8 +120,8 @@ def _reject_constant(name: str) -> None:
     raise json.JSONDecodeError(f"{name} is not a JSON number", "", 0)
 
 
-def _sanitize(value: Any, limits: YamlLimits, line: int, depth: int = 0) -> Any:
-    """Return `value` with U+FFFD in place of lone surrogates, as in Go.
+def _to_checked_value(value: Any, limits: YamlLimits, line: int, depth: int = 0) -> Any:
+    """Copy `value` to plain dicts and lists, with U+FFFD in place of lone surrogates, as in Go.
 
     Raises ParseError if it's nested too deeply or has an infinite number.
     """
@@ -129,11 +129,11 @@ def _sanitize(value: Any, limits: YamlLimits, line: int, depth: int = 0) -> Any:
         raise ParseError(line, f"nested deeper than {limits.depth} levels")
     if isinstance(value, dict):
         return {
-            _SURROGATES.sub("\ufffd", key): _sanitize(child, limits, line, depth + 1)
+            _SURROGATES.sub("\ufffd", key): _to_checked_value(child, limits, line, depth + 1)
             for key, child in value.items()
         }
     if isinstance(value, list):
-        return [_sanitize(child, limits, line, depth + 1) for child in value]
+        return [_to_checked_value(child, limits, line, depth + 1) for child in value]
     if isinstance(value, str):
         return _SURROGATES.sub("\ufffd", value)
     if isinstance(value, float) and math.isinf(value):

@@ -18,12 +18,15 @@ _PLAIN = re.compile(
 _SPECIAL_IN_YAML_1_1 = re.compile(
     r"[-+]?[0-9][0-9_]*(?::[0-5]?[0-9])+(?:\.[0-9_]*)?"  # a number with base 60
     r"|[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}.*"  # a date
-    r"|<<|[-+]?\.(?:inf|Inf|INF|nan|NaN|NAN)|0[oO][0-9]+"
+    r"|<<"  # the merge key
+    r"|[-+]?\.(?:inf|Inf|INF|nan|NaN|NAN)"  # infinity, or not a number
+    r"|0[oO][0-9]+"  # looks like an octal number
 )
 _ESCAPES = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\t": "\\t", "\r": "\\r", "\0": "\\0"}
-_NEEDS_ESCAPE = re.compile(r'["\\]|[^ -~]')
+_MAY_NEED_ESCAPE = re.compile(r'["\\]|[^ -~]')
 _LINE = re.compile(r"[^\n]*\n|[^\n]+")
 _LEADING_SPACE = re.compile(r"\A ")
+_INDENT = "  "
 _MAX_CACHED_LENGTH = 128
 _MAX_PLAIN_LENGTH = 4096
 """Longer strings are always quoted, because matching `_PLAIN` takes memory for each character."""
@@ -33,9 +36,10 @@ def format_scalar(value: object, indent: str) -> str:
     """Format a scalar, or an empty map or list. `indent` is that of its key or its `- `."""
     if type(value) is str:
         if "\n" in value and _can_be_literal_block(value):
-            return _format_block(value, indent + "  ")
-        if "\n" in value.strip("\n"):
-            return _format_quoted_lines(value, indent + "  ")
+            return _format_block(value, indent + _INDENT)
+        has_inner_newline = "\n" in value.strip("\n")
+        if has_inner_newline:
+            return _format_quoted_lines(value, indent + _INDENT)
         return quote(value)
     if value is None:
         return "null"
@@ -56,11 +60,10 @@ def quote(text: str) -> str:
 
 
 def _quote_uncached(text: str) -> str:
-    if not text.isprintable():
+    if not text or not text.isprintable():
         return _quote_with_escapes(text)
     if len(text) > _MAX_PLAIN_LENGTH or not _PLAIN.fullmatch(text):
-        has_quote = "'" in text
-        return f"'{text}'" if text and not has_quote else _quote_with_escapes(text)
+        return _quote_with_escapes(text) if "'" in text else f"'{text}'"
     # The syntax needs no quotes, but `true` or `12:30` could be read as another type.
     if type(resolve_scalar(text)) is not str or _SPECIAL_IN_YAML_1_1.fullmatch(text):
         return _quote_with_escapes(text)
@@ -71,7 +74,7 @@ _quote_cached = lru_cache(maxsize=16_384)(_quote_uncached)
 
 
 def _quote_with_escapes(text: str) -> str:
-    return '"' + _NEEDS_ESCAPE.sub(_escape, text) + '"'
+    return '"' + _MAY_NEED_ESCAPE.sub(_escape, text) + '"'
 
 
 def _escape(match: re.Match[str]) -> str:
@@ -92,7 +95,7 @@ def _format_quoted_lines(text: str, indent: str) -> str:
     This keeps diffs small for strings that can't be written as a block scalar (`|`).
     A backslash at the end of a line joins it with the next one.
     """
-    lines = [_NEEDS_ESCAPE.sub(_escape, line) for line in _LINE.findall(text)]
+    lines = [_MAY_NEED_ESCAPE.sub(_escape, line) for line in _LINE.findall(text)]
     # An unescaped leading space would be dropped as indentation.
     lines = [_LEADING_SPACE.sub(r"\\ ", line) for line in lines]
     continuation = "\\\n" + indent
@@ -107,7 +110,7 @@ def _can_be_literal_block(text: str) -> bool:
 def _format_block(text: str, indent: str) -> str:
     """Format a `|` block scalar."""
     # YAML infers the indentation from the first line, so state it if that starts with white space.
-    indentation = "2" if text[0] in " \n\t" else ""
+    indentation = str(len(_INDENT)) if text[0] in " \n\t" else ""
 
     # The chomping indicator preserves the final newlines: `|-` none, `|` one, and `|+` all.
     body = text.rstrip("\n")

@@ -37,11 +37,10 @@ _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
 _SEPARATOR = re.compile(r"\n---(?=[ \t\n]|\Z)")
+_LINE_BREAKS = r"\n\N{NEXT LINE}\N{LINE SEPARATOR}\N{PARAGRAPH SEPARATOR}"
 # Possessive quantifiers, because otherwise the match takes 300 bytes of memory for each line.
-_ONLY_COMMENTS_OR_BLANK = re.compile(
-    r"(?>[ \t\ufeff]*+(?>#[^\n\x85\u2028\u2029]*+)?+\n)*+"
-    r"[ \t\ufeff]*+(?>#[^\n\x85\u2028\u2029]*+)?+\Z"
-)
+_COMMENT_OR_BLANK = r"[ \t\N{BYTE ORDER MARK}]*+" + rf"(?>#[^{_LINE_BREAKS}]*+)?+"
+_ONLY_COMMENTS_OR_BLANK = re.compile(rf"(?>{_COMMENT_OR_BLANK}\n)*+{_COMMENT_OR_BLANK}\Z")
 _RECENT = RecentDocuments()
 
 
@@ -148,7 +147,7 @@ class _Chunk:
 
 
 def _split_stream(text: str) -> Iterator[_Chunk]:
-    """Split the stream at each line that begins with `---`, even inside quotes.
+    """Split the stream at each line whose first word is `---`, even inside quotes.
 
     A stream with a directive (`%YAML`) isn't split, because the directive belongs to the `---`
     after it.
@@ -180,7 +179,8 @@ def _parse_chunk(
     try:
         for document in parse_json_stream(chunk.text, limits):
             documents.append(document)
-        if not documents:
+        is_json = bool(documents)
+        if not is_json:
             for document in parse_yaml(chunk.text, limits):
                 documents.append(document)
     except ParseError as error:

@@ -81,10 +81,10 @@ def _write_mapping(value: dict[str, Any], lines: list[str], indent: str, first_p
 
         if type(child) is dict and child:
             lines.append(line)
-            _write_mapping(child, lines, indent + "  ", indent + "  ")
+            _write_mapping(child, lines, indent=indent + "  ", first_prefix=indent + "  ")
         elif type(child) is list and child:
             lines.append(line)
-            _write_list(child, lines, indent, indent)
+            _write_list(child, lines, indent=indent, first_prefix=indent)
         else:
             lines.append(f"{line} {format_scalar(child, indent)}")
 
@@ -95,8 +95,8 @@ def _write_list(value: list[Any], lines: list[str], indent: str, first_prefix: s
         line = line_start + "- "
         line_start = indent
         if type(child) is dict and child:
-            _write_mapping(child, lines, indent + "  ", line)
+            _write_mapping(child, lines, indent=indent + "  ", first_prefix=line)
         elif type(child) is list and child:
-            _write_list(child, lines, indent + "  ", line)
+            _write_list(child, lines, indent=indent + "  ", first_prefix=line)
         else:
             lines.append(line + format_scalar(child, indent))
