@@ -117,7 +117,7 @@ class IgnoreRules:
         """Yield the index of each invalid expression, and its error message."""
         for jq_index, expression in enumerate(expressions):
             try:
-                await self._sandbox.call({"expression": expression})
+                await self._sandbox.call({"expression": expression})  # no "value": only compile
             except FunctionFailed as error:
                 yield jq_index, f"not a jq path expression: {error.message}"
 
@@ -158,10 +158,7 @@ class IgnoreRules:
                 {"expression": expression, "value": value}
             )
         except FunctionFailed:
-            titles = self._failed_objects_by_location.setdefault(location, [])
-            title = _make_object_title(value)
-            if title not in titles:  # the filter runs on both versions of an object
-                titles.append(title)
+            self._record_failure(location, _make_object_title(value))
             return []
         except ProcessError as error:
             timeout = _LIMITS.timeout.total_seconds()
@@ -171,6 +168,11 @@ class IgnoreRules:
                 "Check it for an endless loop"
             ) from error
         return paths
+
+    def _record_failure(self, location: str, title: str) -> None:
+        titles = self._failed_objects_by_location.setdefault(location, [])
+        if title not in titles:  # the filter runs on both versions of an object
+            titles.append(title)
 
 
 async def check_jq(expressions: Sequence[tuple[str, Problem]]) -> None:

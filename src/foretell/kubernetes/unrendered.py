@@ -39,7 +39,11 @@ _KEY_FILE = re.compile(
 )
 """Matches `.env`, `.env.prod` and `tls.key`, but not `env.yaml`."""
 _SECRETS_PATH = re.compile(
-    r"(?i)(?:^|(?<!external)(?<!sealed)[./_-])(?:secrets?|credentials)(?:[./]|[-_][^/]{1,200}+\Z)"
+    r"""(?: ^ | (?<!external) (?<!sealed) [./_-] )  # the start of a word
+    (?: secrets? | credentials )
+    (?: [./] | [-_] [^/]{1,200}+ \Z )               # only a file's name may have more words
+    """,
+    re.VERBOSE | re.IGNORECASE,
 )
 """Matches `secrets.yaml`, `secrets-prod.yaml` and `secrets/db`, but not `external-secrets/`."""
 _GENERATED_SECRETS: SensitiveFlags = {"secretGenerator": {"*": {"literals": {"*": True}}}}
@@ -69,6 +73,11 @@ class ChangedInputs:
     related: str = field(default="", repr=False)
     generates_secrets: bool = False
 
+    def split_files(self) -> tuple[list[str], list[str]]:
+        """Return the paths to read, and those over the limit, which are only named."""
+        paths = sorted(self.files)
+        return paths[:_MAX_FILES], paths[_MAX_FILES:]
+
 
 @dataclass(frozen=True, slots=True)
 class _File:
@@ -90,6 +99,9 @@ class _File:
         return {"*": _GENERATED_SECRETS} if isinstance(self.content, list) else None
 
 
+_UNREADABLE_FILE = _File("", is_shown=False)
+
+
 class _FilePair(NamedTuple):
     old: _File
     new: _File
@@ -104,7 +116,7 @@ def diff_inputs(inputs: ChangedInputs) -> KindResult:
     """Return an Unknown result with the masked diff of the inputs."""
     files = _read_inputs(inputs)
     secrets = _collect_known_secrets(inputs, files)
-    secrets.collect(list(list_input_secrets(inputs)), flags=True)  # the whole list is secret
+    secrets.collect(list(_find_possible_secrets(inputs, files)), flags=True)  # all are secret
 
     diffs = []
     field_changes: list[FieldChange] = []
@@ -113,7 +125,7 @@ def diff_inputs(inputs: ChangedInputs) -> KindResult:
         diffs.append(diff)
         field_changes += changes
 
-    unread_paths = sorted(inputs.files)[_MAX_FILES:]
+    _, unread_paths = inputs.split_files()
     diffs += [_make_note(secrets.mask_title(path)) for path in unread_paths]
     return KindResult(
         UNRENDERED,
@@ -129,7 +141,10 @@ def diff_inputs(inputs: ChangedInputs) -> KindResult:
 
 def list_input_secrets(inputs: ChangedInputs) -> frozenset[str]:
     """Return the values in the inputs that a successful render might have shown to be secret."""
-    files = _read_inputs(inputs)
+    return _find_possible_secrets(inputs, _read_inputs(inputs))
+
+
+def _find_possible_secrets(inputs: ChangedInputs, files: Mapping[str, _FilePair]) -> frozenset[str]:
     known = _collect_known_secrets(inputs, files).list_values()
     contents = [(old.content, new.content) for old, new in files.values()]
     related = [inputs.values, _parse_yaml(inputs.related).maps]
@@ -138,7 +153,8 @@ def list_input_secrets(inputs: ChangedInputs) -> frozenset[str]:
 
 def _read_inputs(inputs: ChangedInputs) -> dict[str, _FilePair]:
     files = {}
-    for path in sorted(inputs.files)[:_MAX_FILES]:
+    paths, _ = inputs.split_files()
+    for path in paths:
         base, head = inputs.roots
         files[path] = _FilePair(_read_file(base, path, inputs), _read_file(head, path, inputs))
     for name, (old, new) in inputs.settings.items():
@@ -164,29 +180,40 @@ def _read_file(root: Path, path: str, inputs: ChangedInputs) -> _File:
         if not file.exists():
             return _File([])
         if not file.is_file() or file.stat().st_size > _MAX_FILE_BYTES:
-            return _File("", is_shown=False)
+            return _UNREADABLE_FILE
         text = file.read_text(encoding="utf-8")
     except (AgentRejected, UnicodeDecodeError):
-        return _File("", is_shown=False)
+        return _UNREADABLE_FILE
 
-    any_value_may_be_secret = inputs.generates_secrets or bool(_SECRETS_PATH.search(path))
-    parsed = _parse_yaml(text) if path.endswith((".yaml", ".yml", ".json")) else _ParsedYaml([])
-    if parsed.maps:
-        # In a manifest or a kustomization, the structure shows which fields to mask.
-        are_manifests = all(
-            {"kind", "metadata"} <= doc.keys() or "secretGenerator" in doc for doc in parsed.maps
-        )
-        return _File(parsed.maps, is_shown=are_manifests or not any_value_may_be_secret)
+    if not path.endswith((".yaml", ".yml", ".json")):
+        return _File(text, is_shown=_can_mask_text(text, path, inputs))
+    maps, invalid_line = _parse_yaml(text)
+    if maps:
+        return _File(maps, is_shown=_can_mask_documents(maps, path, inputs))
+    return _File(text, is_shown=_can_mask_text(text, path, inputs), invalid_line=invalid_line)
 
+
+def _can_mask_documents(maps: list[Any], path: str, inputs: ChangedInputs) -> bool:
+    # In a manifest or a kustomization, the structure shows which fields to mask.
+    are_manifests = all(
+        {"kind", "metadata"} <= doc.keys() or "secretGenerator" in doc for doc in maps
+    )
+    return are_manifests or not _may_be_entirely_secret(path, inputs)
+
+
+def _can_mask_text(text: str, path: str, inputs: ChangedInputs) -> bool:
     # In plain text, masking finds only the values that have a secret's name or format. So any sign
     # of a secret hides the whole file.
-    may_have_secrets = (
-        any_value_may_be_secret
+    return not (
+        _may_be_entirely_secret(path, inputs)
         or _SECRET_KIND.search(text)
         or _KEY_FILE.search(path)
         or any(map(inputs.names.is_secret, posixpath.basename(path).split(".")))
     )
-    return _File(text, is_shown=not may_have_secrets, invalid_line=parsed.invalid_line)
+
+
+def _may_be_entirely_secret(path: str, inputs: ChangedInputs) -> bool:
+    return inputs.generates_secrets or bool(_SECRETS_PATH.search(path))
 
 
 def _parse_yaml(text: str) -> _ParsedYaml:

@@ -5,8 +5,8 @@ An agent plans one target, such as `web` on `prod-eu`, by comparing two *sides*:
 control the agent needs:
 
 - `ManifestAgent` does everything except rendering. See docs/guides/python.md.
-- `KubernetesAgent` only resolves configs and handles errors. `gitops/` extends it to follow Flux
-  and Argo CD objects.
+- `KubernetesAgent` leaves rendering and comparing to its subclass. `gitops/` extends it to follow
+  Flux and Argo CD objects.
 - An agent with its own order of steps, like `argo-cd`, calls `compare_manifests` directly.
 """
 
@@ -54,7 +54,9 @@ C = TypeVar("C", bound=BaseModel)
 CURRENT_ERROR_PREFIX = "the current side: "
 _MAX_SHARED_DIFF_BYTES = 8 * 1024**2
 UNAFFECTED = Done(
-    (KindResult(MANIFEST, "", "", has_changes=False),), is_affected=False, changed_files=()
+    (KindResult(MANIFEST, current="", proposed="", has_changes=False),),
+    is_affected=False,
+    changed_files=(),
 )
 """The outcome for a target whose inputs are proven to be unchanged."""
 
@@ -115,12 +117,14 @@ class KubernetesAgent(Agent, Generic[C]):
         sides.phases.begin("render")
         configs = (side.config.model_dump(exclude_none=True) for side in sides.existing)
         if self.shares_results and not any(map(self.reads_live_state, configs)):
-            diff = await self._diffs.get_or_create(sides.digest(), lambda: self._try_diff(sides))
+            diff = await self._diffs.get_or_create(
+                sides.digest(), lambda: self._diff_or_report_unknown(sides)
+            )
         else:
-            diff = await self._try_diff(sides)
+            diff = await self._diff_or_report_unknown(sides)
         return replace(_apply_diagnostics(diff), phases=sides.phases.list_phases())
 
-    async def _try_diff(self, sides: ConfiguredSides[C]) -> Done:
+    async def _diff_or_report_unknown(self, sides: ConfiguredSides[C]) -> Done:
         """Call `diff_sides`. Ambiguous YAML may still deploy, so report it as Unknown."""
         try:
             with mask_errors(sides.placeholders):
@@ -128,7 +132,7 @@ class KubernetesAgent(Agent, Generic[C]):
         except AgentRejected as error:
             if error.reason != AmbiguousYaml.reason:
                 raise
-            unknown = KindResult(MANIFEST, "", "", has_changes=None)
+            unknown = KindResult(MANIFEST, current="", proposed="", has_changes=None)
             return Done((unknown,), diagnostics=(Diagnostic(Reason.MALFORMED_YAML, error.message),))
 
     async def _resolve_config(
@@ -209,10 +213,12 @@ def _apply_diagnostics(done: Done) -> Done:
     object_diff, *other_results = done.results
     diagnostics = list(dict.fromkeys(done.diagnostics))
     if object_diff.has_changes is False:
-        if not is_unknown(diagnostics):
+        may_hide_changes = is_unknown(diagnostics)
+        if not may_hide_changes:
             # An empty diff proves nothing if it was rendered with guessed inputs.
             diagnostics += diagnose_no_changes(diagnostics)
-        if is_unknown(diagnostics):
+            may_hide_changes = is_unknown(diagnostics)
+        if may_hide_changes:
             object_diff = replace(object_diff, has_changes=None)
 
     errors = [diagnostic for diagnostic in diagnostics if diagnostic.reason is Reason.NEW_ERROR]

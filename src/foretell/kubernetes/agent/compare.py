@@ -10,7 +10,7 @@ The comparison itself is pure, and lives in `kubernetes/diff/`. This module runs
 import asyncio
 import re
 from collections.abc import Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 from functools import partial
 
 from foretell.engine.agent.interface import AgentTools
@@ -19,6 +19,7 @@ from foretell.kubernetes.agent.manifests import (
     DiffConfig,
     ManifestDiff,
     Manifests,
+    make_cache_key,
 )
 from foretell.kubernetes.diff import (
     CompareOptions,
@@ -35,13 +36,9 @@ from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplicati
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
 from foretell.model.context import ComparisonMode, DispatchContext
-from foretell.model.diagnostic import (
-    is_unknown,
-)
-from foretell.model.digest import Key, derive_key_with_id, digest
-from foretell.model.result import (
-    Done,
-)
+from foretell.model.diagnostic import is_unknown
+from foretell.model.digest import Key, derive_key_with_id
+from foretell.model.result import Done
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 
@@ -82,32 +79,13 @@ async def compare_manifests(
 
     Raises AgentRejected if a side isn't valid Kubernetes YAML.
     """
-    compute = partial(_compare_and_check, tools, current, proposed, diff_config)
+    compute = partial(_diff_and_add_findings, tools, current, proposed, diff_config)
     if not diff_config.use_cache:
         return await compute()
-    return await tools.cache.get_or_create(_make_cache_key(current, proposed, diff_config), compute)
+    return await tools.cache.get_or_create(make_cache_key(current, proposed, diff_config), compute)
 
 
-def _make_cache_key(
-    current: Manifests | None, proposed: Manifests | None, diff_config: DiffConfig
-) -> str:
-    return digest(
-        "manifest-diff",
-        [None if side is None else (side.digest(), side.namespace) for side in (current, proposed)],
-        current is proposed,
-        proposed.kube_version if proposed else "",
-        sorted(diff_config.placeholders),
-        sorted(diff_config.without_context),
-        sorted(diff_config.unrendered_inputs),
-        sorted(diff_config.always_masked),
-        diff_config.related,
-        diff_config.outside_git,
-        asdict(diff_config.settings),
-        (diff_config.subject, diff_config.kind, diff_config.has_findings),
-    )
-
-
-async def _compare_and_check(
+async def _diff_and_add_findings(
     tools: AgentTools,
     current: Manifests | None,
     proposed: Manifests | None,
@@ -156,29 +134,43 @@ def compare_renders(
         is_same_render: One render was passed as both sides. The result is then "No changes", even
             if redacted values of Secrets would otherwise make it Unknown.
     """
-    diff_manifests = partial(_diff_manifests, current, proposed, diff_config, hmac_key=hmac_key)
     expressions = _find_jq_expressions(proposed.releases if proposed else ())
-
-    async def compare_with_ignore_rules() -> ManifestDiff:
-        async with (
-            open_compare_options(diff_config.settings) as (options, rules),
-            IgnoreRules() as argo_rules,  # like Argo CD, don't warn if an expression fails
-        ):
-            jq_filters = {
-                expression: argo_rules.make_jq_filter(f"an ignore rule of {deployer}", expression)
-                for expression, deployer in expressions.items()
-            }
-            # Use a thread: a jq `ignore` rule blocks while it waits for this event loop to run jq.
-            diff = await asyncio.to_thread(diff_manifests, options, jq_filters)
-            rule_warnings = map(Secrets(values=diff_config.placeholders).mask_text, rules.warnings)
-            return replace(diff, warnings=(*diff.warnings, *rule_warnings))
-
     if diff_config.settings.ignore or expressions:
-        diff = asyncio.run(compare_with_ignore_rules())
+        diff = asyncio.run(
+            _diff_with_ignore_rules(current, proposed, diff_config, expressions, hmac_key)
+        )
     else:
         options = CompareOptions(names=get_name_patterns(diff_config.settings))
-        diff = diff_manifests(options, jq_filters={})
-    return replace(diff, result=replace(diff.result, has_changes=False)) if is_same_render else diff
+        diff = _diff_and_mask(
+            current, proposed, diff_config, options, jq_filters={}, hmac_key=hmac_key
+        )
+
+    if is_same_render:
+        return replace(diff, result=replace(diff.result, has_changes=False))
+    return diff
+
+
+async def _diff_with_ignore_rules(
+    current: Manifests | None,
+    proposed: Manifests | None,
+    diff_config: DiffConfig,
+    argo_expressions: dict[str, str],
+    hmac_key: Key,
+) -> ManifestDiff:
+    async with (
+        open_compare_options(diff_config.settings) as (options, rules),
+        IgnoreRules() as argo_rules,  # like Argo CD, don't warn if an expression fails
+    ):
+        jq_filters = {
+            expression: argo_rules.make_jq_filter(f"an ignore rule of {deployer}", expression)
+            for expression, deployer in argo_expressions.items()
+        }
+        # Use a thread: a jq `ignore` rule blocks while it waits for this event loop to run jq.
+        diff = await asyncio.to_thread(
+            _diff_and_mask, current, proposed, diff_config, options, jq_filters, hmac_key=hmac_key
+        )
+        rule_warnings = map(Secrets(values=diff_config.placeholders).mask_text, rules.warnings)
+        return replace(diff, warnings=(*diff.warnings, *rule_warnings))
 
 
 def _find_jq_expressions(releases: Sequence[ReleaseObjects]) -> dict[str, str]:
@@ -191,7 +183,7 @@ def _find_jq_expressions(releases: Sequence[ReleaseObjects]) -> dict[str, str]:
     return expressions
 
 
-def _diff_manifests(
+def _diff_and_mask(
     current: Manifests | None,
     proposed: Manifests | None,
     diff_config: DiffConfig,
@@ -201,6 +193,8 @@ def _diff_manifests(
     hmac_key: Key,
 ) -> ManifestDiff:
     """Return the masked diff and its warnings. A side that is None counts as having no objects."""
+    is_new_target = current is None
+    is_full_render = proposed is not None and not proposed.is_partial
     old = current or Manifests("", namespace=proposed.namespace if proposed else "")
     new = proposed or Manifests("", namespace=old.namespace)
 
@@ -218,9 +212,9 @@ def _diff_manifests(
         message = secrets.mask_text(f"cannot read what {diff_config.subject} renders: {error}")
         raise AgentRejected(message) from error
 
-    if proposed is None or proposed.is_partial:  # "the chart renders no objects" would be wrong
+    if not is_full_render:  # "the chart renders no objects" would be wrong
         comparison = replace(comparison, deletes_everything=False, empty=False)
-    result = make_kind_result(diff_config.kind, comparison, hmac_key, is_new_target=current is None)
+    result = make_kind_result(diff_config.kind, comparison, hmac_key, is_new_target=is_new_target)
     if comparison.incomparable:
         # Omit the hash: different Secrets would get the same hash if their values are redacted.
         result = replace(result, content_hash="", plan_key_id="")
@@ -242,7 +236,7 @@ def _diff_manifests(
 def _add_render_options(
     options: CompareOptions, old: Manifests, new: Manifests, diff_config: DiffConfig
 ) -> CompareOptions:
-    has_random_values = any(side.second_render not in (None, side.text) for side in (old, new))
+    has_random_values = old.has_random_values or new.has_random_values
     return replace(
         options,
         without_context=diff_config.without_context,

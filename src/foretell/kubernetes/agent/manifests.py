@@ -3,26 +3,21 @@
 A *target* is one application on one cluster. Its current and its proposed side each render to
 `Manifests`. A simple agent needs only `Manifests(text)`: the other fields refine the comparison.
 
-Results are cached, so a new field belongs in `Manifests.digest` or `compare._make_cache_key`.
+Results are cached by `make_cache_key`, which must cover each field that affects them.
 """
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.helm_objects import ObjectKey, remove_objects
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.inputs import encode
-from foretell.model.diagnostic import (
-    Diagnostic,
-)
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings
-from foretell.model.result import (
-    Kind,
-    KindResult,
-)
+from foretell.model.result import Kind, KindResult
 
 MANIFEST = Kind("manifest")
 UNKNOWN_CURRENT_HINT = "record the current version, or compare with a base revision"
@@ -65,6 +60,11 @@ class Manifests:
     is_partial: bool = False
     parsed: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
 
+    @property
+    def has_random_values(self) -> bool:
+        """Whether the input was rendered twice, with different results."""
+        return self.second_render is not None and self.second_render != self.text
+
     def digest(self) -> str:
         """Return a cache key for the render, valid in this process."""
         if self.cache_key:
@@ -77,11 +77,14 @@ class Manifests:
         """Leave objects out of the diff, but keep them for masking and for policy rules."""
         if not keys:
             return self
+        text = remove_objects(self.text, keys, self.namespace)
+        second_render = self.second_render
+        if second_render:
+            second_render = remove_objects(second_render, keys, self.namespace)
         return replace(
             self,
-            text=remove_objects(self.text, keys, self.namespace),
-            second_render=self.second_render
-            and remove_objects(self.second_render, keys, self.namespace),
+            text=text,
+            second_render=second_render,
             related=f"{self.related}\n---\n{self.text}",
             variants=f"{self.variants}\n---\n{self.text}",
         )
@@ -128,3 +131,23 @@ class ManifestDiff:
     result: KindResult
     warnings: tuple[str, ...] = ()
     diagnostics: tuple[Diagnostic, ...] = ()
+
+
+def make_cache_key(
+    current: Manifests | None, proposed: Manifests | None, diff_config: DiffConfig
+) -> str:
+    """Return a key that is equal for comparisons with the same result."""
+    return digest(
+        "manifest-diff",
+        [None if side is None else (side.digest(), side.namespace) for side in (current, proposed)],
+        current is proposed,
+        proposed.kube_version if proposed else "",
+        sorted(diff_config.placeholders),
+        sorted(diff_config.without_context),
+        sorted(diff_config.unrendered_inputs),
+        sorted(diff_config.always_masked),
+        diff_config.related,
+        diff_config.outside_git,
+        asdict(diff_config.settings),
+        (diff_config.subject, diff_config.kind, diff_config.has_findings),
+    )
