@@ -12,40 +12,37 @@ The files come from a pull request, so both run in the sandbox, a child process.
 """
 
 import asyncio
-import codecs
 import json
 import os
 import re
-import zlib
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field, fields, is_dataclass
 from functools import cache, cached_property, lru_cache
 from pathlib import Path
 from types import FunctionType
 from typing import TypeVar
 
+from foretell.kubernetes.file_search import (
+    ONLY_WORDS,
+    Extractor,
+    SearchableCheckout,
+    join_words,
+    pad_word,
+)
 from foretell.model.digest import digest
 from foretell.system.ids import new_id
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.reads import Changes, FrozenCheckout, Reads
+from foretell.system.reads import Changes, Reads
 from foretell.system.sandbox import Isolation
 from foretell.system.tree import list_entries
 
 GIT_CRYPT_HEADER = b"\0GITCRYPT\0"
 T = TypeVar("T")
-Extractor = Callable[[bytes], frozenset[str]]
 
-_MAX_FILE_BYTES = 64 * 1024**2
 _MAX_CACHED_STEPS = 20_000
 _MAX_CACHED_BYTES = 64 * 1024**2
 _BYTES_PER_PATH = 64
 """The memory that one entry of a set needs. Sets share the paths themselves."""
-_GZIP_MAGIC = b"\x1f\x8b"
-_GZIP_WBITS = zlib.MAX_WBITS | 16  # makes zlib expect a gzip header
-_ONLY_WORDS = bytes(byte if bytes([byte]).isalnum() else ord(" ") for byte in range(256))
-"""A table for `bytes.translate` that turns everything but ASCII letters and digits into spaces."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +121,8 @@ class InputFinder:
         changes = self.changes
         if root != changes.head:
             inputs, result = await self.run(changes.head, step, *args)
-            if not (inputs.are_changed_by(changes) or inputs.searched & changes.directories):
+            may_differ = inputs.are_changed_by(changes) or inputs.searched & changes.directories
+            if not may_differ:
                 return inputs, result
 
         key = digest("inputs", str(root), encode((step, args)))
@@ -162,7 +160,7 @@ class InputFinder:
 class TokenIndex:
     """Searches the files and settings of one source, to predict what its objects may contain."""
 
-    def __init__(self, inputs: Inputs, checkout: "_Checkout") -> None:
+    def __init__(self, inputs: Inputs, checkout: SearchableCheckout) -> None:
         self.inputs = inputs
         self._checkout = checkout
         self._extracts: dict[Extractor, frozenset[str]] = {}
@@ -175,23 +173,23 @@ class TokenIndex:
 
     @cached_property
     def _words_of_settings(self) -> bytes:
-        return _join_words(self._settings)
+        return join_words(self._settings)
 
     def mentions(self, *names: str) -> bool:
         """Return whether each word of `names` occurs somewhere: `web` and `db` for `web-db`."""
-        words = " ".join(names).encode(errors="replace").translate(_ONLY_WORDS).split()
+        words = " ".join(names).encode(errors="replace").translate(ONLY_WORDS).split()
         return all(map(self._has_word, words))
 
     def _find_word(self, word: bytes) -> bool:
-        is_in_settings = _pad(word) in self._words_of_settings
-        return is_in_settings or self._checkout.has_any(self.inputs.paths, word)
+        is_in_settings = pad_word(word) in self._words_of_settings
+        return is_in_settings or self._checkout.search(self.inputs.paths, word)
 
     def has_match(self, pattern: re.Pattern[bytes], file_names: tuple[str, ...] = ()) -> bool:
         """Search the settings and the files. `file_names` limits the files to these endings."""
         paths = self.inputs.paths
         if file_names:
             paths = self._checkout.select_by_name(paths, file_names)
-        return bool(pattern.search(self._settings)) or self._checkout.has_any(paths, pattern)
+        return bool(pattern.search(self._settings)) or self._checkout.search(paths, pattern)
 
     def extract(self, find: Extractor) -> frozenset[str]:
         """Return the union of the results of `find` for the settings and for each file."""
@@ -199,70 +197,6 @@ class TokenIndex:
             in_files = (self._checkout.extract(path, find) for path in self.inputs.paths)
             self._extracts[find] = find(self._settings).union(*in_files)
         return self._extracts[find]
-
-
-class _Checkout(FrozenCheckout):
-    """Searches each file only once for each word or pattern, however many sources read it."""
-
-    def __init__(self, root: Path) -> None:
-        super().__init__(root)
-        self.extract = cache(lambda path, find: find(read_input(root, path)))
-        self._read_words = cache(lambda path: _join_words(read_input(root, path)))
-        self.select_by_name = lru_cache(maxsize=64)(_select_by_name)
-
-        # By word or pattern: the files searched so far, and those of them that contain it.
-        self._searched = defaultdict[object, set[str]](set)
-        self._matching = defaultdict[object, set[str]](set)
-
-    def has_any(self, paths: frozenset[str], needle: bytes | re.Pattern[bytes]) -> bool:
-        """Return whether one of the files has a word, or matches a pattern."""
-        searched, matching = self._searched[needle], self._matching[needle]
-        if not matching.isdisjoint(paths):
-            return True
-        for path in paths - searched:
-            searched.add(path)
-            if self._has(path, needle):
-                matching.add(path)
-                return True
-        return False
-
-    def _has(self, path: str, needle: bytes | re.Pattern[bytes]) -> bool:
-        if isinstance(needle, bytes):
-            return _pad(needle) in self._read_words(path)
-        return bool(needle.search(read_input(self.root, path)))
-
-
-def _select_by_name(paths: frozenset[str], endings: tuple[str, ...]) -> frozenset[str]:
-    return frozenset(path for path in paths if path.endswith(endings))
-
-
-def _join_words(text: bytes) -> bytes:
-    """Return the distinct words of a text, each with a space before and after it."""
-    return _pad(b" ".join(set(text.translate(_ONLY_WORDS).split())))
-
-
-def _pad(word: bytes) -> bytes:
-    """Add spaces around a word, so that a search for `web` doesn't find `webhook`."""
-    return b" %b " % word
-
-
-def read_input(root: Path, path: str) -> bytes:
-    """Return a file's searchable content, which is empty for links and binary or missing files.
-
-    A gzip file, such as a packed chart, is decompressed. The result is cut at `_MAX_FILE_BYTES`.
-    """
-    file = f"{root}/{path}"
-    if not os.path.isfile(file) or os.path.islink(file):
-        return b""
-    with open(file, "rb") as stream:
-        content = stream.read(min(os.path.getsize(file), _MAX_FILE_BYTES))
-
-    if content.startswith(_GZIP_MAGIC):
-        with suppress(zlib.error):
-            return zlib.decompressobj(_GZIP_WBITS).decompress(content, _MAX_FILE_BYTES)
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return content.replace(b"\0", b"")  # enough to find ASCII words
-    return b"" if b"\0" in content else content
 
 
 def encode(value: object) -> str:
@@ -301,12 +235,12 @@ def _list_chart_names(head: Path, changed_files: Iterable[str]) -> frozenset[str
 
 
 @lru_cache(maxsize=4)
-def _open_checkout(root: Path, finder_id: str) -> _Checkout:
+def _open_checkout(root: Path, finder_id: str) -> SearchableCheckout:
     """Return the checkout that all steps of one finder share in this sandbox process.
 
     `finder_id` is only a cache key. It keeps a later finder from getting stale file contents.
     """
-    return _Checkout(root.resolve())
+    return SearchableCheckout(root.resolve())
 
 
 def _record_inputs(

@@ -10,14 +10,15 @@ from dataclasses import replace
 from pathlib import Path
 
 from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.file_search import SearchableCheckout
 from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.gitops.walk.word_search import has_any_lookup_key
-from foretell.kubernetes.inputs import Inputs, TokenIndex, _Checkout
+from foretell.kubernetes.inputs import Inputs, TokenIndex
 
-_NO_FILES = _Checkout(Path("/nonexistent"))
+_NO_FILES = SearchableCheckout(Path("/nonexistent"))
 
 
 def list_unreliable_checks(

@@ -9,10 +9,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from foretell.errors import AgentRejected
+from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helm.data_files import find_unused_data_files
 from foretell.kubernetes.helm.helmignore import HELMIGNORE, make_ignore_check
 from foretell.kubernetes.helm.metadata import METADATA_FILES, read_dependencies
-from foretell.kubernetes.inputs import InputFinder, Inputs, read_input
+from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.system.reads import Reads
 
 

@@ -27,6 +27,7 @@ from foretell.errors import (
     Unavailable,
 )
 from foretell.kubernetes.diff import collect_secrets
+from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helmfile.checkout_copy import CheckoutCopy, copy_checkout
 from foretell.kubernetes.helmfile.command import BuildCommand, find_binary
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
@@ -38,7 +39,7 @@ from foretell.kubernetes.helmfile.values_files import (
     embed_values,
     wrap_templates,
 )
-from foretell.kubernetes.inputs import encode, read_input
+from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
 from foretell.secrets.masking import Secrets
 from foretell.system.landlock import OpenedFiles, can_confine

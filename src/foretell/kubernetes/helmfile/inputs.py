@@ -14,13 +14,13 @@ import posixpath
 import re
 from collections.abc import Iterator
 
+from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helmfile.release_paths import add_matching_files, list_references
 from foretell.kubernetes.helmfile.root_paths import (
     WHOLE_REPOSITORY,
     list_included_files,
     list_named_paths,
 )
-from foretell.kubernetes.inputs import read_input
 from foretell.system.reads import Reads
 from foretell.text.paths import find_reachable
 

@@ -1,7 +1,7 @@
 """The child process that evaluates Jsonnet for `foretell.kubernetes.jsonnet.render`.
 
 A pull request can contain code that never ends or that fills the memory, so it runs in a process
-that can be killed. The process reads the JSON of `render._make_request` from standard input, and
+that can be killed. The process reads a `JsonnetRequest` as JSON from standard input, and
 writes the program's output. If it fails, it exits with one of the statuses below, and writes
 `ERROR_SEPARATOR` and the reason to standard error.
 """
@@ -11,8 +11,8 @@ import json
 import os
 import re
 import sys
-from collections.abc import Callable
-from typing import Any, NoReturn
+from collections.abc import Callable, Mapping
+from typing import Any, NoReturn, TypedDict
 
 INVALID_PROGRAM = 10
 MISSING_IMPORT = 11
@@ -23,7 +23,18 @@ ERROR_SEPARATOR = b"\0"
 
 _TK_MODULE = b'{env: std.extVar("tanka.dev/environment")}'
 """The code behind Tanka's built-in `import "tk"`."""
-_GROUP_REFERENCE = re.compile(r"\$(?:\$|\{(\w{1,100})\}|(\w{1,100}))")
+_GROUP_REFERENCE = re.compile(r"\$(?:\$|\{(?P<braced>\w{1,100})\}|(?P<bare>\w{1,100}))")
+"""Matches `$$`, `${name}` and `$name`."""
+
+
+class JsonnetRequest(TypedDict):
+    """A `JsonnetProgram` as JSON. The keys of `variables` are keyword arguments of gojsonnet."""
+
+    root: str
+    file: str
+    imports: Mapping[str, Mapping[str, str | None]]
+    variables: Mapping[str, Mapping[str, str]]
+    has_tanka_builtins: bool
 
 
 def main() -> None:
@@ -32,10 +43,10 @@ def main() -> None:
         import _gojsonnet
     except ImportError:
         _exit(MISSING_LIBRARY, "")
-    request = json.load(sys.stdin)
+    request: JsonnetRequest = json.load(sys.stdin)
 
     def import_file(directory: str, name: str) -> tuple[str, bytes]:
-        if name == "tk" and request["is_standalone"]:
+        if name == "tk" and request["has_tanka_builtins"]:
             return "<tk>", _TK_MODULE
 
         # Only the files that `program.py` has resolved inside the checkout can be read.
@@ -51,7 +62,7 @@ def main() -> None:
             "<top>",
             f"import {json.dumps(request['file'])}",
             import_callback=import_file,
-            native_callbacks=_NATIVE_FUNCTIONS if request["is_standalone"] else {},
+            native_callbacks=_NATIVE_FUNCTIONS if request["has_tanka_builtins"] else {},
             **request["variables"],
         )
     except RuntimeError as error:
@@ -87,19 +98,23 @@ def _replace_matches(pattern: str, text: str, replacement: str) -> str:
     >>> _replace_matches("v([0-9]+)", "v12", "$1 $$ [$unknown]")
     '12 $ []'
     """
+    return re.sub(pattern, lambda match: _expand_groups(replacement, match), text, flags=re.ASCII)
 
-    def expand(match: re.Match[str]) -> str:
-        numbered = {str(number): text for number, text in enumerate((match[0], *match.groups()))}
-        groups = numbered | match.groupdict()
 
-        def look_up(reference: re.Match[str]) -> str:
-            if reference[0] == "$$":
-                return "$"
-            return groups.get(reference[1] or reference[2]) or ""
+def _expand_groups(template: str, match: re.Match[str]) -> str:
+    numbered = {str(number): group for number, group in enumerate((match[0], *match.groups()))}
+    groups = numbered | match.groupdict()
 
-        return _GROUP_REFERENCE.sub(look_up, replacement)
+    def look_up(reference: re.Match[str]) -> str:
+        if reference[0] == "$$":
+            return "$"
+        return groups.get(reference["braced"] or reference["bare"]) or ""
 
-    return re.sub(pattern, expand, text, flags=re.ASCII)
+    return _GROUP_REFERENCE.sub(look_up, template)
+
+
+def _escape_regex(text: str) -> str:
+    return re.sub(r"[\\.+*?()|\[\]{}^$]", r"\\\g<0>", text)
 
 
 def _reject_call(*_: object) -> NoReturn:
@@ -111,7 +126,7 @@ _NATIVE_FUNCTIONS: dict[str, tuple[tuple[str, ...], Callable[..., Any]]] = {
     "parseYaml": (("yaml",), _parse_yaml),
     "manifestJsonFromJson": (("json", "indent"), _format_json),
     "manifestYamlFromJson": (("json",), _format_yaml),
-    "escapeStringRegex": (("str",), lambda text: re.sub(r"[\\.+*?()|\[\]{}^$]", r"\\\g<0>", text)),
+    "escapeStringRegex": (("str",), _escape_regex),
     "regexMatch": (("regex", "string"), lambda *args: bool(re.search(*args))),
     "regexSubst": (("regex", "src", "repl"), _replace_matches),
     "sha256": (("str",), lambda text: hashlib.sha256(text.encode()).hexdigest()),

@@ -20,10 +20,10 @@ from foretell.system.reads import Reads
 from foretell.text.paths import list_parents
 
 _IMPORT = re.compile(
-    r"""\bimport(?=(str|bin)?
+    r"""\bimport(?=(?P<as_data>str|bin)?
         (?> \s | (?:\#|//)[^\n]{0,500}\n | /\*[^*]{0,500}\*/ ){0,200}+  # spaces and comments
-        (@?)                                                            # a verbatim string
-        (?: "([^"\n]{1,1000})" | '([^'\n]{1,1000})' ))""",
+        (?P<verbatim>@?)
+        (?: "(?P<double_quoted>[^"\n]{1,1000})" | '(?P<single_quoted>[^'\n]{1,1000})' ))""",
     re.VERBOSE,
 )
 """Matches `import "a.libsonnet"`. The bounds keep the search fast on hostile input.
@@ -78,7 +78,10 @@ def prepare_program(reads: Reads, source: JsonnetSource) -> JsonnetProgram:
     # A variable whose value is code can import files too.
     variable_code = (variable.value for variable in variables if variable.is_code)
     finder = _ImportFinder(reader, libraries)
-    finder.follow("\n".join((f"import {json.dumps(file)}", *variable_code)))
+    code_by_file = finder.read_imported_code(
+        "\n".join((f"import {json.dumps(file)}", *variable_code))
+    )
+    _record_rendered_directories(reader, code_by_file)
 
     hint = project.missing_import_hint if project else None
     if finder.submodule:
@@ -100,12 +103,12 @@ def list_imports(code: str) -> Iterator[tuple[str, bool]]:
     >>> list(list_imports('(import "a.libsonnet") + {text: importstr "b.txt"}'))
     [('a.libsonnet', True), ('b.txt', False)]
     """
-    for suffix, verbatim, double_quoted, single_quoted in _IMPORT.findall(code):
-        name = double_quoted or single_quoted
-        if "\\" in name and not verbatim:
+    for match in _IMPORT.finditer(code):
+        name = match["double_quoted"] or match["single_quoted"]
+        if "\\" in name and not match["verbatim"]:
             with suppress(ValueError):
                 name = json.loads(f'"{name}"')
-        yield name, not suffix
+        yield name, not match["as_data"]
 
 
 class _ImportFinder:
@@ -121,8 +124,8 @@ class _ImportFinder:
         self.imports: dict[str, dict[str, str | None]] = {}
         self.submodule: str | None = None
 
-    def follow(self, root_code: str) -> None:
-        """Add the direct and indirect imports of code that is at the repository's root."""
+    def read_imported_code(self, root_code: str) -> dict[str, str]:
+        """Resolve imports recursively from the repository's root. Return the code by file."""
         code_by_file: dict[str, str] = {}
         pending = [("", root_code)]
         while pending:
@@ -133,38 +136,42 @@ class _ImportFinder:
                     content = self._reader.read(self._reader.find(file))
                     code_by_file[file] = content.decode(errors="replace")
                     pending.append((posixpath.dirname(file), code_by_file[file]))
-
-        # One file can name a chart's path while a library calls `helmTemplate`, so search them all.
-        if any(
-            name in code for code in code_by_file.values() for name in tanka.RENDERING_FUNCTIONS
-        ):
-            for file, code in code_by_file.items():
-                self._record_named_directories(posixpath.dirname(file), code)
+        return code_by_file
 
     def _resolve(self, directory: str, name: str) -> str | None:
         resolved = self.imports.setdefault(directory, {})
         if name not in resolved:
-            search_path = (directory, *reversed(self._libraries))
-            candidates = (posixpath.normpath(posixpath.join(base, name)) for base in search_path)
-            resolved[name] = next(filter(self._probe_file, candidates), None)
+            resolved[name] = self._search(directory, name)
         return resolved[name]
 
-    def _probe_file(self, path: str) -> bool:
-        """Return whether a file exists. If a submodule may contain it, record that."""
-        with suppress(AgentRejected):  # it's outside the repository
-            if self._reader.find(path).is_file():
-                return True
+    def _search(self, directory: str, name: str) -> str | None:
+        for base in (directory, *reversed(self._libraries)):
+            path = posixpath.normpath(posixpath.join(base, name))
+            with suppress(AgentRejected):  # it's outside the repository
+                if self._reader.find(path).is_file():
+                    return path
 
-            # Git leaves an empty directory for a submodule that isn't checked out.
-            parents = map(self._reader.find, list_parents(path))
-            nearest = next(filter(Path.is_dir, parents))
-            if not any(nearest.iterdir()):
-                self.submodule = self._reader.relative_path(nearest)
-        return False
+                # Git leaves an empty directory for a submodule that isn't checked out.
+                parents = map(self._reader.find, list_parents(path))
+                nearest = next(filter(Path.is_dir, parents), None)
+                if nearest is None:
+                    return None
+                if not any(nearest.iterdir()):
+                    self.submodule = self._reader.relative_path(nearest)
+        return None
 
-    def _record_named_directories(self, directory: str, code: str) -> None:
-        """Record the charts and kustomizations that Tanka may render for this file."""
+
+def _record_rendered_directories(reader: RepositoryReader, code_by_file: Mapping[str, str]) -> None:
+    """Record the charts and kustomizations that Tanka may render as inputs."""
+    if not any(
+        name in code for code in code_by_file.values() for name in tanka.RENDERING_FUNCTIONS
+    ):
+        return
+
+    # One file can name a chart's path while a library calls `helmTemplate`, so search them all.
+    for file, code in code_by_file.items():
         for name in _RELATIVE_PATH.findall(code):
             with suppress(AgentRejected):
-                if (path := self._reader.find(posixpath.join(directory, name))).is_dir():
-                    self._reader.record_possible_inputs(path)
+                path = reader.find(posixpath.join(posixpath.dirname(file), name))
+                if path.is_dir():
+                    reader.record_possible_inputs(path)

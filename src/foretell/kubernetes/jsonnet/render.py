@@ -7,13 +7,13 @@ import sys
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any
+from typing import Any, NoReturn
 
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, NotRenderable, ToolUnusable
+from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
-from foretell.kubernetes.inputs import read_input
 from foretell.kubernetes.jsonnet import child, tanka
 from foretell.kubernetes.jsonnet.program import JsonnetProgram
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
@@ -25,7 +25,7 @@ from foretell.system.process import CompletedProcess, Limits, ProcessError, run
 _MISSING_VARIABLE = re.compile(
     r"RUNTIME ERROR: (?:Undefined external variable: (.*)|Missing argument: (.*)\n\tTop-level)"
 )
-_QUOTED_TOKEN = re.compile(r'["(].*')
+_FROM_QUOTED_CODE_ON = re.compile(r'["(].*')
 _MAX_ERROR_LENGTH = 1500
 
 
@@ -56,20 +56,21 @@ async def render_program(
     return RenderResult(documents, values=(program.source.values,))
 
 
-def _make_request(program: JsonnetProgram) -> dict[str, Any]:
-    """Return the child's input. The keys of `variables` are keyword arguments of gojsonnet."""
+def _make_request(program: JsonnetProgram) -> child.JsonnetRequest:
     variables: dict[str, dict[str, str]] = {}
     for variable in program.variables:
-        role = "tla" if variable.is_argument else "ext"
-        value_type = "codes" if variable.is_code else "vars"
-        variables.setdefault(f"{role}_{value_type}", {})[variable.name] = variable.value
+        if variable.is_argument:
+            keyword = "tla_codes" if variable.is_code else "tla_vars"
+        else:
+            keyword = "ext_codes" if variable.is_code else "ext_vars"
+        variables.setdefault(keyword, {})[variable.name] = variable.value
 
     return {
         "root": str(program.root),
         "file": program.file,
         "imports": program.imports,
         "variables": variables,
-        "is_standalone": program.source.is_standalone,
+        "has_tanka_builtins": program.source.is_standalone,
     }
 
 
@@ -87,36 +88,36 @@ async def _evaluate(request: bytes, file: str, timeout: timedelta) -> CompletedP
 
 def _raise_error(
     completed: CompletedProcess, program: JsonnetProgram, secret_names: SecretNames
-) -> None:
+) -> NoReturn:
     """Raise the error for a failed evaluation. Run it in the sandbox: it reads the files."""
     status = completed.returncode
     file = program.file
-    reason = completed.stderr.rpartition(child.ERROR_SEPARATOR)[2].decode(errors="replace")
+    error_text = completed.stderr.rpartition(child.ERROR_SEPARATOR)[2].decode(errors="replace")
 
     if status == child.MISSING_LIBRARY:
         raise ToolUnusable(f"{file} needs the Python package gojsonnet. Install it, which needs Go")
     if status == child.MISSING_IMPORT:
-        message = f"cannot find the import {reason} of {file}"
+        message = f"cannot find the import {error_text} of {file}"
         if program.missing_import_hint:
             raise NotRenderable(f"{message}. {program.missing_import_hint}", Reason.MISSING_SETTING)
         raise AgentRejected(f"{message}: check the path")
     if status != child.INVALID_PROGRAM:
         raise AgentRejected(f"cannot evaluate {file}: Jsonnet ended with status {status}")
     if program.source.is_standalone:
-        _reject_missing_input(reason, file)
+        _raise_if_not_renderable(error_text, file)
 
     # The message can quote a secret from a variable or from any imported file.
     files = {path for paths in program.imports.values() for path in paths.values() if path}
     texts = [read_input(program.root, path).decode(errors="replace") for path in files]
     message = mask_quoted_secrets(
-        _shorten_error(reason), [program.source.values, *texts], secret_names
+        _shorten_error(error_text), [program.source.values, *texts], secret_names
     )
     raise RendererError(f"cannot evaluate {file}: {message[:_MAX_ERROR_LENGTH]}")
 
 
-def _reject_missing_input(reason: str, file: str) -> None:
+def _raise_if_not_renderable(error_text: str, file: str) -> None:
     """Raise NotRenderable if the program may work with the real variables or with Tanka."""
-    if match := _MISSING_VARIABLE.match(reason):
+    if match := _MISSING_VARIABLE.match(error_text):
         external_variable, argument = match.groups()
         key = "extVars" if external_variable else "tlas"
         name = external_variable or argument
@@ -124,14 +125,14 @@ def _reject_missing_input(reason: str, file: str) -> None:
             f"{file} needs {name}. Add it to `{key}` in the agent's config",
             Reason.MISSING_SETTING,
         )
-    if reason.startswith("RUNTIME ERROR: failed to execute native callback"):
+    if error_text.startswith("RUNTIME ERROR: failed to execute native callback"):
         raise NotRenderable(
-            f"a native function failed at {_find_position(reason)}. "
+            f"a native function failed at {_find_position(error_text)}. "
             f"{' and '.join(tanka.RENDERING_FUNCTIONS)} aren't supported"
         )
 
 
-def _shorten_error(reason: str) -> str:
+def _shorten_error(error_text: str) -> str:
     r"""Return Jsonnet's message and its position, without the stack and without quoted code.
 
     >>> _shorten_error("RUNTIME ERROR: no port\n\tweb.jsonnet:3:9-24\tobject <anonymous>")
@@ -139,14 +140,14 @@ def _shorten_error(reason: str) -> str:
     >>> _shorten_error('web.jsonnet:1:5-11 Unexpected: "hunter2"\n\n{a: hunter2}')
     'web.jsonnet:1:5-11 Unexpected: …'
     """
-    if not reason.startswith("RUNTIME ERROR: "):
-        return _QUOTED_TOKEN.sub("…", reason.partition("\n")[0])
-    message = reason.removeprefix("RUNTIME ERROR: ").partition("\n\t")[0]
-    return f"{message} (at {_find_position(reason)})"
+    if not error_text.startswith("RUNTIME ERROR: "):
+        return _FROM_QUOTED_CODE_ON.sub("…", error_text.partition("\n")[0])
+    message = error_text.removeprefix("RUNTIME ERROR: ").partition("\n\t")[0]
+    return f"{message} (at {_find_position(error_text)})"
 
 
-def _find_position(reason: str) -> str:
-    stack_trace = reason.partition("\n\t")[2]
+def _find_position(error_text: str) -> str:
+    stack_trace = error_text.partition("\n\t")[2]
     return stack_trace.partition("\t")[0]
 
 

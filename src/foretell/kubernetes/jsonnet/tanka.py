@@ -39,7 +39,10 @@ _LABEL_LENGTH = 48
 
 
 class JsonnetObject(NamedTuple):
-    """An object in a program's output. `cluster` is "" unless its environment names one."""
+    """An object in a program's output.
+
+    `cluster` is its environment's cluster, or else the name of its inline environment, or "".
+    """
 
     manifest: Mapping[str, Any]
     cluster: str = ""
@@ -124,19 +127,19 @@ def _find_project_directory(reader: RepositoryReader, entry_point: str) -> str |
     return None
 
 
-def _suggest_vendoring(reader: RepositoryReader, project: str) -> str | None:
+def _suggest_vendoring(reader: RepositoryReader, project_dir: str) -> str | None:
     """Return advice if the project uses jsonnet-bundler, but its libraries aren't committed."""
-    dependency_list = reader.find(posixpath.join(project, "jsonnetfile.json"))
-    reader.find(posixpath.join(project, "jsonnetfile.lock.json"))  # records it as an input
+    dependency_list = reader.find(posixpath.join(project_dir, "jsonnetfile.json"))
+    reader.find(posixpath.join(project_dir, "jsonnetfile.lock.json"))  # records it as an input
 
-    vendor = posixpath.join(project, "vendor")
+    vendor = posixpath.join(project_dir, "vendor")
     if dependency_list.is_file() and not reader.find(vendor).is_dir():
         return f"Run `jb install`, and commit {vendor}"
     return None
 
 
 def _read_static_environment(
-    reader: RepositoryReader, project: str, entry_point: str
+    reader: RepositoryReader, project_dir: str, entry_point: str
 ) -> dict[str, Any] | None:
     directory = posixpath.dirname(entry_point)
     path = reader.find(posixpath.join(directory, "spec.json"))
@@ -144,27 +147,27 @@ def _read_static_environment(
         return None
 
     fields = Fields.parse(reader.read(path), reader.relative_path(path))
-    name = posixpath.relpath(directory or ".", project or ".")
-    return _add_defaults(fields.value, project, entry_point, name=name)
+    name = posixpath.relpath(directory or ".", project_dir or ".")
+    return _normalize_environment(fields.value, project_dir, entry_point, name=name)
 
 
 def _list_inline_objects(
     definition: Mapping[str, Any], project: TankaProject
 ) -> Iterator[JsonnetObject]:
-    environment = Fields(_add_defaults(definition, project.directory, project.entry_point))
+    environment = Fields(_normalize_environment(definition, project.directory, project.entry_point))
     objects = list(_find_objects(definition.get("data"), "data"))
     for manifest, cluster in _apply_environment(environment, objects):
         # Without a cluster, the name keeps equal objects of two environments apart.
         yield JsonnetObject(manifest, cluster or environment.get_map("metadata").get_str("name"))
 
 
-def _add_defaults(
-    environment: Mapping[str, Any], project: str, entry_point: str, **metadata: str
+def _normalize_environment(
+    environment: Mapping[str, Any], project_dir: str, entry_point: str, **metadata: str
 ) -> dict[str, Any]:
     """Return an Environment without its `data`, and with the fields that Tanka fills in."""
     defaults = {"apiVersion": _API_VERSION, "kind": "Environment", "spec": {"namespace": "default"}}
     # This is no Kubernetes namespace: Tanka stores the entry point's path in that field.
-    metadata["namespace"] = posixpath.relpath(entry_point, project or ".")
+    metadata["namespace"] = posixpath.relpath(entry_point, project_dir or ".")
     return merge_config(defaults, {**environment, "data": None}, {"metadata": metadata})
 
 

@@ -19,7 +19,7 @@ from functools import cached_property
 from itertools import islice
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.inputs import read_input
+from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.sources.specs import Artifact
 from foretell.system.reads import Reads
 from foretell.text.paths import list_parents

@@ -21,7 +21,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from foretell.errors import ForetellError
-from foretell.kubernetes.inputs import TokenIndex, read_input
+from foretell.kubernetes.file_search import read_input
+from foretell.kubernetes.inputs import TokenIndex
 from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
 from foretell.system.tree import join_without_links
 from foretell.text.yaml import load_documents

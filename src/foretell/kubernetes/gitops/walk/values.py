@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import ForetellError
+from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.gitops.pairs import ObjectSource
-from foretell.kubernetes.inputs import read_input
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource, Release, ResourceSet
 from foretell.secrets.names import SecretNames
