@@ -18,7 +18,7 @@ from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.validation.dry_run import (
     DryRunResult,
     DryRunStatus,
-    StepResult,
+    StepFailure,
     Validation,
 )
 from foretell.model.finding import Check, Finding
@@ -89,7 +89,7 @@ def upgrade_chart(**facts: Any) -> Cluster:
     )
 
 
-def validate(manifest: KubeObject, response: StepResult) -> Cluster:
+def validate(manifest: KubeObject, response: StepFailure) -> Cluster:
     """Return a change that adds an object, with the API server's response to it."""
     return Cluster([], [manifest], validation=Validation(DryRunResult("1.34.3", {0: response})))
 
@@ -176,13 +176,13 @@ SCENARIOS: dict[Check, dict[str, Cluster | Terraform]] = {
     Check.REFUSED: {
         "field": validate(
             workload(replicas=-1),
-            StepResult(server_side=NEGATIVE_REPLICAS, client_side=NEGATIVE_REPLICAS),
+            StepFailure(server_side=NEGATIVE_REPLICAS, client_side=NEGATIVE_REPLICAS),
         ),
-        "api-version": validate(make("v1/Deployment", "api"), StepResult(DryRunStatus.UNSERVED)),
+        "api-version": validate(make("v1/Deployment", "api"), StepFailure(DryRunStatus.UNSERVED)),
     },
     Check.REFUSED_PODS: {
         "pod-security": validate(
-            workload(container={"ports": [{"hostPort": 80}]}), StepResult(pod=POD_SECURITY)
+            workload(container={"ports": [{"hostPort": 80}]}), StepFailure(pod=POD_SECURITY)
         ),
         "image": edit_container(image="api:"),
         "root": edit_container(securityContext={"runAsNonRoot": True, "runAsUser": 0}),
@@ -315,7 +315,7 @@ SCENARIOS: dict[Check, dict[str, Cluster | Terraform]] = {
         "destroyed": Terraform([DELETED_BUCKET], unguarded=["aws_s3_bucket.logs"])
     },
     Check.NOT_CHECKED: {
-        "no-crd": validate(make("zoo.io/v1/Cage", "lions"), StepResult(DryRunStatus.NO_CRD)),
+        "no-crd": validate(make("zoo.io/v1/Cage", "lions"), StepFailure(DryRunStatus.NO_CRD)),
         "no-server": Cluster([], [CONFIG], validation=Validation(problem="CAUSE")),
         "crash": Cluster([], [CONFIG], validation=Validation(problem="CAUSE", has_crashed=True)),
     },

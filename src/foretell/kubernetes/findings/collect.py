@@ -48,9 +48,7 @@ class Review:
 
     def correct(self, changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
         """Return the changes, with no field marked as immutable in the `accepted` objects."""
-        return tuple(
-            _mark_mutable(change) if change.title in self.accepted else change for change in changes
-        )
+        return _correct(changes, self.accepted)
 
     def add_to(self, result: KindResult, application: str = "") -> KindResult:
         """Return an application's result with its findings and corrected changes."""
@@ -130,13 +128,21 @@ async def _review(cluster: ClusterInput, validation: Validation, isolation: Isol
     if not validation.result or not any(change.is_refused for change in changes):
         return Review(await isolation.run(run_checks, cluster, validation))
 
-    review = Review(accepted=await isolation.run(find_accepted_updates, cluster, validation.result))
+    accepted = await isolation.run(find_accepted_updates, cluster, validation.result)
     applications = [
-        replace(application, changes=review.correct(application.changes))
+        replace(application, changes=_correct(application.changes, accepted))
         for application in cluster.applications
     ]
     corrected = replace(cluster, applications=applications)
-    return replace(review, findings=await isolation.run(run_checks, corrected, validation))
+    return Review(await isolation.run(run_checks, corrected, validation), accepted)
+
+
+def _correct(
+    changes: Iterable[ResourceChange], accepted: frozenset[str]
+) -> tuple[ResourceChange, ...]:
+    return tuple(
+        _mark_mutable(change) if change.title in accepted else change for change in changes
+    )
 
 
 def _mark_mutable(change: ResourceChange) -> ResourceChange:

@@ -21,7 +21,7 @@ from foretell.kubernetes.findings.pods import (
     is_unresolved,
     list_containers,
     list_images,
-    list_moved_ports,
+    map_moved_ports,
     read_protocol,
 )
 from foretell.kubernetes.findings.transition import Transition
@@ -82,7 +82,7 @@ def check_probed_numbers(cluster: Transition) -> Iterator[RawFinding]:
     for old, new, _ in cluster.updates:
         if new.is_idle:
             continue
-        moved = list_moved_ports(old.pod, new.pod)
+        moved = map_moved_ports(old.pod, new.pod)
         if not moved:
             continue
 

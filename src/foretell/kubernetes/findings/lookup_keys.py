@@ -12,20 +12,21 @@ from collections.abc import Iterator, Sequence
 
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH, KubeObject, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, read_related_objects
+from foretell.kubernetes.findings.custom_kinds import needs_crd
 from foretell.kubernetes.findings.lookups import (
     ADMISSION,
     CONFIG_KINDS,
     ObjectUpdate,
     list_alternatives,
 )
-from foretell.kubernetes.findings.operators import needs_crd
 from foretell.kubernetes.findings.surroundings import LookupKey, find_namespace, list_surroundings
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
-from foretell.kubernetes.findings.validation.dry_run import CLAIM, LIMIT_KINDS, POLICIES
+from foretell.kubernetes.findings.validation.dry_run import CLAIM, LIMIT_KINDS, POLICY_AND_BINDING
 from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL, is_harmless
 from foretell.kubernetes.findings.validation.mutations import list_mutation_lookup_keys
 
 _ADMISSION_POLICIES = LookupKey(("ValidatingAdmissionPolicy",))
+_STORAGE_CLASSES = LookupKey(("StorageClass", "provisioner"))
 _EVERYTHING = LookupKey()
 
 
@@ -62,10 +63,11 @@ def list_lookup_keys(
         if old and new:
             update = ObjectUpdate(old, new, head)
             lookup_keys.update(lookup_key for lookup in lookups for lookup_key in lookup(update))
-            continue
-        lookup_keys.update(list_surroundings([resource], head))
-        if new:
+        elif new:
+            lookup_keys.update(list_surroundings([new], head))
             lookup_keys.update(list_alternatives(None, new, head))
+        elif old:
+            lookup_keys.update(list_surroundings([old], head))
     return lookup_keys
 
 
@@ -84,7 +86,7 @@ def list_groups_without_crd(
         if not lacks_crd or is_harmless(old, new, head):
             continue
         # A new image or version alone isn't worth downloading the operator's chart.
-        if old is None or ObjectUpdate(old, new, head).edited_fields:
+        if old is None or ObjectUpdate(old, new, head).nonroutine_edits:
             groups.add(identity.group)
     return groups
 
@@ -100,14 +102,14 @@ def _list_other_definitions(resource: ClusterObject) -> Iterator[LookupKey]:
 
 
 def _list_admission_lookup_keys(
-    resource: ClusterObject, old: ClusterObject | None, known: ClusterState
+    resource: ClusterObject, old: ClusterObject | None, head: ClusterState
 ) -> Iterator[LookupKey]:
     """Yield the keys of the objects that decide whether an API server admits a changed object.
 
     For a deletion, `resource` and `old` are the same object.
     """
     namespace = resource.address.namespace
-    if is_harmless(old, resource, known):
+    if is_harmless(old, resource, head):
         # Only a policy or Pod Security can refuse an update such as a new image tag.
         yield _ADMISSION_POLICIES
         if resource.pod:
@@ -116,8 +118,8 @@ def _list_admission_lookup_keys(
 
     group, kind = resource.identity.group_kind
     # A changed policy can refuse any object in the cluster.
-    yield _EVERYTHING if (group, kind) in POLICIES else _ADMISSION_POLICIES
-    yield from list_mutation_lookup_keys(resource, known)
+    yield _EVERYTHING if (group, kind) in POLICY_AND_BINDING else _ADMISSION_POLICIES
+    yield from list_mutation_lookup_keys(resource, head)
     if namespace:
         yield find_namespace(namespace)
     if resource.pod:
@@ -126,4 +128,4 @@ def _list_admission_lookup_keys(
     if "." in group:  # it may have a CRD, whose group always has a dot
         yield LookupKey((group, kind, "openAPIV3Schema"))
     if (group, kind) == CLAIM:
-        yield LookupKey(("StorageClass", "provisioner"))
+        yield _STORAGE_CLASSES

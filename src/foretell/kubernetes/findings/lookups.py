@@ -5,7 +5,7 @@ namespace, a kind, or words in its files. A *lookup* is a function from an updat
 keys. Most return either none, or the object's *surroundings*: the keys of its whole namespace and
 of its references. For example, the check of Service selectors declares:
 
-    on_update_of(SERVICE)          an edited Service brings in the workloads of its namespace
+    on_nonroutine_edit(SERVICE)    an edited Service brings in the workloads of its namespace
     on_workload_change(_labels)    a workload with other labels brings in the Services
 
 `table.py` gives each check one of the groups at the end of this file. The tests of a check fail if
@@ -18,6 +18,7 @@ from functools import cached_property
 
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
+from foretell.kubernetes.findings.custom_kinds import is_gitops_object
 from foretell.kubernetes.findings.links import (
     LINKING_KINDS,
     list_links,
@@ -25,10 +26,10 @@ from foretell.kubernetes.findings.links import (
     list_parts,
 )
 from foretell.kubernetes.findings.new_references import LOCAL_KINDS, PROVIDED_KINDS
-from foretell.kubernetes.findings.operators import is_deployer
-from foretell.kubernetes.findings.permissions import find_account, list_grants
+from foretell.kubernetes.findings.operators import SEALED_SECRET
+from foretell.kubernetes.findings.permissions import BINDINGS, ROLES, find_account, list_grants
 from foretell.kubernetes.findings.pods import POD_PATHS, list_containers, list_settings
-from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
+from foretell.kubernetes.findings.projects import APPLICATION, PROJECT, SECRET_TYPE_LABEL
 from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
 from foretell.kubernetes.findings.scaling import AUTOSCALERS, BUDGET
 from foretell.kubernetes.findings.surroundings import LookupKey, find_definition, list_surroundings
@@ -46,7 +47,6 @@ _DEFINING_WORDS = {"ClusterSecretStore": "provider", "Gateway": "listeners"}
 """Words that distinguish an object's definition from the many references to its kind."""
 _VERSION_LABELS = frozenset({"app.kubernetes.io/version", "helm.sh/chart", "chart", "version"})
 """Labels that change with each release. `_look_up_version_selectors` handles them separately."""
-_RBAC_GROUP = "rbac.authorization.k8s.io"
 _GATEWAY_GROUP = "gateway.networking.k8s.io"
 CONFIG_KINDS = (("", "ConfigMap"), ("", "Secret"))
 
@@ -64,10 +64,10 @@ class ObjectUpdate:
         return self.new.identity.group_kind
 
     @cached_property
-    def edited_fields(self) -> list[FieldPath]:
-        """The paths that differ, except for images, versions and checksums."""
+    def nonroutine_edits(self) -> list[FieldPath]:
+        """The paths that differ, except for those that every release changes."""
         paths = find_differences(self.old.value, self.new.value)
-        return [path for path in paths if not _is_version_field(path)]
+        return [path for path in paths if not _is_routine_edit(path)]
 
     @cached_property
     def surroundings(self) -> list[LookupKey]:
@@ -82,26 +82,24 @@ class ObjectUpdate:
 Lookup = Callable[[ObjectUpdate], Iterable[LookupKey]]
 
 
-def _is_version_field(path: FieldPath) -> bool:
+def _is_routine_edit(path: FieldPath) -> bool:
     """Return whether a routine release changes this field: an image, a version or a checksum."""
     parent = path[-2] if len(path) > 1 else None
     name = str(path[-1])
-    if parent == "labels":
-        return name in _VERSION_LABELS
-    if parent in ("matchLabels", "selector"):  # here, `image` would be the name of a label
-        return False
-    if parent == "annotations" and ("checksum" in name or name.endswith("version")):
-        return True
-    return name == "image" and path[0] == "spec"
+    is_label = parent in ("labels", "matchLabels", "selector")
+    is_image = name == "image" and path[0] == "spec" and not is_label
+    is_version_label = parent == "labels" and name in _VERSION_LABELS
+    is_stamp = parent == "annotations" and ("checksum" in name or name.endswith("version"))
+    return is_image or is_version_label or is_stamp
 
 
 # Building blocks
 
 
-def on_update_of(*kinds: GroupKind) -> Lookup:
+def on_nonroutine_edit(*kinds: GroupKind) -> Lookup:
     """Look up the surroundings of an object of these kinds, unless only versions change in it."""
     return lambda update: (
-        update.surroundings if update.kind in kinds and update.edited_fields else ()
+        update.surroundings if update.kind in kinds and update.nonroutine_edits else ()
     )
 
 
@@ -163,24 +161,24 @@ def _look_up_links(update: ObjectUpdate) -> Iterable[LookupKey]:
     if update.kind not in LINKING_KINDS:
         return ()
     # Workloads, CRDs, and Flux and Argo CD objects change often, so only their references count.
-    if update.kind in POD_PATHS or update.kind == CRD or is_deployer(update.new):
+    if update.kind in POD_PATHS or update.kind == CRD or is_gitops_object(update.new):
         return update.surroundings if update.changes(_links) else ()
-    return update.surroundings if update.edited_fields else ()
+    return update.surroundings if update.nonroutine_edits else ()
 
 
 def _look_up_config_users(update: ObjectUpdate) -> Iterator[LookupKey]:
     """Look up the readers of a ConfigMap or Secret, or more if not just its values change."""
-    if update.kind not in CONFIG_KINDS or not update.edited_fields:
+    if update.kind not in CONFIG_KINDS or not update.nonroutine_edits:
         return
 
-    edits_only_data = all(path[0] in ("data", "binaryData") for path in update.edited_fields)
+    edits_only_data = all(path[0] in ("data", "binaryData") for path in update.nonroutine_edits)
     keeps_all_keys = list_parts(update.old) <= list_parts(update.new)
     if not (edits_only_data and keeps_all_keys):
         yield from update.surroundings
         return
 
     address = update.new.address
-    yield LookupKey((address.name,), address.namespace)
+    yield LookupKey(names=(address.name,), namespace=address.namespace)
     links = (link for resource in update.known.objects.values() for link in list_links(resource))
     if not any(link.target == address for link in links):
         yield LookupKey(namespace=address.namespace)  # a chart may compute the name that it reads
@@ -201,7 +199,7 @@ def _look_up_pod_counters(update: ObjectUpdate) -> Iterator[LookupKey]:
         return
 
     namespace = update.new.address.namespace
-    yield LookupKey(("scaleTargetRef", update.new.identity.name), namespace)
+    yield LookupKey(names=("scaleTargetRef", update.new.identity.name), namespace=namespace)
     for _, kind in (BUDGET, *LIMIT_KINDS):
         yield LookupKey(namespace=namespace, kind=kind)
 
@@ -210,7 +208,7 @@ def _look_up_pod_counters(update: ObjectUpdate) -> Iterator[LookupKey]:
     for resource in update.known.list_kind(QUOTA, BUDGET):
         if resource.address.namespace == namespace:
             labels = find_strings(get_field(resource.value, "spec", "selector", "matchLabels"))
-            yield LookupKey(tuple(labels), namespace)
+            yield LookupKey(names=tuple(labels), namespace=namespace)
 
 
 def _look_up_version_selectors(update: ObjectUpdate) -> Iterator[LookupKey]:
@@ -220,12 +218,14 @@ def _look_up_version_selectors(update: ObjectUpdate) -> Iterator[LookupKey]:
         new = update.new.selectable_labels.get(key)
         if old != new:
             for version in find_strings([old, new]):
-                yield LookupKey(("selector", key, version), update.new.address.namespace)
+                yield LookupKey(
+                    names=("selector", key, version), namespace=update.new.address.namespace
+                )
 
 
 def _look_up_role_holders(update: ObjectUpdate) -> Iterable[LookupKey]:
     """Look up the surroundings of a role that loses permissions, which can break a workload."""
-    if update.kind not in ((_RBAC_GROUP, "Role"), (_RBAC_GROUP, "ClusterRole")):
+    if update.kind not in ROLES:
         return ()
     loses_grants = not set(list_grants(update.old)) <= set(list_grants(update.new))
     return update.surroundings if loses_grants else ()
@@ -233,13 +233,13 @@ def _look_up_role_holders(update: ObjectUpdate) -> Iterable[LookupKey]:
 
 def _look_up_scoped_repositories(update: ObjectUpdate) -> Iterator[LookupKey]:
     """Look up the repository Secrets and global projects that may permit a new `repoURL`."""
-    if update.kind == APPLICATION and any("repoURL" in path for path in update.edited_fields):
-        yield LookupKey(("argocd.argoproj.io/secret-type", "repository", "project"))
-        yield LookupKey(("globalProjects",))
+    if update.kind == APPLICATION and any("repoURL" in path for path in update.nonroutine_edits):
+        yield LookupKey(names=(SECRET_TYPE_LABEL, "repository", "project"))
+        yield LookupKey(names=("globalProjects",))
 
 
 def _look_up_custom_resources(update: ObjectUpdate) -> Iterable[LookupKey]:
-    if update.kind != CRD or not update.edited_fields:
+    if update.kind != CRD or not update.nonroutine_edits:
         return ()
     kinds = read_crd_scopes([update.old.value, update.new.value])
     return (LookupKey(names=(group, kind)) for group, kind in kinds)
@@ -261,8 +261,8 @@ def list_alternatives(
         if known.find(address) or address.kind in LOCAL_KINDS | PROVIDED_KINDS:
             continue
         words = address.kind, _DEFINING_WORDS.get(address.kind, "")
-        yield LookupKey(words, address.namespace)
-        yield LookupKey((*words, address.name))
+        yield LookupKey(names=words, namespace=address.namespace)
+        yield LookupKey(names=(*words, address.name))
 
     middlewares = list_middlewares(new)  # Traefik's, named in an annotation
     if middlewares and (old is None or middlewares != list_middlewares(old)):
@@ -275,13 +275,13 @@ NOTHING: tuple[Lookup, ...] = ()
 """For a check that reads only the changed objects, or reacts only to new and deleted ones."""
 
 CUSTOM_RESOURCES = (_look_up_custom_resources,)
-DEFAULT_CLASSES = (on_update_of(*DEFAULT_MARKS),)
+DEFAULT_CLASSES = (on_nonroutine_edit(*DEFAULT_MARKS),)
 REFERENCES = (
     _look_up_config_users,
     _look_up_links,
     lambda update: list_alternatives(update.old, update.new, update.known),
     on_workload_change(_activity),
-    on_update_of(("bitnami.com", "SealedSecret")),
+    on_nonroutine_edit(SEALED_SECRET),
 )
 """For a check that follows references by name, as from a pod to a ConfigMap."""
 VARIABLES = (*REFERENCES, on_workload_change(_expandable_variables))
@@ -292,7 +292,7 @@ PERMISSIONS = (
     _look_up_role_holders,
     on_workload_change(find_account),
     on_workload_change(_activity),
-    on_update_of((_RBAC_GROUP, "RoleBinding"), (_RBAC_GROUP, "ClusterRoleBinding")),
+    on_nonroutine_edit(*BINDINGS),
 )
 """For a check that follows a ServiceAccount to its bindings and roles."""
 SELECTORS = (
@@ -301,8 +301,8 @@ SELECTORS = (
     on_workload_change(_activity),
     on_workload_change(_ports),
     on_workload_change(_pod_affinity),
-    on_update_of(SERVICE, NAMESPACE, BUDGET, ("networking.k8s.io", "NetworkPolicy")),
-    on_update_of(
+    on_nonroutine_edit(SERVICE, NAMESPACE, BUDGET, ("networking.k8s.io", "NetworkPolicy")),
+    on_nonroutine_edit(
         ("monitoring.coreos.com", "ServiceMonitor"), ("monitoring.coreos.com", "PodMonitor")
     ),
 )
@@ -311,16 +311,16 @@ SCALING = (
     _look_up_pod_counters,
     on_workload_change(_labels),
     on_workload_change(_activity),
-    on_update_of(*AUTOSCALERS, BUDGET, *LIMIT_KINDS),
+    on_nonroutine_edit(*AUTOSCALERS, BUDGET, *LIMIT_KINDS),
 )
 """For a check that compares replicas or resources with autoscalers, budgets or quotas."""
-ROUTES = (_look_up_links, on_update_of(NAMESPACE, (_GATEWAY_GROUP, "ReferenceGrant")))
+ROUTES = (_look_up_links, on_nonroutine_edit(NAMESPACE, (_GATEWAY_GROUP, "ReferenceGrant")))
 """For a check that matches routes to Gateways and ReferenceGrants."""
-PROJECTS = (on_update_of(PROJECT), _look_up_scoped_repositories)
+PROJECTS = (on_nonroutine_edit(PROJECT), _look_up_scoped_repositories)
 """A changed Application's own project needs no lookup: `gitops/` finds it, in any cluster."""
 ADMISSION = (
     *CUSTOM_RESOURCES,
     _look_up_pod_counters,
-    on_update_of(NAMESPACE, SERVICE, CLAIM, *LIMIT_KINDS),
+    on_nonroutine_edit(NAMESPACE, SERVICE, CLAIM, *LIMIT_KINDS),
 )
 """For the API server, which also validates the unchanged objects that a changed rule may refuse."""

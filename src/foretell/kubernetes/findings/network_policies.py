@@ -17,7 +17,7 @@ from foretell.kubernetes.findings.cluster import (
     RawFinding,
     join_objects,
 )
-from foretell.kubernetes.findings.pods import POD_PATHS, list_moved_ports
+from foretell.kubernetes.findings.pods import POD_PATHS, map_moved_ports
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import find_strings, get_map, get_maps
@@ -125,7 +125,7 @@ def check_allowed_ports(cluster: Transition) -> Iterator[RawFinding]:
     Connections to port 4000 are blocked.
     """
     for old, new, _ in cluster.updates:
-        moved = list_moved_ports(old.pod, new.pod)
+        moved = map_moved_ports(old.pod, new.pod)
         if not moved:
             continue
 

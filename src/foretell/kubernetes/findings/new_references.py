@@ -6,21 +6,13 @@ almost that name. `references.py` checks the references that worked before the c
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
-from foretell.kubernetes.findings.links import (
-    CRD_PROVIDER,
-    MIDDLEWARES_PATH,
-    Link,
-    LinkVerb,
-    list_checkable_links,
-    list_links,
-    list_middlewares,
-)
-from foretell.kubernetes.findings.pods import is_unresolved
+from foretell.kubernetes.findings.custom_kinds import is_gitops_object
+from foretell.kubernetes.findings.links import Link, LinkVerb, list_checkable_links, list_links
 from foretell.kubernetes.findings.renames import is_typo
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
@@ -36,13 +28,17 @@ PROVIDED_KINDS = frozenset(
 )
 """Kinds of which a cluster has preinstalled objects, even if the manifests define others."""
 _PROVIDED_NAMES = re.compile(
-    r"(?:kube-root|openshift-service)-ca\.crt|istio-ca-root-cert|system-\w++-critical|flux-system"
-    r"|kubernetes|.*@\w++"
+    r"""
+      kubernetes                  # the API server's Service
+    | system-\w++-critical        # built-in PriorityClasses
+    | kube-root-ca\.crt | openshift-service-ca\.crt | istio-ca-root-cert  # CA ConfigMaps
+    | flux-system                 # from `flux bootstrap`
+    | .*@\w++                     # Traefik's NAME@PROVIDER, such as api@internal
+    """,
+    re.VERBOSE,
 )
-"""Names that Kubernetes or an add-on provides. The last form is Traefik's `NAME@PROVIDER`."""
 _DEPLOYED_WITH_NAMESPACE = ("ServiceAccount", "PersistentVolumeClaim", "Service", "Role")
 """Manifests that define a Namespace are expected to define its objects of these kinds too."""
-_TRAEFIK_KINDS = (("traefik.io", "Middleware"), ("traefik.containo.us", "Middleware"))
 
 
 def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
@@ -69,15 +65,18 @@ def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
 
         message = f"{referrer} {link.verb} {target}, which the manifests don't have"
         if intended:
-            message += f". They have {'/'.join(filter(None, intended))}"
+            segments = (intended.kind, intended.namespace, intended.name)
+            message += ". They have " + "/".join(segment for segment in segments if segment)
 
-        # The plan follows the tree of Flux objects, so a full render would show the dependency.
-        release = referrer.release
-        is_deployed_by_flux = release and release.deployer_rules.tool is DeployTool.FLUX
-        is_flux_dependency = is_deployed_by_flux and link.verb is LinkVerb.DEPENDS_ON
-        is_certain = is_flux_dependency and not cluster.input.has_render_problems
+        is_certain = _is_flux_dependency(referrer, link) and not cluster.input.has_render_problems
         severity = Severity.BREAKS if is_certain else Severity.NOTE
         yield referrer.report(severity, Check.MISSING_OBJECT, link.path, message)
+
+
+def _is_flux_dependency(referrer: ClusterObject, link: Link) -> bool:
+    """Return whether the target must be in the tree of Flux objects, which the plan renders."""
+    tool = referrer.release.deployer_rules.tool if referrer.release else DeployTool.UNKNOWN
+    return tool is DeployTool.FLUX and link.verb is LinkVerb.DEPENDS_ON
 
 
 def _list_dangling_links(cluster: Transition) -> Iterator[tuple[ClusterObject, Link]]:
@@ -105,7 +104,7 @@ def _may_be_created_elsewhere(
     if operators.may_be_generated(cluster, target):
         return True
     # The repositories, dependencies and projects of Flux and Argo CD objects are expected in git.
-    if operators.is_deployer(referrer) and target.kind not in LOCAL_KINDS:
+    if is_gitops_object(referrer) and target.kind not in LOCAL_KINDS:
         return False
     return operators.may_exist_elsewhere(cluster, target.namespace, [target.name])
 
@@ -178,61 +177,3 @@ def find_missing_secret_keys(state: ClusterState) -> Iterator[RawFinding]:
                 yield referrer.report(
                     Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause=generator
                 )
-
-
-def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
-    """Find Ingresses whose annotation names a Traefik Middleware that doesn't exist.
-
-        traefik.ingress.kubernetes.io/router.middlewares: auth@kubernetescrd
-
-    The full name of `auth` in the namespace `edge` is `edge-auth@kubernetescrd`, so Traefik doesn't
-    find it, and drops the Ingress's routes. Source: Traefik's docs, "Provider Namespace".
-    """
-    old_middlewares = _index_middlewares(cluster.before)
-    middlewares = _index_middlewares(cluster.after)
-    namespaces = {middleware.identity.namespace for middleware in middlewares.values()}
-    if "" in namespaces or is_unresolved(list(middlewares)):
-        return  # the full name of some Middleware is unknown
-
-    known_prefixes = tuple(f"{namespace}-" for namespace in namespaces)
-    worst_severity = Severity.NOTE if cluster.input.has_render_problems else Severity.BREAKS
-    for ingress in cluster.after.list_kind(("networking.k8s.io", "Ingress")):
-        old = cluster.before.objects.get(ingress.identity)
-        for name in list_middlewares(ingress):
-            was_missing = old and name in list_middlewares(old) and name not in old_middlewares
-            if name in middlewares or was_missing or is_unresolved(name):
-                continue
-
-            removed = old_middlewares.get(name)
-            full_name = _complete_middleware_name(name, middlewares)
-            if removed or not name.endswith(CRD_PROVIDER):  # Traefik requires the suffix
-                severity = worst_severity
-            elif cluster.input.lacks_related_sources:
-                continue  # an application that wasn't rendered may have it
-            elif full_name:
-                severity = worst_severity
-            elif name.startswith(known_prefixes):
-                severity = Severity.NOTE
-            else:
-                continue  # another repository may have the Middlewares of that namespace
-
-            message = f"{ingress} uses the middleware `{name}`, which the manifests don't have"
-            if full_name:
-                message += f". Did you mean `{full_name}`?"
-            yield ingress.report(
-                severity, Check.MISSING_OBJECT, MIDDLEWARES_PATH, message, cause=removed
-            )
-
-
-def _complete_middleware_name(name: str, full_names: Iterable[str]) -> str | None:
-    """Return the full name for a name that lacks its namespace or its provider."""
-    suffix = f"-{name.removesuffix(CRD_PROVIDER)}{CRD_PROVIDER}"
-    return next((full_name for full_name in full_names if f"-{full_name}".endswith(suffix)), None)
-
-
-def _index_middlewares(state: ClusterState) -> dict[str, ClusterObject]:
-    """Return the Middlewares by their full name in Traefik."""
-    return {
-        f"{middleware.identity.namespace}-{middleware.identity.name}{CRD_PROVIDER}": middleware
-        for middleware in state.list_kind(*_TRAEFIK_KINDS)
-    }

@@ -12,23 +12,20 @@ An unset namespace ("") may be any namespace.
 
 from collections.abc import Collection, Iterable
 
-from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.findings.cluster import Address, ClusterObject
 from foretell.kubernetes.findings.links import LINKING_KINDS
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.transition import Transition
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
 
+EXTERNAL_SECRET = ("external-secrets.io", "ExternalSecret")
+SEALED_SECRET = ("bitnami.com", "SealedSecret")
 _SECRET_GENERATOR_SUFFIXES = ("Secret", "Certificate", "OnePasswordItem")
 """Suffixes of kinds, such as ExternalSecret, whose purpose is to create a Secret."""
 _DEPLOYING_KINDS = ("HelmRelease", "Kustomization", "Application")
 _OBSERVING_KINDS = ("ServiceMonitor", "PodMonitor", "PrometheusRule")
 _FILLING_ANNOTATIONS = ("generator", "replicate", "reflect", "inject", "service-account.name")
 """Words in the annotations that make a controller add keys to a ConfigMap or Secret."""
-_ADD_ONS = ("gateway.", "snapshot.", "autoscaling.", "externaldns.")
-"""Prefixes of the `*.k8s.io` API groups that aren't built into Kubernetes."""
-_CHART_NAMES = {"coreos": "prometheus", "cnpg": "cloudnative", "bitnami": "sealed"}
-"""Maps a word in an API group to the word in its chart's name, where the two differ."""
 
 
 def may_be_generated(cluster: Transition, address: Address) -> bool:
@@ -42,16 +39,18 @@ def may_be_generated(cluster: Transition, address: Address) -> bool:
 
         if address.kind == "Secret" and _generates_secrets(creator):
             is_match = address.name in _list_secret_names(creator)
-        elif not cluster.is_changed(creator):
-            continue  # the remaining cases are about a replacement in the same change
-        elif creator.identity.kind == address.kind:
-            is_match = is_unresolved(creator.identity.name)  # `${NAME}` may be the missing name
         else:
-            is_match = _has_creating_operator(creator) and _may_create(creator, [address.name])
-
+            is_match = cluster.is_changed(creator) and _may_replace(creator, address)
         if is_match:
             return True
     return False
+
+
+def _may_replace(changed: ClusterObject, missing: Address) -> bool:
+    """Return whether a changed object may be the missing one, or make an operator create it."""
+    if changed.identity.kind == missing.kind:
+        return is_unresolved(changed.identity.name)  # `${NAME}` may be the missing name
+    return _has_creating_operator(changed) and _may_create(changed, [missing.name])
 
 
 def may_exist_elsewhere(cluster: Transition, namespace: str, names: Collection[str]) -> bool:
@@ -88,8 +87,8 @@ def _has_creating_operator(resource: ClusterObject) -> bool:
     That is assumed for every custom kind, except for monitors and the kinds in `links.py`.
     """
     group, kind = resource.identity.group_kind
-    is_custom = "." in group and not group.endswith(".k8s.io")
-    return is_custom and (group, kind) not in LINKING_KINDS and kind not in _OBSERVING_KINDS
+    is_third_party = "." in group and not group.endswith(".k8s.io")
+    return is_third_party and (group, kind) not in LINKING_KINDS and kind not in _OBSERVING_KINDS
 
 
 def _may_create(creator: ClusterObject, names: Collection[str]) -> bool:
@@ -121,13 +120,12 @@ def find_owned_secret(generator: ClusterObject) -> Address | None:
     Sources: External Secrets, "Lifecycle". The README of Sealed Secrets, "Usage".
     """
     target = get_map(generator.value, "spec", "target")
-    match generator.identity.group_kind:
-        case ("external-secrets.io", "ExternalSecret"):
-            owns_secret = target.get("creationPolicy") in (None, "Owner")
-        case ("bitnami.com", "SealedSecret"):
-            owns_secret = "sealedsecrets.bitnami.com" not in str(generator.annotations)
-        case _:
-            return None
+    if generator.identity.group_kind == EXTERNAL_SECRET:
+        owns_secret = target.get("creationPolicy") in (None, "Owner")
+    elif generator.identity.group_kind == SEALED_SECRET:
+        owns_secret = "sealedsecrets.bitnami.com" not in str(generator.annotations)
+    else:
+        return None
     name = str(get_field(target, "name") or generator.identity.name)
     return Address("Secret", generator.identity.namespace, name) if owns_secret else None
 
@@ -156,30 +154,3 @@ def _list_secret_names(generator: ClusterObject) -> Collection[str]:
     if (secret := find_owned_secret(generator)) and not is_unresolved(secret.name):
         return [secret.name]
     return {generator.identity.name, *find_strings(generator.value.get("spec"))}
-
-
-# Custom kinds and their CRDs
-
-
-def is_deployer(resource: ClusterObject) -> bool:
-    """Return whether this is any Flux object, or an Argo CD Application or ApplicationSet."""
-    group, kind = resource.identity.group_kind
-    return "fluxcd" in group or (group == "argoproj.io" and kind.startswith("Application"))
-
-
-def needs_crd(kind: GroupKind) -> bool:
-    """Return whether a plan needs a kind's CRD. Foretell reads Flux's and Argo CD's without one."""
-    group, name = kind
-    is_built_in = "." not in group or (group.endswith(".k8s.io") and not group.startswith(_ADD_ONS))
-    is_argo = group == "argoproj.io" and name.startswith("App")
-    return not (is_built_in or is_argo or "fluxcd" in group)
-
-
-def guess_chart_names(group: str) -> list[str]:
-    """Return words that may be in the name of the chart which installs an API group's CRDs.
-
-    >>> guess_chart_names("monitoring.coreos.com")
-    ['monitoring', 'prometheus']
-    """
-    words = [word for word in group.split(".")[:-1] if word not in ("k8s", "x-k8s")]
-    return [_CHART_NAMES.get(word, word) for word in words]

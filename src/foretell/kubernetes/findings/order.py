@@ -17,6 +17,7 @@ from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects
 from foretell.kubernetes.diff.source_comments import split_crds_directory
 from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
+from foretell.kubernetes.findings.custom_kinds import guess_chart_names, is_gitops_object
 from foretell.kubernetes.findings.links import (
     Link,
     LinkVerb,
@@ -32,8 +33,8 @@ _NEEDED_TO_START = ("ConfigMap", "Secret", "ServiceAccount", "PersistentVolumeCl
 _INTEGER = re.compile(r"[-+]?\d{1,9}")
 _HELM_HOOK = "helm.sh/hook"
 _HELM_WEIGHT = "helm.sh/hook-weight"
-_MAIN_HOOKS = ("", "Sync")
-"""Hook names of the main phase. An ordinary object has no hook annotation, which reads as ""."""
+_NO_HOOK = ""
+_MAIN_HOOKS = (_NO_HOOK, "Sync")
 
 
 class _Phase(IntEnum):
@@ -139,7 +140,7 @@ def _is_applied_before(workload: ClusterObject, provider: ClusterObject) -> bool
 
 def _read_helm_step(annotations: KubeObject, *, is_upgrade: bool) -> _Step | None:
     action = "upgrade" if is_upgrade else "install"
-    hooks = str(annotations.get(_HELM_HOOK, ""))
+    hooks = str(annotations.get(_HELM_HOOK, _NO_HOOK))
     weight = annotations.get(_HELM_WEIGHT) if hooks else None  # Helm orders only hooks by weight
     return _parse_step(hooks, weight, pre=[f"pre-{action}"], post=[f"post-{action}"])
 
@@ -147,7 +148,9 @@ def _read_helm_step(annotations: KubeObject, *, is_upgrade: bool) -> _Step | Non
 def _read_argo_step(annotations: KubeObject) -> _Step | None:
     """Mirrors the table of Helm hooks in docs/user-guide/helm.md (Argo CD 3.5.13)."""
     return _parse_step(
-        hooks=str(annotations.get("argocd.argoproj.io/hook", annotations.get(_HELM_HOOK, ""))),
+        hooks=str(
+            annotations.get("argocd.argoproj.io/hook", annotations.get(_HELM_HOOK, _NO_HOOK))
+        ),
         weight=annotations.get("argocd.argoproj.io/sync-wave", annotations.get(_HELM_WEIGHT)),
         pre=["PreSync", "pre-install", "pre-upgrade"],
         post=["PostSync", "post-install", "post-upgrade"],
@@ -177,7 +180,7 @@ def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
     crd_by_kind = {
         kind: crd for crd in cluster.after.list_kind(CRD) for kind in read_crd_scopes([crd.value])
     }
-    changed_deployers = [new for _, new in cluster.list_written() if operators.is_deployer(new)]
+    changed_deployers = [new for _, new in cluster.list_written() if is_gitops_object(new)]
 
     reported_kinds = set[GroupKind]()
     for resource in cluster.added:
@@ -194,15 +197,18 @@ def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
             if deployer.release and deployer.release.deployer == release.deployer
         ]
         crd = crd_by_kind.get(kind)
-        if crd:
-            installer = _find_installer(crd, release, applied_together)
+        if crd and _is_helm_template(crd, release):
+            description = "its CRD"
         else:
-            installer = _guess_installer(cluster, resource.identity.group, applied_together)
-        if installer is None:
-            continue
+            if crd:
+                installer = _find_installer(crd, applied_together)
+            else:
+                installer = _guess_installer(cluster, resource.identity.group, applied_together)
+            if installer is None:
+                continue
+            description = f"{installer}, which installs its CRD"
 
         reported_kinds.add(kind)
-        description = "its CRD" if installer is crd else f"{installer}, which installs its CRD"
         message = (
             f"{resource} is applied together with {description}. "
             "Unless the cluster has that CRD already, neither is deployed"
@@ -219,23 +225,21 @@ def _needs_crd_first(resource: ClusterObject, release: ReleaseObjects) -> bool:
     return rules.tool is DeployTool.FLUX or (rules.runs_helm and not resource.is_hook)
 
 
-def _find_installer(
-    crd: ClusterObject, release: ReleaseObjects, deployers: Sequence[ClusterObject]
-) -> ClusterObject | None:
-    """Return the CRD if it's an ordinary Helm template of `release`, or else its deployer."""
-    if crd.release is None:
-        return None
+def _is_helm_template(crd: ClusterObject, release: ReleaseObjects) -> bool:
+    """Return whether Helm applies a CRD with the release's objects, unlike hooks and `crds/`."""
+    if crd.release is not release or not release.deployer_rules.runs_helm:
+        return False
+    crds_text = release.crds_directory
+    if not crds_text:
+        _, crds_text = split_crds_directory(release.text)
+    return not crd.is_hook and crd.identity.name not in crds_text
 
-    if crd.release is release and release.deployer_rules.runs_helm:
-        # Helm applies hooks and the chart's `crds/` directory separately from its templates.
-        crds_text = release.crds_directory or split_crds_directory(release.text)[1]
-        if not crd.is_hook and crd.identity.name not in crds_text:
-            return crd
 
-    deployer_title = crd.release.deployer
-    return next(
-        (deployer for deployer in deployers if deployer.identity.title == deployer_title), None
-    )
+def _find_installer(crd: ClusterObject, deployers: Sequence[ClusterObject]) -> ClusterObject | None:
+    for deployer in deployers:
+        if crd.release and deployer.identity.title == crd.release.deployer:
+            return deployer
+    return None
 
 
 def _guess_installer(
@@ -251,7 +255,7 @@ def _guess_installer(
 
         spec = deployer.value.get("spec")
         chart = get_field(spec, "chart", "spec", "chart") or get_field(spec, "source", "chart")
-        if any(word in f"{identity.name} {chart}" for word in operators.guess_chart_names(group)):
+        if any(word in f"{identity.name} {chart}" for word in guess_chart_names(group)):
             is_new_group = all(old.group != group for old in cluster.before.objects)
             return deployer if is_new_group else None
     return None

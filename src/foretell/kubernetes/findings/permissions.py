@@ -21,10 +21,12 @@ from foretell.model.finding import Check, Severity
 from foretell.text.nested import find_strings, get_map, get_maps
 from foretell.text.wording import join_names
 
-_BINDINGS = [("rbac.authorization.k8s.io", kind) for kind in ("RoleBinding", "ClusterRoleBinding")]
-_ROLES = [("rbac.authorization.k8s.io", kind) for kind in ("Role", "ClusterRole")]
+BINDINGS = [("rbac.authorization.k8s.io", kind) for kind in ("RoleBinding", "ClusterRoleBinding")]
+ROLES = [("rbac.authorization.k8s.io", kind) for kind in ("Role", "ClusterRole")]
 _MAX_GRANTS_PER_RULE = 10_000
 """Bounds the work for one rule, whose grants are the product of four lists."""
+_CORE_GROUP = ""
+_ANY = "*"
 _SUBJECTS = ("subjects",)
 
 
@@ -38,7 +40,7 @@ class RoleGrant(NamedTuple):
 
     def is_covered_by(self, grants: set["RoleGrant"]) -> bool:
         """Return whether `grants` has this permission, with or without wildcards in any fields."""
-        variants = product(*((field, "*") for field in self))
+        variants = product(*((field, _ANY) for field in self))
         return not grants.isdisjoint(variants)
 
 
@@ -134,7 +136,7 @@ def check_lost_verbs(cluster: Transition) -> Iterator[RawFinding]:
     skipped: a new version often needs less, and its chart then trims the role.
     """
     changed_roles = [
-        (old, new) for old, new in cluster.list_lasting(*_ROLES) if cluster.is_changed(new)
+        (old, new) for old, new in cluster.list_lasting(*ROLES) if cluster.is_changed(new)
     ]
     if not changed_roles:
         return
@@ -144,26 +146,29 @@ def check_lost_verbs(cluster: Transition) -> Iterator[RawFinding]:
     @cache
     def list_losses(account: Address) -> list[tuple[ClusterObject, list[str]]]:
         held_roles = list(_list_roles(cluster.after, bindings.get(account, ())))
-        return [
-            (role, _list_lost_grants(old_role, held_roles))
-            for old_role, role in changed_roles
+        losses = []
+        for old_role, role in changed_roles:
             # A controller fills in the rules of an aggregated role.
-            if role in held_roles and "aggregationRule" not in role.value
-        ]
+            if role not in held_roles or "aggregationRule" in role.value:
+                continue
+            if lost := _list_lost_grants(old_role, held_roles):
+                losses.append((role, lost))
+        return losses
 
     for old, workload in cluster.list_lasting(*POD_PATHS):
         if workload.is_idle or list_images(old.pod) != list_images(workload.pod):
             continue
         for role, lost in list_losses(find_account(workload)):
-            if lost:
-                message = f"{role} no longer allows {workload} to {join_names(lost)}"
-                yield role.report(Severity.NOTE, Check.LOST_PERMISSIONS, ("rules",), message)
+            message = f"{role} no longer allows {workload} to {join_names(lost)}"
+            yield role.report(Severity.NOTE, Check.LOST_PERMISSIONS, ("rules",), message)
 
 
 def _list_lost_grants(old_role: ClusterObject, held_roles: Iterable[ClusterObject]) -> list[str]:
     """Describe the old permissions that no held role has, except for URLs such as `/metrics`."""
     # Names are ignored, so restricting a rule to `resourceNames` doesn't count as a loss.
-    held = {grant._replace(resource_name="*") for role in held_roles for grant in list_grants(role)}
+    held = {
+        grant._replace(resource_name=_ANY) for role in held_roles for grant in list_grants(role)
+    }
     return [
         f"`{grant.verb} {grant.resource}`"
         for grant in list_grants(old_role)
@@ -184,8 +189,8 @@ def list_grants(role: ClusterObject) -> Iterator[RoleGrant]:
         combinations = product(
             find_strings(rule.get("verbs")),
             find_strings([rule.get("resources"), rule.get("nonResourceURLs")]),
-            find_strings(rule.get("apiGroups") or ""),
-            find_strings(rule.get("resourceNames") or "*"),
+            find_strings(rule.get("apiGroups") or _CORE_GROUP),
+            find_strings(rule.get("resourceNames") or _ANY),
         )
         yield from map(RoleGrant._make, islice(combinations, _MAX_GRANTS_PER_RULE))
 
@@ -210,7 +215,7 @@ def _list_subjects(binding: ClusterObject) -> set[Address]:
 def _index_bindings(state: ClusterState) -> Mapping[Address, list[ClusterObject]]:
     """Map each ServiceAccount to the bindings that name it."""
     bindings = defaultdict(list)
-    for binding in state.list_kind(*_BINDINGS):
+    for binding in state.list_kind(*BINDINGS):
         for account in _list_subjects(binding):
             bindings[account].append(binding)
     return dict(bindings)

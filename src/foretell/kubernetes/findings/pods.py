@@ -72,7 +72,7 @@ def list_ports(pod: KubeObject) -> set[str]:
     return {str(port[key]) for port in ports for key in ("name", "containerPort") if key in port}
 
 
-def list_moved_ports(old: KubeObject, new: KubeObject) -> dict[str, str]:
+def map_moved_ports(old: KubeObject, new: KubeObject) -> dict[str, str]:
     """Map the old number of each renumbered port of a pod to its new number.
 
     A port counts only if the pod no longer declares or mentions the old number, and didn't declare

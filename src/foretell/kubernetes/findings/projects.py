@@ -22,6 +22,7 @@ from foretell.kubernetes.findings.cluster import (
     join_objects,
     read_related_objects,
 )
+from foretell.kubernetes.findings.operators import EXTERNAL_SECRET, SEALED_SECRET
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
@@ -39,8 +40,8 @@ from foretell.text.patterns import matches_glob
 APPLICATION = ("argoproj.io", "Application")
 PROJECT = ("argoproj.io", "AppProject")
 _PERMISSION_FIELDS = ("destinations", "sourceRepos")
-_SECRET_TYPE_LABEL = "argocd.argoproj.io/secret-type"
-_SECRET_GENERATORS = (("external-secrets.io", "ExternalSecret"), ("bitnami.com", "SealedSecret"))
+SECRET_TYPE_LABEL = "argocd.argoproj.io/secret-type"
+_ANY_URL = "*"
 
 
 class _UnpermittedSource(NamedTuple):
@@ -106,7 +107,7 @@ def _list_unpermitted_sources(state: ClusterState) -> Iterator[_UnpermittedSourc
         patterns += _list_scoped_repositories(state, project)
         for path in _list_url_paths(application):
             url = get_at(application.value, path)
-            if isinstance(url, str) and not _is_permitted(url, patterns, _matches_url):
+            if isinstance(url, str) and not _may_be_permitted(url, patterns, _matches_url):
                 yield _UnpermittedSource(application, project, url, path)
 
 
@@ -118,13 +119,13 @@ def _list_url_paths(application: ClusterObject) -> list[FieldPath]:
 
 def _list_scoped_repositories(state: ClusterState, project: ClusterObject) -> Iterator[str]:
     """Yield the URLs that a project gets from repository Secrets which name it."""
-    for generator in state.list_kind(*_SECRET_GENERATORS):
+    for generator in state.list_kind(EXTERNAL_SECRET, SEALED_SECRET):
         text = str(generator.value.get("spec"))
-        if _SECRET_TYPE_LABEL in text and "project" in text:
-            yield "*"  # the generated Secret isn't in git, so it may add any URL
+        if SECRET_TYPE_LABEL in text and "project" in text:
+            yield _ANY_URL  # the generated Secret isn't in git
 
     for secret in state.list_kind(("", "Secret")):
-        if secret.selectable_labels.get(_SECRET_TYPE_LABEL) != "repository":
+        if secret.selectable_labels.get(SECRET_TYPE_LABEL) != "repository":
             continue
         data = get_map(secret.value, "data")
         name = decode_secret_value(str(data.get("project", "")))
@@ -139,7 +140,7 @@ def _matches_url(url: str, pattern: str) -> bool:
     The pattern `*` matches any URL. In a longer pattern, `*` stops at a slash, and `**` doesn't.
     """
     url, pattern = _normalize_url(url), _normalize_url(pattern)
-    may_cross_slashes = pattern == "*" or "**" in pattern
+    may_cross_slashes = pattern == _ANY_URL or "**" in pattern
     has_same_depth = url.count("/") == pattern.count("/")
     return (may_cross_slashes or has_same_depth) and matches_glob(url, pattern)
 
@@ -242,20 +243,25 @@ def _permits_namespace(project: ClusterObject, application: ClusterObject, names
     patterns = []
     for entry in get_maps(project.value, "spec", "destinations"):
         shared_keys = [key for key in ("server", "name") if destination.get(key) and entry.get(key)]
-        if all(_is_permitted(str(destination[key]), [str(entry[key])]) for key in shared_keys):
+        is_other_cluster = any(
+            not _may_be_permitted(str(destination[key]), [str(entry[key])]) for key in shared_keys
+        )
+        if not is_other_cluster:
             patterns.append(str(entry.get("namespace") or ""))
-    return _is_permitted(namespace, patterns)
+    return _may_be_permitted(namespace, patterns)
 
 
-def _is_permitted(
+def _may_be_permitted(
     text: str, patterns: Sequence[str], matches: Callable[[str, str], bool] = matches_glob
 ) -> bool:
     """Match the globs of a project. Braces, as in `{a,b}`, aren't evaluated, and permit any text.
 
     A pattern with `!` permits everything that it doesn't deny:
 
-    >>> _is_permitted("team-b", ["app"]), _is_permitted("team-b", ["app", "!edge"])
-    (False, True)
+    >>> _may_be_permitted("team-b", ["app"])
+    False
+    >>> _may_be_permitted("team-b", ["app", "!edge"])
+    True
     """
     if is_unresolved(text) or any("{" in pattern for pattern in patterns):
         return True

@@ -47,17 +47,20 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
     # out the Secrets that are still generated.
     old_versions = (change.before for change in cluster.changes if change.before)
     cause_by_address |= operators.map_secret_generators(old_versions)
-    gone = {address for address in cause_by_address if not cluster.after.find(address)}
-    if not gone:
+    undeclared = {address for address in cause_by_address if not cluster.after.find(address)}
+    if not undeclared:
         return
 
     for referrer, link in _list_needed_links(cluster):
-        if link.part or link.target not in gone or operators.may_be_generated(cluster, link.target):
+        if link.part or link.target not in undeclared:
+            continue
+        if operators.may_be_generated(cluster, link.target):
             continue
 
         cause = cause_by_address[link.target]
         message = f"{referrer} still {link.verb} {link.target}, which "
-        if cause.address != link.target:
+        was_generated = cause.address != link.target
+        if was_generated:
             message += f"{cause} no longer creates"
         elif find_renamed(cluster, cause):
             message += "this change renames"
@@ -202,21 +205,21 @@ def check_missing_parts(cluster: Transition) -> Iterator[RawFinding]:
         if not _lacks_part(target, link.part) or _was_missing(cluster.before, referrer, link.part):
             continue
 
-        part = f"{_PART_NOUNS[link.target.kind]} `{link.part}` of {link.target}"
         old_target = cluster.before.find(link.target)
-        if old_target and link.part in list_parts(old_target):
+        is_removed = old_target is not None and link.part in list_parts(old_target)
+        # A leftover `subPath` may never have matched a key, and controllers fill empty objects.
+        if not is_removed and (link.is_implied or not list_parts(target)):
+            continue
+        if link.target.kind == "Secret" and operators.may_be_generated(cluster, link.target):
+            continue  # an operator also writes this Secret, and may add the key
+
+        part = f"{_PART_NOUNS[link.target.kind]} `{link.part}` of {link.target}"
+        if is_removed:
             cause = target
             message = f"{referrer} still {link.verb} {part}, which this change removes"
-        elif link.is_implied:
-            continue  # for example, a leftover `subPath` that never matched a key
-        elif not list_parts(target):
-            continue  # an empty object is there for a controller to fill
         else:
             cause = referrer
             message = f"{referrer} {link.verb} {part}, which doesn't exist"
-
-        if link.target.kind == "Secret" and operators.may_be_generated(cluster, link.target):
-            continue  # an operator also writes this Secret, and may add the key
         yield referrer.report(
             Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause=cause
         )

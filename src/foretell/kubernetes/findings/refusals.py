@@ -18,8 +18,13 @@ from foretell.model.finding import Check, Severity
 from foretell.text.nested import FieldPath, get_at, get_dotted, get_field, get_map, get_maps
 from foretell.text.versions import read_minor_version
 
-ASSIGNED_FIELDS = ("spec.clusterIP", "spec.healthCheck", "spec.volumeName", "spec.storageClass")
-"""The cluster fills these fields in if a manifest doesn't set them."""
+ASSIGNED_FIELD_PREFIXES = (
+    "spec.clusterIP",
+    "spec.healthCheck",
+    "spec.volumeName",
+    "spec.storageClass",
+)
+"""The fields that the cluster fills in if a manifest doesn't set them."""
 _PRIORITY_CLASS = ("scheduling.k8s.io", "PriorityClass")
 DEFAULT_MARKS: Mapping[GroupKind, FieldPath] = {
     _PRIORITY_CLASS: ("globalDefault",),
@@ -80,19 +85,19 @@ def check_immutable_fields(cluster: Transition) -> Iterator[RawFinding]:
     The API server refuses the update. The diff has already determined which fields are immutable.
     """
     for old, new, change in cluster.updates:
-        if not change.is_refused or new.is_hook or asks_for_recreation(new):
+        if not change.is_refused or new.is_hook or is_forced_by_unknown_tool(new):
             continue
 
         for path in change.immutable_fields:
             message = f"{new}: `{path}` is immutable"
             severity = Severity.FAILS
-            if condition := _find_failure_condition(old, new, path):
-                message += f". The update fails {condition}"
+            if caveat := _find_caveat(old, new, path):
+                message += f". The update fails {caveat}"
                 severity = Severity.NOTE
             yield new.report(severity, Check.IMMUTABLE_FIELD, tuple(path.split(".")), message)
 
 
-def asks_for_recreation(resource: ClusterObject) -> bool:
+def is_forced_by_unknown_tool(resource: ClusterObject) -> bool:
     """Return whether an object that an unknown tool deploys has Flux's or Argo CD's `force`."""
     release = resource.release
     if release and release.deployer_rules.tool not in (DeployTool.APPLY, DeployTool.UNKNOWN):
@@ -103,8 +108,8 @@ def asks_for_recreation(resource: ClusterObject) -> bool:
     return flux_force.lower() == "enabled" or "Force=true" in argo_options
 
 
-def _find_failure_condition(old: ClusterObject, new: ClusterObject, path: str) -> str | None:
-    """Return the condition under which the update fails, or None if it always does."""
+def _find_caveat(old: ClusterObject, new: ClusterObject, path: str) -> str | None:
+    """Return the unknown condition that the failure depends on, if there is one."""
     if get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None:
         return "if the Job still exists"
 
@@ -112,7 +117,7 @@ def _find_failure_condition(old: ClusterObject, new: ClusterObject, path: str) -
     new_value = get_dotted(new.value, path)
     # A new `clusterIP: 10.0.0.9` may repeat the assigned address, but `clusterIP: None` can't.
     is_added_or_removed = old_value is None or new_value is None
-    if path.startswith(ASSIGNED_FIELDS) and is_added_or_removed and new_value != "None":
+    if path.startswith(ASSIGNED_FIELD_PREFIXES) and is_added_or_removed and new_value != "None":
         return "if the cluster has another value"
 
     are_texts = isinstance(old_value, str) and isinstance(new_value, str)
@@ -209,7 +214,11 @@ def check_misspelled_kinds(cluster: Transition) -> Iterator[RawFinding]:
 
             # Real kinds can be this similar (Route and Router), so a typo alone gets a note.
             old = cluster.before.objects.get(new.identity._replace(kind=intended))
-            only_kind_changes = old in cluster.removed and old.value | {"kind": kind} == new.value
+            only_kind_changes = (
+                old is not None
+                and old in cluster.removed
+                and old.value | {"kind": kind} == new.value
+            )
             severity = Severity.FAILS if only_case_differs or only_kind_changes else Severity.NOTE
             message = f"{new}: no known CRD defines `{kind}`. Did you mean `{intended}`?"
             yield new.report(severity, Check.UNKNOWN_KIND, ("kind",), message)
@@ -229,8 +238,10 @@ def check_default_classes(cluster: Transition) -> Iterator[RawFinding]:
         if len(old_defaults) > 1 or len(new_defaults) <= 1:
             continue
 
-        existing_first = sorted(new_defaults, key=lambda default: default not in old_defaults)
-        other, *_, added = existing_first
+        kept = [default for default in new_defaults if default in old_defaults]
+        promoted = [default for default in new_defaults if default not in old_defaults]
+        other = kept[0] if kept else promoted[0]
+        added = promoted[-1]
         severity = Severity.FAILS if kind == _PRIORITY_CLASS else Severity.NOTE
         effect = "only one can be" if kind == _PRIORITY_CLASS else "the newer one wins"
         message = f"{added} and {other} are both the default, and {effect}"

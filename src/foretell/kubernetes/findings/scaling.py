@@ -7,6 +7,7 @@ state, and `table.py` drops their pre-existing findings. The old and the new ver
 Source: the Kubernetes docs, "Horizontal Pod Autoscaling" and "Specifying a Disruption Budget".
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from decimal import Decimal
@@ -30,7 +31,7 @@ _HPA = ("autoscaling", "HorizontalPodAutoscaler")
 AUTOSCALERS = (_HPA, ("keda.sh", "ScaledObject"))
 BUDGET = ("policy", "PodDisruptionBudget")
 _REPLICAS = ("spec", "replicas")
-_PERCENTAGES = {f"{number}%": number for number in range(101)}
+_PERCENTAGE = re.compile(r"(?:100|[1-9]?[0-9])%")
 
 
 class _MissingRequest(NamedTuple):
@@ -272,7 +273,9 @@ def _count_min_pods(
 def _allows_eviction(budget_spec: KubeObject, pods: int) -> bool:
     min_available = _to_pod_count(budget_spec.get("minAvailable"), pods)
     max_unavailable = _to_pod_count(budget_spec.get("maxUnavailable"), pods)
-    return max_unavailable != 0 and (min_available is None or min_available < pods)
+    if max_unavailable == 0:
+        return False
+    return min_available is None or min_available < pods
 
 
 def _to_pod_count(value: object, pods: int) -> int | None:
@@ -281,6 +284,6 @@ def _to_pod_count(value: object, pods: int) -> int | None:
     >>> _to_pod_count("80%", pods=4)
     4
     """
-    if isinstance(value, str) and value in _PERCENTAGES:
-        return (_PERCENTAGES[value] * pods + 99) // 100
+    if isinstance(value, str) and _PERCENTAGE.fullmatch(value):
+        return (int(value.removesuffix("%")) * pods + 99) // 100
     return value if isinstance(value, int) else None

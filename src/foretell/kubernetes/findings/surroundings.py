@@ -18,8 +18,8 @@ from typing import NamedTuple
 
 from foretell.kubernetes.diff.identity import NAMESPACE, read_crd_scopes
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState
+from foretell.kubernetes.findings.custom_kinds import is_gitops_object
 from foretell.kubernetes.findings.links import list_links
-from foretell.kubernetes.findings.operators import is_deployer
 from foretell.kubernetes.findings.permissions import find_account
 from foretell.kubernetes.findings.projects import PROJECT
 from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
@@ -94,7 +94,7 @@ def _list_direct_surroundings(resource: ClusterObject) -> Iterator[LookupKey]:
     yield from _list_kind_specific_keys(resource)
 
     # In a HelmRelease or Application, these fields describe the objects that it deploys.
-    if not is_deployer(resource):
+    if not is_gitops_object(resource):
         for other_namespace in _list_values(resource, _NAMESPACE_FIELDS):
             yield LookupKey(namespace=other_namespace)
         for exclusive_value in _list_values(resource, _EXCLUSIVE_FIELDS):
@@ -118,7 +118,10 @@ def _list_kind_specific_keys(resource: ClusterObject) -> Iterator[LookupKey]:
 
 def _list_values(resource: ClusterObject, fields: frozenset[str]) -> Iterable[str]:
     """Return the values of the fields with these names, at any depth, as words to search for."""
-    values = (get_at(resource.value, path) for path in find_by_name(resource.value, fields))
-    words = find_strings([str(value) if type(value) is int else value for value in values])
+    words: list[str] = []
+    for path in find_by_name(resource.value, fields):
+        value = get_at(resource.value, path)
+        is_port_number = type(value) is int
+        words += [str(value)] if is_port_number else find_strings(value)
     # `clusterIP: None` and `host: "*"` identify nothing.
     return [word for word in words if word != "None" and any(map(str.isalnum, word))]

@@ -75,7 +75,9 @@ class Transition:
         # A fixed order gives the same findings whether an unchanged object is in a compared
         # application or among the related objects.
         for objects in (current, proposed):
-            objects.sort(key=lambda resource: (self.is_changed(resource), resource.identity))
+            objects.sort(
+                key=lambda resource: (resource.identity in self._changed, resource.identity)
+            )
         self.declared = proposed
         self.before = ClusterState(current)
         self.after = ClusterState(_apply_effects(proposed, all_changes))

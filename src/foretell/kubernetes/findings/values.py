@@ -22,13 +22,21 @@ from foretell.text.wording import join_names
 from foretell.text.yaml import load_documents
 
 _INLINE_VALUES = ("/spec/source/helm/values", "/spec/sources/*/helm/values")
-_EXPONENT = re.compile(r"(?<![\w.+/])[1-9](?:\.\d++)?e\+(?:0[6-9]|1\d)(?![\w+/])")
+_EXPONENT = re.compile(
+    r"""
+    (?<![\w.+/])            # not the end of a longer word, number or base64 text
+    [1-9] (?:\.\d++)?
+    e\+ (?:0[6-9] | 1\d)    # from e+06 to e+19
+    (?![\w+/])              # nor the start of one
+    """,
+    re.VERBOSE,
+)
 """Matches `2.097152e+06`. Helm's numbers are floats, and get an exponent from a million on."""
 _PROMQL_KEY = re.compile(r"\bexpr\b")
 _CONFIG_MAP = ("", "ConfigMap")
 
 
-class _Upgrade(NamedTuple):
+class _ChartPair(NamedTuple):
     """One chart of a release, before and after the change. `old` is None for a new chart."""
 
     application: ComparedApplication
@@ -47,7 +55,7 @@ class _Upgrade(NamedTuple):
         )
 
 
-def check_new_charts(cluster: Transition) -> Iterator[RawFinding]:
+def check_chart_upgrades(cluster: Transition) -> Iterator[RawFinding]:
     """Find chart upgrades that drop a value which the release sets, or start to read the cluster.
 
         installCRDs: true  # the new chart's values.yaml has `crds.enabled` instead
@@ -55,9 +63,9 @@ def check_new_charts(cluster: Transition) -> Iterator[RawFinding]:
     The value probably has no effect any more, so the release gets the chart's default. And a chart
     that starts to use `lookup` may deploy other objects than the plan shows.
     """
-    for upgrade in _list_upgrades(cluster):
-        old = upgrade.old
-        new = upgrade.new
+    for pair in _pair_charts(cluster):
+        old = pair.old
+        new = pair.new
         if old is None:
             continue
 
@@ -65,10 +73,10 @@ def check_new_charts(cluster: Transition) -> Iterator[RawFinding]:
         lost = [f"`{path}`" for path in new.unknown_values if path in old.known_values]
         if lost:
             message = f"{name} no longer has the value {join_names(lost)}"
-            yield upgrade.report(Check.UNKNOWN_VALUES, message)
-        if upgrade.release.deployer_rules.runs_helm and new.reads_more_than(old):
+            yield pair.report(Check.UNKNOWN_VALUES, message)
+        if pair.release.deployer_rules.runs_helm and new.reads_more_than(old):
             message = f"{name} starts to ask the cluster what to render"
-            yield upgrade.report(Check.ASKS_CLUSTER, message)
+            yield pair.report(Check.ASKS_CLUSTER, message)
 
 
 def check_unread_values(cluster: Transition) -> Iterator[RawFinding]:
@@ -78,41 +86,41 @@ def check_unread_values(cluster: Transition) -> Iterator[RawFinding]:
 
     Helm ignores the value, and the workload keeps its number of replicas.
     """
-    upgrades = list(_list_upgrades(cluster))
+    pairs = list(_pair_charts(cluster))
     read_by_any_chart = set[str]()
-    for upgrade in upgrades:
-        unread = {value.path for value in upgrade.new.unread_values}
-        read_by_any_chart |= set(upgrade.new.value_paths) - unread
+    for pair in pairs:
+        unread = {value.path for value in pair.new.unread_values}
+        read_by_any_chart |= set(pair.new.value_paths) - unread
 
-    for upgrade in upgrades:
+    for pair in pairs:
         names = []
-        for value in upgrade.new.unread_values:
+        for value in pair.new.unread_values:
             # Charts can share a values file. `meant` is a similar path that this chart does read.
             is_for_other_chart = value.path in read_by_any_chart and not value.meant
-            if not is_for_other_chart and _is_new_mistake(cluster, upgrade, value):
+            if not is_for_other_chart and _is_new_mistake(cluster, pair, value):
                 hint = f" (did you mean `{value.meant}`?)" if value.meant else ""
                 names.append(f"`{value.path}`{hint}")
         if names:
-            message = f"The chart {upgrade.new.name} doesn't read the new value {join_names(names)}"
-            yield upgrade.report(Check.UNKNOWN_VALUES, message)
+            message = f"The chart {pair.new.name} doesn't read the new value {join_names(names)}"
+            yield pair.report(Check.UNKNOWN_VALUES, message)
 
 
-def _is_new_mistake(cluster: Transition, upgrade: _Upgrade, value: UnreadValue) -> bool:
+def _is_new_mistake(cluster: Transition, pair: _ChartPair, value: UnreadValue) -> bool:
     """Return whether the change adds this value, and the chart almost certainly ignores it."""
     is_like_a_typo = bool(value.meant)
-    if upgrade.old is None:
+    if pair.old is None:
         # A new release can get a shared values file, with values for other charts.
         return is_like_a_typo and not value.may_be_read
-    if value.path in upgrade.old.value_paths:
+    if value.path in pair.old.value_paths:
         return False
     if not value.may_be_read:
         return True
 
     # A template uses the whole map around the value, as in `toYaml .Values.resources`. If any
     # object of the release changes, the value may be the cause.
-    if any(new.release is upgrade.release for _, new in cluster.list_written()):
+    if any(new.release is pair.release for _, new in cluster.list_written()):
         return False
-    has_no_default = value.path in upgrade.new.unknown_values
+    has_no_default = value.path in pair.new.unknown_values
     return is_like_a_typo or has_no_default
 
 
@@ -125,11 +133,11 @@ def check_repeated_keys(cluster: Transition) -> Iterator[RawFinding]:
     Helm silently drops the first, so the pods lose the request that it sets.
     """
     advice = "so only the last one counts"
-    for upgrade in _list_upgrades(cluster):
-        preexisting = upgrade.old.repeated_keys if upgrade.old else ()
-        for file, key in upgrade.new.repeated_keys:
+    for pair in _pair_charts(cluster):
+        preexisting = pair.old.repeated_keys if pair.old else ()
+        for file, key in pair.new.repeated_keys:
             if (file, key) not in preexisting:
-                yield upgrade.report(Check.REPEATED_KEY, f"{file} has `{key}` twice, {advice}")
+                yield pair.report(Check.REPEATED_KEY, f"{file} has `{key}` twice, {advice}")
 
     for old, new in cluster.list_written():
         for path in _list_yaml_texts(new):
@@ -204,7 +212,7 @@ def _list_exponents(resource: ClusterObject) -> Iterator[tuple[FieldPath, str]]:
                 yield from ((path, number) for number in _EXPONENT.findall(text))
 
 
-def _list_upgrades(cluster: Transition) -> Iterator[_Upgrade]:
+def _pair_charts(cluster: Transition) -> Iterator[_ChartPair]:
     """Pair each proposed chart with the release's current chart of that name, changed or not."""
     for application in cluster.input.applications:
         current = {release.deployer: release.charts for release in application.current_releases}
@@ -214,4 +222,4 @@ def _list_upgrades(cluster: Transition) -> Iterator[_Upgrade]:
             for new in release.charts:
                 old = next((chart for chart in unpaired if chart.name == new.name), None)
                 unpaired = [chart for chart in unpaired if chart is not old]
-                yield _Upgrade(application, release, old, new)
+                yield _ChartPair(application, release, old, new)

@@ -3,7 +3,7 @@
 import pytest
 
 from foretell.kubernetes.findings.cluster import ClusterInput
-from foretell.kubernetes.findings.validation.dry_run import DryRunResult, DryRunStatus, StepResult
+from foretell.kubernetes.findings.validation.dry_run import DryRunResult, DryRunStatus, StepFailure
 from foretell.kubernetes.findings.validation.verdicts import find_accepted_updates
 from tests.support.kubernetes.findings import compare_application, workload
 
@@ -12,13 +12,13 @@ from tests.support.kubernetes.findings import compare_application, workload
     ("api_version", "failures", "is_accepted"),
     [
         ("apps/v1", {}, True),
-        ("apps/v1", {0: StepResult(pod="{}")}, True),
-        ("apps/v1", {0: StepResult(server_side="{}")}, False),
-        ("apps/v2", {0: StepResult(DryRunStatus.UNSERVED)}, False),
+        ("apps/v1", {0: StepFailure(pod="{}")}, True),
+        ("apps/v1", {0: StepFailure(server_side="{}")}, False),
+        ("apps/v2", {0: StepFailure(DryRunStatus.UNSERVED)}, False),
     ],
 )
 def test_only_an_applied_update_counts(
-    api_version: str, failures: dict[int, StepResult], is_accepted: bool
+    api_version: str, failures: dict[int, StepFailure], is_accepted: bool
 ) -> None:
     old = workload(selector={"matchLabels": {"app": "old"}})
     new = workload(selector={"matchLabels": {"app": "api"}}) | {"apiVersion": api_version}

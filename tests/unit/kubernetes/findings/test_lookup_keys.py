@@ -144,7 +144,7 @@ def check_queue_size(cluster: Transition) -> Iterator[RawFinding]:
     [
         (lookups.NOTHING, ["too large"]),
         ((lambda update: update.surroundings,), []),
-        ([lookups.on_update_of(("example.test", "Queue"))], []),
+        ([lookups.on_nonroutine_edit(("example.test", "Queue"))], []),
     ],
 )
 def test_a_new_check_gets_the_objects_that_it_declares(

@@ -12,9 +12,9 @@ from foretell.kubernetes.diff.ignored_fields import list_ignore_rules, respects_
 from foretell.kubernetes.diff.object_rules import read_object_rules
 from foretell.kubernetes.findings.cluster import ClusterObject
 from foretell.kubernetes.findings.pods import POD_PATHS
-from foretell.kubernetes.findings.refusals import asks_for_recreation
+from foretell.kubernetes.findings.refusals import is_forced_by_unknown_tool
 from foretell.kubernetes.findings.transition import Transition
-from foretell.kubernetes.findings.validation.dry_run import LIMIT_KINDS, POLICIES
+from foretell.kubernetes.findings.validation.dry_run import LIMIT_KINDS, POLICY_AND_BINDING
 from foretell.kubernetes.findings.validation.harmless import is_harmless
 from foretell.model.change import Action, ResourceChange
 from foretell.text.nested import get_field, is_equal
@@ -57,7 +57,7 @@ class Candidate:
         if new.is_hook or (self.change and self.change.action is Action.REPLACE):
             return False
         if new.release is None:
-            return not asks_for_recreation(new)
+            return not is_forced_by_unknown_tool(new)
 
         rules = new.release.deployer_rules
         ignore_rules = list_ignore_rules(rules, new.value, jq_filters={})
@@ -92,7 +92,9 @@ def needs_server(cluster: Transition) -> bool:
 
 def _list_affected(cluster: Transition, changed: Sequence[Candidate]) -> Iterator[Candidate]:
     """Yield the unchanged objects that a changed policy, CRD, Namespace or limit may refuse."""
-    has_changed_policy = any(candidate.new.identity.group_kind in POLICIES for candidate in changed)
+    has_changed_policy = any(
+        candidate.new.identity.group_kind in POLICY_AND_BINDING for candidate in changed
+    )
     redefined_kinds = read_crd_scopes(candidate.new.value for candidate in changed)
     versions = (version for change in cluster.changes for version in (change.before, change.after))
     namespaces = {read_restricted_namespace(version) for version in versions if version}

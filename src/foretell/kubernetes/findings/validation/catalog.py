@@ -12,7 +12,7 @@ from typing import NamedTuple
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff.identity import CRD, KubeObject, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterInput
-from foretell.kubernetes.findings.operators import needs_crd
+from foretell.kubernetes.findings.custom_kinds import needs_crd
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.dry_run import make_object
 from foretell.text.exact_json import parse_json_container

@@ -12,7 +12,7 @@ from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import Candidate
-from foretell.kubernetes.findings.validation.dry_run import POLICIES
+from foretell.kubernetes.findings.validation.dry_run import POLICY_AND_BINDING
 from foretell.kubernetes.findings.validation.errors import UNKNOWN_FIELD
 from foretell.kubernetes.findings.validation.mutations import find_mutating_policy
 from foretell.kubernetes.findings.validation.refusal import ObjectRefusal
@@ -83,7 +83,7 @@ def _lacks_namespace_labels(resource: ClusterObject, state: ClusterState) -> boo
     if resource.identity.namespace in namespaces:
         return False
 
-    specs = [get_map(policy.value, "spec") for policy in state.list_kind(*POLICIES)]
+    specs = [get_map(policy.value, "spec") for policy in state.list_kind(*POLICY_AND_BINDING)]
     for section in find_maps(specs):
         if "namespaceObject" in str(section.get("expression")):
             return True

@@ -105,11 +105,14 @@ class DryRunClient:
 
         versions = self._built_in_groups[group]
         served_in = [version for version in versions if kind in await self._discover(version)]
-        if any(not _PRERELEASE.search(version) for version in served_in):
-            return DryRunStatus.UNSERVED  # such as a CronJob in `batch/v1beta1`, now in `batch/v1`
-        if served_in or _PRERELEASE.search(api_version):
-            return DryRunStatus.PRERELEASE
-        return DryRunStatus.UNSERVED
+        # A CronJob in `batch/v1beta1` is a plain mistake, because `batch/v1` serves the kind.
+        known_versions = served_in or [api_version]
+        is_prerelease = all(_PRERELEASE.search(version) for version in known_versions)
+        return DryRunStatus.PRERELEASE if is_prerelease else DryRunStatus.UNSERVED
+
+    def has_namespace(self, name: str) -> bool:
+        """Return whether this client has stored the Namespace."""
+        return f"/api/v1/namespaces/{name}" in self.stored
 
     async def is_namespaced(self, value: KubeObject) -> bool:
         """Return whether the object's kind is served, and has namespaces."""
@@ -137,7 +140,9 @@ class DryRunClient:
         if read_group_kind(value) == NAMESPACE:
             # Without a controller, a deleted Namespace would stay in `Terminating` forever.
             bare = make_object("v1", "Namespace", value["metadata"]["name"])
-            return value == bare or is_accepted(await self._http.request("PUT", path, body=bare))
+            if value == bare:
+                return True
+            return is_accepted(await self._http.request("PUT", path, body=bare))
 
         options = {"propagationPolicy": "Background", "gracePeriodSeconds": "0"}
         response = await self._http.request("DELETE", path, params=options)
@@ -179,17 +184,17 @@ class DryRunClient:
 
         kind = read_group_kind(value)
         path = await self._format_path(value)
-        dry_run = dry_run or kind in _NEVER_STORED
+        stores = not dry_run and kind not in _NEVER_STORED
         if kind == CRD and get_map(body, "spec"):  # the server would call a conversion webhook
             body = body | {"spec": body["spec"] | {"conversion": {"strategy": "None"}}}
         if not await self.is_namespaced(value):
             body = body | {"metadata": _without(body["metadata"], "namespace")}
 
-        response = await self._send(operation, path, body, dry_run=dry_run)
-        if is_accepted(response) and not dry_run:
+        response = await self._send(operation, path, body, dry_run=not stores)
+        if is_accepted(response) and stores:
             self.stored[path] = value
             if kind == CRD:
-                await self._wait_for_crd(path, response.json())
+                await self._register_when_served(path, response.json())
             else:
                 await self._set_status(path, response.json())
         return response
@@ -233,7 +238,7 @@ class DryRunClient:
         headers = {"Content-Type": _Operation.MERGE.value}
         await self._http.request("PATCH", f"{path}/status", body=patch, headers=headers)
 
-    async def _wait_for_crd(self, path: str, crd: KubeObject) -> None:
+    async def _register_when_served(self, path: str, crd: KubeObject) -> None:
         """Wait until a CRD is served, and register its kind. The caller sets the timeout."""
         while True:
             entries = get_maps(crd, "status", "conditions")

@@ -25,7 +25,7 @@ DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
 DEFINITIONS = (NAMESPACE, CRD, STORAGE_CLASS)
 """The kinds that must exist before the objects that use them."""
 LIMIT_KINDS = (LIMIT_RANGE, QUOTA)
-POLICIES = (POLICY, POLICY_BINDING)
+POLICY_AND_BINDING = (POLICY, POLICY_BINDING)
 
 
 def make_object(api_version: str, kind: str, name: str, **fields: Any) -> KubeObject:
@@ -47,13 +47,12 @@ class DryRunStep:
 
     Attributes:
         before: The version to store first, or None to validate a creation.
-        after: The version to apply and validate. None if `is_context`.
-        is_context: Only `before` is sent, because other objects need it. An example is a CRD.
+        after: The version to apply and validate. None for an object that is only stored because
+            others need it, such as a CRD.
     """
 
     before: KubeObject | None = field(repr=False)
     after: KubeObject | None = field(repr=False)
-    is_context: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +77,7 @@ class DryRunStatus(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class StepResult:
+class StepFailure:
     """The failure of one step. Each error is an unmasked `Status` in JSON, or empty.
 
     Attributes:
@@ -115,7 +114,7 @@ class DryRunResult:
     """
 
     version: str
-    failures: Mapping[int, StepResult]
+    failures: Mapping[int, StepFailure]
     stored: frozenset[int] = frozenset()
 
 

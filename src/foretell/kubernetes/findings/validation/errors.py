@@ -17,7 +17,7 @@ import re
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from foretell.kubernetes.findings.validation.dry_run import StepResult
+from foretell.kubernetes.findings.validation.dry_run import StepFailure
 from foretell.text.exact_json import parse_json_container
 from foretell.text.nested import get_field, get_maps
 
@@ -31,18 +31,20 @@ _NO_VALUES = {
 """What the server prints in place of a value."""
 QUOTED = r'"(?>[^"\\]|\\.)*+"'
 _REASON_WITH_VALUE = re.compile(
-    r"(Invalid value|Unsupported value|Duplicate value|Not found): (.*)", re.DOTALL
+    r"(?P<reason>Invalid value|Unsupported value|Duplicate value|Not found): (?P<rest>.*)",
+    re.DOTALL,
 )
-_SCALAR = re.compile(rf"({QUOTED}|[\w.+-]++)(?:: |$)")
+_SCALAR = re.compile(rf"(?P<value>{QUOTED}|[\w.+-]++)(?:: |$)")
 """Captures `-1` in `-1: must be positive`, or a quoted string in its place."""
 _UNKNOWN_FIELD_WARNING = re.compile(r'unknown field \\"([^"\\]++)\\"')
 r"""Captures the path in the header `299 - "unknown field \"spec.prots\""`."""
 _SCHEMA_ERROR = re.compile(r"failed to create typed patch object \([^)]*+\): (?:errors:\n)?")
 """Starts a schema error. The parentheses name the object: `(app/web; /v1, Kind=Service)`."""
-_PREFIX = re.compile(
-    rf"^[\w.-]++ {QUOTED} is forbidden: |^\w++ in version {QUOTED} cannot be handled as a \w++: "
-)
-"""Matches an introduction that only names the object, such as `pods "web" is forbidden: `."""
+_FORBIDDEN = rf"[\w.-]++ {QUOTED} is forbidden: "
+"""Matches `pods "web" is forbidden: `."""
+_UNDECODABLE = rf"\w++ in version {QUOTED} cannot be handled as a \w++: "
+"""Matches `Service in version "v1" cannot be handled as a Service: `."""
+_INTRODUCTION = re.compile(f"^{_FORBIDDEN}|^{_UNDECODABLE}")
 _PATTERN_HINT = re.compile(r" \(e\.g\. '| \(regex used for validation is ")
 """Starts the examples and the regular expression that follow a rule for names."""
 _VARIABLE_PARTS = re.compile(rf"{QUOTED}|\d++")
@@ -68,41 +70,51 @@ class FieldProblem:
     is_server_side_only: bool = False
     is_in_pod: bool = False
 
+    def is_like(self, other: "FieldProblem") -> bool:
+        """Return whether both break the same rule, even if with different values."""
+        return self.is_in_pod == other.is_in_pod and self._rule == other._rule
+
     @property
-    def signature(self) -> tuple[bool, str]:
-        """A key for "the same problem": the text up to `: `, without numbers and quoted values.
+    def _rule(self) -> str:
+        """The text up to `: `, without numbers and quoted values.
 
         This survives an edit of the value. The price is that a policy's message is dropped too, so
         a new denial counts as pre-existing if that policy already denies the object.
         """
         text = f"{self.reason} {self.detail}" if self.field else self.reason
-        return self.is_in_pod, _VARIABLE_PARTS.sub("", text).partition(": ")[0]
+        return _VARIABLE_PARTS.sub("", text).partition(": ")[0]
 
 
-def list_problems(result: StepResult) -> list[FieldProblem]:
+def list_problems(result: StepFailure) -> list[FieldProblem]:
     """Merge the errors of server-side apply, client-side apply and the pod, without repeats."""
-    server_side = _parse_status(result.server_side)
+    server_side = _parse_server_side(result)
     client_side = _parse_status(result.client_side)
 
-    # Server-side apply names only some unknown fields. The client-side warnings have them all.
-    if names := _UNKNOWN_FIELD_WARNING.findall(result.warnings):
-        server_side = [problem for problem in server_side if problem.reason != UNKNOWN_FIELD]
-        server_side += [FieldProblem(name, UNKNOWN_FIELD) for name in names]
+    # For a wrong type ("expected string"), only server-side apply names the field.
+    type_errors = [problem for problem in server_side if problem.reason.startswith("expected")]
+    lacks_fields = client_side and not any(problem.field for problem in client_side)
+    with_either_apply = type_errors if type_errors and lacks_fields else client_side
 
-    if client_side:
-        # For a wrong type ("expected string"), only server-side apply names the field.
-        type_errors = [problem for problem in server_side if problem.reason.startswith("expected")]
-        if type_errors and not any(problem.field for problem in client_side):
-            client_side = type_errors
-        # The object fails either way, so server-side apply adds only its unknown fields.
-        server_side = [problem for problem in server_side if problem.reason == UNKNOWN_FIELD]
+    # If the object fails either way, server-side apply adds only its unknown fields.
+    unknown_fields = [problem for problem in server_side if problem.reason == UNKNOWN_FIELD]
+    server_side_only = unknown_fields if client_side else server_side
 
     problems = [
-        *client_side,
-        *(replace(problem, is_server_side_only=True) for problem in server_side),
+        *with_either_apply,
+        *(replace(problem, is_server_side_only=True) for problem in server_side_only),
         *(replace(problem, is_in_pod=True) for problem in _parse_status(result.pod)),
     ]
     return problems[:_MAX_PROBLEMS]
+
+
+def _parse_server_side(result: StepFailure) -> list[FieldProblem]:
+    problems = _parse_status(result.server_side)
+    # Server-side apply names only some unknown fields. The client-side warnings have them all.
+    unknown_names = _UNKNOWN_FIELD_WARNING.findall(result.warnings)
+    if not unknown_names:
+        return problems
+    others = [problem for problem in problems if problem.reason != UNKNOWN_FIELD]
+    return others + [FieldProblem(name, UNKNOWN_FIELD) for name in unknown_names]
 
 
 def _parse_status(text: str) -> list[FieldProblem]:
@@ -122,7 +134,9 @@ def _parse_status(text: str) -> list[FieldProblem]:
         # This cause only notes that a CRD's CEL rules were skipped because of the other errors.
         if "some validation rules were not checked" not in str(cause.get("message"))
     ]
-    return causes or [FieldProblem(field="", reason=_get_first_line(_PREFIX.sub("", message)))]
+    return causes or [
+        FieldProblem(field="", reason=_get_first_line(_INTRODUCTION.sub("", message)))
+    ]
 
 
 def _parse_schema_error(line: str) -> FieldProblem:
@@ -137,17 +151,16 @@ def _parse_cause(field: str, message: str) -> FieldProblem:
         field = ""
     match = _REASON_WITH_VALUE.match(message)
     if match is None:
-        return FieldProblem(field, _get_first_line(_PREFIX.sub("", message)))
+        return FieldProblem(field, _get_first_line(_INTRODUCTION.sub("", message)))
 
-    reason, value_and_detail = match.groups()
-    value, detail = _split_value(value_and_detail)
+    value, detail = _split_value(match["rest"])
     detail = _get_first_line(_PATTERN_HINT.split(detail)[0])
     if field == "patch":  # the object can't be decoded, and the value is all of it
         return FieldProblem(field="", reason=detail)
 
     # Masking might not recognize a secret that has Go's escape sequences.
     is_shown = len(value) <= _MAX_VALUE_LENGTH and "\\" not in value and value not in _NO_VALUES
-    return FieldProblem(field, reason.lower(), value if is_shown else "", detail)
+    return FieldProblem(field, match["reason"].lower(), value if is_shown else "", detail)
 
 
 def _split_value(text: str) -> tuple[str, str]:
@@ -157,13 +170,18 @@ def _split_value(text: str) -> tuple[str, str]:
     (('-1', 'must be positive'), ('', 'is immutable'))
     """
     if match := _SCALAR.match(text):
-        return match[1], text[match.end() :]
+        return match["value"], text[match.end() :]
+    return "", _skip_structured_value(text)
+
+
+def _skip_structured_value(text: str) -> str:
+    """Return the text after a leading map or list, or nothing if its end can't be found."""
     with suppress(ValueError, RecursionError):
         _, json_end = json.JSONDecoder().raw_decode(text)
-        return "", text[json_end:].removeprefix(": ")
+        return text[json_end:].removeprefix(": ")
     # Before Kubernetes 1.34, values are in Go's syntax, such as `[]string{"a"}` or `[]string(nil)`.
-    *values, detail = re.split(r"[})]: ", text)
-    return "", detail if values else ""
+    pieces = re.split(r"[})]: ", text)
+    return pieces[-1] if len(pieces) > 1 else ""
 
 
 def _get_first_line(text: str) -> str:

@@ -7,7 +7,7 @@ A plan with only such updates doesn't start the private server, which saves seco
 import re
 
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState
-from foretell.kubernetes.findings.validation.dry_run import POLICIES
+from foretell.kubernetes.findings.validation.dry_run import POLICY_AND_BINDING
 from foretell.text.nested import FieldPath, find_differences, get_at
 
 POD_SECURITY_LABEL = "pod-security.kubernetes.io/enforce"
@@ -27,7 +27,7 @@ def is_harmless(old: ClusterObject | None, new: ClusterObject | None, known: Clu
 
     If the `known` objects include an admission policy, nothing is harmless: it can read any field.
     """
-    if old is None or new is None or known.list_kind(*POLICIES):
+    if old is None or new is None or known.list_kind(*POLICY_AND_BINDING):
         return False
     if new.pod and enforces_pod_security(known, new.identity.namespace):
         return False  # the running pods may be older than the restriction

@@ -18,8 +18,8 @@ from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.validation.dry_run import (
     LIMIT_KINDS,
-    POLICIES,
     POLICY,
+    POLICY_AND_BINDING,
     POLICY_GROUP,
 )
 from foretell.kubernetes.findings.validation.errors import FieldProblem
@@ -27,13 +27,15 @@ from foretell.kubernetes.findings.validation.harmless import enforces_pod_securi
 from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 from foretell.text.patterns import matches_glob
 
-_KYVERNO_KINDS = (("kyverno.io", "ClusterPolicy"), ("kyverno.io", "Policy"))
-_OTHER_KINDS = (
+_KINDS_WITH_RULES = (("kyverno.io", "ClusterPolicy"), ("kyverno.io", "Policy"))
+_KINDS_WITHOUT_RULES = (
     ("policies.kyverno.io", "MutatingPolicy"),
     ("mutations.gatekeeper.sh", "Assign"),
     ("mutations.gatekeeper.sh", "ModifySet"),
     (POLICY_GROUP, "MutatingAdmissionPolicy"),
 )
+_MUTATION_KEYS = ("mutations", "location", "parameters")
+"""Where the kinds without `spec.rules` describe their mutation."""
 _HOST_ACCESS = re.compile(r"host namespaces|hostPath|hostPort|restricted volume types")
 """Matches the violations of Pod Security that aren't about the `securityContext`."""
 _LACKS_RESOURCES = re.compile(r"must specify|usage per")
@@ -49,9 +51,9 @@ def list_mutation_lookup_keys(resource: ClusterObject, known: ClusterState) -> I
     )
     restricts_pods = has_limit or enforces_pod_security(known, namespace)
 
-    if known.list_kind(*POLICIES) or (resource.pod and restricts_pods):
+    if known.list_kind(*POLICY_AND_BINDING) or (resource.pod and restricts_pods):
         yield LookupKey(("kyverno.io", "mutate"))
-        yield from (LookupKey(names=(group, kind)) for group, kind in _OTHER_KINDS)
+        yield from (LookupKey(names=(group, kind)) for group, kind in _KINDS_WITHOUT_RULES)
 
 
 def find_mutating_policy(
@@ -60,7 +62,7 @@ def find_mutating_policy(
     """Return a policy that may change the object or its pods, so that the problem disappears."""
     fields = _list_demanded_fields(cluster, problem)
 
-    for policy in cluster.list_kind(*_KYVERNO_KINDS):
+    for policy in cluster.list_kind(*_KINDS_WITH_RULES):
         is_namespaced = policy.identity.kind == "Policy"
         if is_namespaced and policy.identity.namespace != resource.identity.namespace:
             continue
@@ -68,9 +70,9 @@ def find_mutating_policy(
             if _mentions(rule.get("mutate"), fields) and _may_apply(rule, resource):
                 return policy
 
-    for policy in cluster.list_kind(*_OTHER_KINDS):
+    for policy in cluster.list_kind(*_KINDS_WITHOUT_RULES):
         spec = get_map(policy.value, "spec")
-        if _mentions([spec.get(key) for key in ("mutations", "location", "parameters")], fields):
+        if _mentions([spec.get(key) for key in _MUTATION_KEYS], fields):
             return policy
     return None
 

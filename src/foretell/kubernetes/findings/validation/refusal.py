@@ -42,7 +42,7 @@ class ObjectRefusal:
     def is_like(self, other: Self) -> bool:
         """Return whether both have the same problem in the same field, ignoring list indexes."""
         is_same_field = _LIST_INDEX.sub("", self.field) == _LIST_INDEX.sub("", other.field)
-        return is_same_field and self.problem.signature == other.problem.signature
+        return is_same_field and self.problem.is_like(other.problem)
 
     def describe(self, secrets: Secrets, versions: Sequence[ClusterObject]) -> str:
         """Return a message without the secrets of the object's old and new `versions`."""

@@ -12,13 +12,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import (
-    CRD,
-    NAMESPACE,
-    KubeObject,
-    read_crd_scopes,
-    read_group_kind,
-)
+from foretell.kubernetes.diff.identity import CRD, NAMESPACE, read_crd_scopes
 from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings.cluster import (
     ClusterInput,
@@ -35,20 +29,22 @@ from foretell.kubernetes.findings.validation.candidates import (
 )
 from foretell.kubernetes.findings.validation.dry_run import (
     CLAIM,
-    DEFAULT_CLASS_ANNOTATION,
     LIMIT_KINDS,
-    POLICIES,
+    POLICY_AND_BINDING,
     QUOTA,
     SERVICE,
     STORAGE_CLASS,
     DryRun,
     DryRunResult,
     DryRunStep,
-    StepResult,
-    make_object,
+    StepFailure,
     read_parameter_kind,
 )
 from foretell.kubernetes.findings.validation.stand_ins import StandIns
+from foretell.kubernetes.findings.validation.storage_classes import (
+    assign_storage_class,
+    make_missing_classes,
+)
 from foretell.text.nested import find_strings, get_map, get_maps
 
 _NAMESPACE_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
@@ -62,7 +58,7 @@ class CandidateResult(NamedTuple):
     """The server's response to one candidate. `failure` is None if it was accepted."""
 
     candidate: Candidate
-    failure: StepResult | None
+    failure: StepFailure | None
     was_old_stored: bool
 
 
@@ -93,7 +89,7 @@ def plan_baseline(cluster_input: ClusterInput, result: DryRunResult) -> DryRun:
 
 def match_baseline_failures(
     cluster: Transition, result: DryRunResult, baseline: DryRunResult
-) -> list[tuple[ClusterObject, StepResult]]:
+) -> list[tuple[ClusterObject, StepFailure]]:
     """Return the current objects that the server didn't accept, each with its failure."""
     objects = _list_baseline(cluster, result)
     return [(objects[index], failure) for index, failure in baseline.failures.items()]
@@ -137,11 +133,10 @@ def _make_dry_run(
     steps = [
         DryRunStep(prepare(old.value) if old else None, prepare(new.value)) for old, new in pairs
     ]
-    steps, missing_classes = _assign_storage_classes(steps, state)
+    steps = [assign_storage_class(step, state) for step in steps]
+    missing_classes = make_missing_classes(steps, state)
     manifests = [prepare(resource.value) for resource in (*context, *conflicting_services)]
-    steps += (
-        DryRunStep(value, after=None, is_context=True) for value in manifests + missing_classes
-    )
+    steps += (DryRunStep(value, after=None) for value in manifests + missing_classes)
     return DryRun(tuple(steps), cluster_input.kube_version)
 
 
@@ -151,14 +146,16 @@ def _allows_renaming_namespaces(resource: ClusterObject) -> bool:
     With numbers, the same edit in `web-staging` and `web-prod` is one dry run. But a Namespace or
     policy depends on the real names, and an invalid name must reach the server to be refused.
     """
-    if resource.identity.group_kind in (NAMESPACE, *POLICIES):
+    if resource.identity.group_kind in (NAMESPACE, *POLICY_AND_BINDING):
         return False
     return bool(_NAMESPACE_NAME.fullmatch(resource.identity.namespace or "default"))
 
 
 def _list_context(validated: set[ClusterObject], state: ClusterState) -> Iterator[ClusterObject]:
     """Yield the objects that decide whether the validated ones are admitted."""
-    policies = [policy for policy in state.list_kind(*POLICIES) if not depends_on_user(policy)]
+    policies = [
+        policy for policy in state.list_kind(*POLICY_AND_BINDING) if not depends_on_user(policy)
+    ]
     parameters = _list_policy_parameters(policies, state)
     yield from policies
     yield from parameters
@@ -189,65 +186,16 @@ def depends_on_user(policy: ClusterObject) -> bool:
 
 
 def _list_policy_parameters(
-    policies: Sequence[ClusterObject], state: ClusterState
+    policies_and_bindings: Sequence[ClusterObject], state: ClusterState
 ) -> list[ClusterObject]:
     """Return the objects that any policy's `paramKind` and any binding's `paramRef` may select."""
-    kinds = {read_parameter_kind(policy.value) for policy in policies}
+    kinds = {read_parameter_kind(policy.value) for policy in policies_and_bindings}
     objects = state.list_kind(*sorted(filter(None, kinds)))
-    references = [get_map(binding.value, "spec", "paramRef") for binding in policies]
+    references = [get_map(binding.value, "spec", "paramRef") for binding in policies_and_bindings]
     if any(reference.get("selector") for reference in references):
         return objects
     names = [reference.get("name") for reference in references]
     return [resource for resource in objects if resource.identity.name in names]
-
-
-def _assign_storage_classes(
-    steps: Sequence[DryRunStep], state: ClusterState
-) -> tuple[list[DryRunStep], list[KubeObject]]:
-    """Return the steps with a class in each updated claim, and the classes that `state` lacks."""
-    assigned = list(steps)
-    missing_classes = []
-    known_classes = {known.identity.name for known in state.list_kind(STORAGE_CLASS)}
-    for index, step in enumerate(steps):
-        if step.before and step.after and read_group_kind(step.after) == CLAIM:
-            assigned[index], class_name = _make_claim_update(step.before, step.after, state)
-            if class_name not in known_classes:
-                missing_classes.append(_make_expandable_class(class_name))
-    return assigned, missing_classes
-
-
-def _make_claim_update(
-    old: KubeObject, new: KubeObject, state: ClusterState
-) -> tuple[DryRunStep, str]:
-    """Return the step that updates a PersistentVolumeClaim, and the name of its StorageClass.
-
-    A claim can grow only if it has a class that allows it. If the old manifest names none, the
-    real cluster has assigned one, so both versions get the most likely name.
-    """
-    old_spec = get_map(old, "spec")
-    new_spec = get_map(new, "spec")
-    if "storageClassName" in old_spec:
-        return DryRunStep(old, new), str(old_spec["storageClassName"])
-
-    default_names = (
-        storage_class.identity.name
-        for storage_class in state.list_kind(STORAGE_CLASS)
-        if storage_class.annotations.get(DEFAULT_CLASS_ANNOTATION) == "true"
-    )
-    name = new_spec.get("storageClassName") or next(default_names, "default")
-    old = old | {"spec": old_spec | {"storageClassName": name}}
-    new = new | {"spec": new_spec | {"storageClassName": name}}
-    return DryRunStep(old, new), str(name)
-
-
-def _make_expandable_class(name: str) -> KubeObject:
-    return make_object(
-        "storage.k8s.io/v1",
-        "StorageClass",
-        name,
-        provisioner="example.com/unknown",
-        allowVolumeExpansion=True,
-    )
 
 
 def _list_conflicting_services(
@@ -259,17 +207,20 @@ def _list_conflicting_services(
         if other in services:
             continue
         for service in services:
-            # A removed Service is in the way only if its own application prunes it after applying
-            # the new one. Another application prunes while this one retries. Argo CD prunes first
-            # (pkg/sync/sync_context.go, gitops-engine c9c369e). `PruneLast=true` isn't considered.
-            release = service.release
-            prunes_first = release and release.deployer_rules.tool is DeployTool.ARGO_CD
-            is_pruned_later = other.application is service.application and not prunes_first
-            remains = other.identity in cluster.after.objects or is_pruned_later
+            remains = other.identity in cluster.after.objects or _is_pruned_after(other, service)
             if remains and list_allocations(other) & list_allocations(service):
                 conflicting.append(other)
                 break
     return conflicting
+
+
+def _is_pruned_after(removed: ClusterObject, new: ClusterObject) -> bool:
+    """Return whether an object is pruned only after `new` has been applied successfully."""
+    if removed.application is not new.application:
+        return False  # the other application prunes while this one retries
+    # Argo CD prunes first (pkg/sync/sync_context.go, gitops-engine c9c369e). `PruneLast=true`
+    # isn't considered.
+    return new.release is None or new.release.deployer_rules.tool is not DeployTool.ARGO_CD
 
 
 def list_allocations(service: ClusterObject) -> set[str]:

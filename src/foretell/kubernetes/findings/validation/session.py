@@ -10,7 +10,6 @@ session also waits for these to catch up, with the marker objects of `markers.py
 
 import asyncio
 from collections.abc import Collection, Sequence
-from dataclasses import replace
 from time import monotonic
 
 from foretell.errors import ForetellError, Unavailable
@@ -25,15 +24,15 @@ from foretell.kubernetes.findings.validation.dry_run import (
     DEFINITIONS,
     LIMIT_KINDS,
     LIMIT_RANGE,
-    POLICIES,
     POLICY,
+    POLICY_AND_BINDING,
     QUOTA,
     SERVICE,
     STORAGE_CLASS,
     DryRun,
     DryRunResult,
     DryRunStep,
-    StepResult,
+    StepFailure,
     make_object,
     read_parameter_kind,
 )
@@ -80,7 +79,7 @@ async def perform_dry_run(servers: ApiServers, dry_run: DryRun) -> DryRunResult:
                 # A crash blocks the change, and must not pass for a missing server, which doesn't.
                 raise crash from None
 
-    content = dumps([[step.before, step.after, step.is_context] for step in dry_run.steps])
+    content = dumps([[step.before, step.after, step.after is None] for step in dry_run.steps])
     key = digest("trial", dry_run.kube_version, content)
     return await servers.results.get_or_create(key, run_with_retry)
 
@@ -91,44 +90,56 @@ class _Session:
     def __init__(self, server: ApiServer, steps: Sequence[DryRunStep]) -> None:
         self._server = server
         self._steps = steps
+        self._manifests = [step.after or step.before or {} for step in steps]
+        self._kinds = set(map(read_group_kind, self._manifests))
+        self._ordinary_kinds = self._kinds - {*DEFINITIONS, *LIMIT_KINDS, *POLICY_AND_BINDING}
         self._client = DryRunClient(server)
         self._namespace_responses: dict[str, Response] = {}
-        self._failures: dict[int, StepResult] = {}
+        self._failures: dict[int, StepFailure] = {}
         self._stored: set[int] = set()
 
     async def run(self) -> DryRunResult:
         """Return the result, and leave the server either empty or marked as not reusable."""
-        manifests = [step.after or step.before or {} for step in self._steps]
-        kinds = set(map(read_group_kind, manifests))
-        ordinary_kinds = kinds - {*DEFINITIONS, *LIMIT_KINDS, *POLICIES}
-
-        # 1. Rebuild the current cluster. Quotas come early, to count the objects. LimitRanges and
-        # policies come late, because a current object may predate them, and violate them.
-        await self._store(DEFINITIONS)
-        await self._store([QUOTA])
-        await self._wait_for_caches(kinds & {CRD, QUOTA})
-        await self._store(ordinary_kinds)
-        await self._store([LIMIT_RANGE])
-
-        # 2. Put the proposed Namespaces, CRDs, classes, limits and policies in force.
-        await self._apply(DEFINITIONS)
-        await self._apply(LIMIT_KINDS)
-        for manifest in manifests:
-            await self._create_namespace(manifest)
-        await self._wait_for_caches({NAMESPACE} | (kinds & {*DEFINITIONS, *LIMIT_KINDS}))
-        await self._apply_policy_parameters(ordinary_kinds)
-        await self._store(POLICIES)
-        await self._apply(POLICIES)
-        if kinds.issuperset(POLICIES):  # a policy has no effect without a binding
-            await self._wait_for_caches([POLICY])
-
-        # 3. Validate all other objects against them.
-        await self._apply(ordinary_kinds)
+        await self._store_current_cluster()
+        await self._enforce_definitions_and_limits()
+        await self._enforce_policies()
+        await self._apply(self._ordinary_kinds)
         await self._retry_services()
 
         if self._server.is_reusable:
-            await self._remove_all(kinds)
+            await self._remove_all()
         return DryRunResult(self._server.version, self._failures, frozenset(self._stored))
+
+    async def _store_current_cluster(self) -> None:
+        # Quotas come early, to count the objects. LimitRanges and policies come late, because a
+        # current object may predate them, and violate them.
+        await self._store(DEFINITIONS)
+        await self._store([QUOTA])
+        await self._wait_for_caches(self._kinds & {CRD, QUOTA})
+        await self._store(self._ordinary_kinds)
+        await self._store([LIMIT_RANGE])
+
+    async def _enforce_definitions_and_limits(self) -> None:
+        await self._apply(DEFINITIONS)
+        await self._apply(LIMIT_KINDS)
+        for manifest in self._manifests:
+            await self._create_namespace(manifest)
+        applied_kinds = self._kinds & {*DEFINITIONS, *LIMIT_KINDS}
+        await self._wait_for_caches({NAMESPACE} | applied_kinds)
+
+    async def _enforce_policies(self) -> None:
+        """Apply the admission policies, after the objects that they read through `paramKind`."""
+        versions = (value for step in self._steps for value in (step.before, step.after) if value)
+        parameter_kinds = set(filter(None, map(read_parameter_kind, versions)))
+        if parameter_kinds:
+            # The server never refreshes its cache of a kind after the last policy for it is gone.
+            self._server.is_reusable = False
+            await self._apply(parameter_kinds & self._ordinary_kinds)
+
+        await self._store(POLICY_AND_BINDING)
+        await self._apply(POLICY_AND_BINDING)
+        if self._kinds.issuperset(POLICY_AND_BINDING):  # a policy has no effect without a binding
+            await self._wait_for_caches([POLICY])
 
     async def _store(self, kinds: Collection[GroupKind]) -> None:
         """Store the current versions. If that fails, the proposed one is tried as a creation."""
@@ -136,7 +147,7 @@ class _Session:
             old = step.before
             if not old or read_group_kind(old) not in kinds:
                 continue
-            failure = await self._prepare(old)
+            failure = await self._prepare_namespace(old)
             if failure:
                 continue
             if is_accepted(await self._client.apply(old)):
@@ -146,17 +157,8 @@ class _Session:
 
     async def _apply(self, kinds: Collection[GroupKind]) -> None:
         for index, step in enumerate(self._steps):
-            if not step.is_context and step.after and read_group_kind(step.after) in kinds:
+            if step.after and read_group_kind(step.after) in kinds:
                 await self._apply_step(index, step.after)
-
-    async def _apply_policy_parameters(self, ordinary_kinds: set[GroupKind]) -> None:
-        """Apply the kinds that policies name in `paramKind`, so that they read the new values."""
-        versions = (value for step in self._steps for value in (step.before, step.after) if value)
-        parameter_kinds = set(filter(None, map(read_parameter_kind, versions)))
-        if parameter_kinds:
-            # The server never refreshes its cache of a kind after the last policy for it is gone.
-            self._server.is_reusable = False
-            await self._apply(parameter_kinds & ordinary_kinds)
 
     async def _retry_services(self) -> None:
         """Retry refused Services, as a later one may have given up the node port that they need."""
@@ -168,50 +170,54 @@ class _Session:
     async def _apply_step(self, index: int, value: KubeObject) -> None:
         """Apply a proposed version. The outcome replaces that of an earlier attempt."""
         self._failures.pop(index, None)
-        failure = await self._prepare(value) or await self._validate(value)
+        failure = await self._prepare_namespace(value) or await self._apply_with_pod(value)
         if failure:
             self._failures[index] = failure
 
-    async def _prepare(self, value: KubeObject) -> StepResult | None:
+    async def _prepare_namespace(self, value: KubeObject) -> StepFailure | None:
         """Create the object's namespace. Return why the object can't be sent, or None."""
         if status := await self._client.find_missing_api(value):
-            return StepResult(status)
+            return StepFailure(status)
         response = await self._create_namespace(value)
         if response is None or is_accepted(response):
             return None
         # An invalid name of the Namespace is a mistake in this object's `metadata.namespace`.
         error = _read_body(response).replace("metadata.name", "metadata.namespace")
-        return StepResult(server_side=error, client_side=error)
+        return StepFailure(server_side=error, client_side=error)
 
     async def _create_namespace(self, value: KubeObject) -> Response | None:
         """Create the object's namespace once. Return that response, or None if none was needed."""
         name = get_namespace(value)
         if not await self._client.is_namespaced(value):
             return None
-        exists = f"/api/v1/namespaces/{name}" in self._client.stored
-        if not exists and name not in self._namespace_responses:
+        if not self._client.has_namespace(name) and name not in self._namespace_responses:
             namespace = make_object("v1", "Namespace", name)
             self._namespace_responses[name] = await self._client.apply(namespace)
         return self._namespace_responses.get(name)
 
-    async def _validate(self, value: KubeObject) -> StepResult | None:
+    async def _apply_with_pod(self, value: KubeObject) -> StepFailure | None:
         """Apply an object and try its pod. Return the errors, or None if there are none."""
-        errors = StepResult()
+        server_side = warnings = pod_error = ""
         response = await self._client.apply(value)
         if not is_accepted(response):
             # The real deployment may use client-side apply, which is more lenient.
             fallback = await self._client.apply_client_side(value)
             warnings = fallback.headers.get("warning", "")
-            errors = StepResult(server_side=_read_body(response), warnings=warnings)
+            server_side = _read_body(response)
             if not is_accepted(fallback):
-                return replace(errors, client_side=_read_body(fallback))
+                return StepFailure(
+                    server_side=server_side, client_side=_read_body(fallback), warnings=warnings
+                )
 
         # Pod Security, quotas and LimitRanges refuse the pods, and not their workload.
         if pod := make_pod(value):
             response = await self._client.create(pod, dry_run=True)
             if not is_accepted(response):
-                errors = replace(errors, pod=_read_body(response))
-        return None if errors == StepResult() else errors
+                pod_error = _read_body(response)
+
+        if server_side or warnings or pod_error:
+            return StepFailure(server_side=server_side, warnings=warnings, pod=pod_error)
+        return None
 
     async def _wait_for_caches(self, kinds: Collection[GroupKind]) -> None:
         """Wait until admission has seen all changes of these kinds, or raise TimeoutError."""
@@ -247,18 +253,18 @@ class _Session:
             await client.remove(class_path)
         return is_seen
 
-    async def _remove_all(self, kinds: set[GroupKind]) -> None:
+    async def _remove_all(self) -> None:
         # Policies go first, because they can deny the removal of other objects.
         for path, value in list(self._client.stored.items()):
-            if read_group_kind(value) in POLICIES:
+            if read_group_kind(value) in POLICY_AND_BINDING:
                 await self._client.remove(path)
-        if not kinds.isdisjoint(POLICIES):
+        if not self._kinds.isdisjoint(POLICY_AND_BINDING):
             await self._wait_for_caches([POLICY])
 
         for path in reversed(list(self._client.stored)):  # custom resources before their CRDs
             if not await self._client.remove(path):
                 self._server.is_reusable = False
-        await self._wait_for_caches(kinds & {*LIMIT_KINDS})
+        await self._wait_for_caches(self._kinds & {*LIMIT_KINDS})
 
 
 def _read_body(response: Response) -> str:

@@ -29,6 +29,8 @@ _CLUSTER_METADATA = {
 """Metadata that refers to the real cluster's state, or needs its controllers."""
 _SCHEMA_VALUES = ("default", "enum", "example")
 """Schema keywords that hold data, in which `description` is an ordinary key."""
+_SLOW_FIELD = "description"
+_LEAKING_FIELD = "messageExpression"
 _MAX_NAME_PREFIX = 58
 """Kubernetes cuts `generateName` to this length, and adds five random characters."""
 _FIXED_NAME_SUFFIX = "x7k2p"
@@ -58,7 +60,7 @@ class StandIns:
             prefix = str(metadata.get("generateName"))[:_MAX_NAME_PREFIX]
             metadata["name"] = prefix + _FIXED_NAME_SUFFIX
         if self._renames_namespaces:
-            metadata["namespace"] = f"namespace-{self._number(metadata.get('namespace'))}"
+            metadata["namespace"] = f"namespace-{self._assign_number(metadata.get('namespace'))}"
         value = value | {"metadata": metadata}
         value.pop("status", None)
 
@@ -72,10 +74,10 @@ class StandIns:
             addresses = {key: spec[key] for key in ("clusterIP", "clusterIPs") if key in spec}
             value["spec"] = spec | map_strings(addresses, self._replace_address)
         elif kind in (CRD, POLICY) and spec:
-            value["spec"] = _remove_texts(spec)
+            value["spec"] = _drop_slow_and_leaking_fields(spec)
         return value
 
-    def _number(self, value: object) -> int:
+    def _assign_number(self, value: object) -> int:
         return self._numbers.setdefault(value, len(self._numbers) + _FIRST_NUMBER)
 
     def _replace_secret(self, value: object) -> object:
@@ -93,7 +95,7 @@ class StandIns:
         if not is_base64 and not is_unknown:
             return "not base64"
 
-        text = str(self._number(value))
+        text = str(self._assign_number(value))
         # `.dockerconfigjson` must be JSON. An unknown value is assumed to be valid.
         if is_unknown or _is_json_object(content):
             text = json.dumps({"value": text})
@@ -105,7 +107,7 @@ class StandIns:
             first = ip_address("10.0.0.0" if ip_address(text).version == 4 else "fd00::")
         except ValueError:
             return text
-        return str(first + self._number(text))
+        return str(first + self._assign_number(text))
 
 
 def _is_json_object(content: bytes) -> bool:
@@ -115,23 +117,25 @@ def _is_json_object(content: bytes) -> bool:
         return False
 
 
-def _remove_texts(value: object) -> object:
+def _drop_slow_and_leaking_fields(value: object) -> object:
     """Remove descriptions, which are slow, and message expressions, which could encode a secret."""
     if isinstance(value, list):
-        return list(map(_remove_texts, value))
+        return list(map(_drop_slow_and_leaking_fields, value))
     if not isinstance(value, dict):
         return value
     return {
-        key: child if key in _SCHEMA_VALUES else _remove_texts(child)
+        key: child if key in _SCHEMA_VALUES else _drop_slow_and_leaking_fields(child)
         for key, child in value.items()
-        if not (key in ("description", "messageExpression") and isinstance(child, str))
+        if not (key in (_SLOW_FIELD, _LEAKING_FIELD) and isinstance(child, str))
     }
 
 
 def make_pod(workload: KubeObject) -> KubeObject | None:
     """Return a pod as the workload's controller creates it, or None if it creates none."""
-    path = POD_PATHS.get(read_group_kind(workload))
-    template = get_at(workload, path) if path else None
+    kind = read_group_kind(workload)
+    if kind not in POD_PATHS or kind == ("", "Pod"):
+        return None
+    template = get_at(workload, POD_PATHS[kind])
     spec = get_map(template, "spec")
     is_idle = get_field(workload, "spec", "replicas") == 0 or get_field(workload, "spec", "suspend")
     if is_idle or not spec:

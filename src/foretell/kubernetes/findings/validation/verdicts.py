@@ -22,9 +22,9 @@ from foretell.kubernetes.findings.cluster import (
     join_objects,
     report_unchecked,
 )
-from foretell.kubernetes.findings.operators import is_deployer
+from foretell.kubernetes.findings.custom_kinds import is_gitops_object
 from foretell.kubernetes.findings.projects import PROJECT
-from foretell.kubernetes.findings.refusals import ASSIGNED_FIELDS
+from foretell.kubernetes.findings.refusals import ASSIGNED_FIELD_PREFIXES
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import Candidate, is_encrypted
 from foretell.kubernetes.findings.validation.caveats import list_caveats
@@ -33,7 +33,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
     SERVICE,
     DryRunResult,
     DryRunStatus,
-    StepResult,
+    StepFailure,
     Validation,
 )
 from foretell.kubernetes.findings.validation.errors import (
@@ -100,7 +100,7 @@ def find_accepted_updates(cluster: ClusterInput, result: DryRunResult) -> frozen
         if failure and not failure.was_applied:
             continue
         # Success proves nothing for a field that the real cluster assigns, such as `clusterIP`.
-        if not any(path.startswith(ASSIGNED_FIELDS) for path in change.immutable_fields):
+        if not any(path.startswith(ASSIGNED_FIELD_PREFIXES) for path in change.immutable_fields):
             accepted.add(change.title)
     return frozenset(accepted)
 
@@ -151,7 +151,7 @@ class _ResultReader:
                 f"kube-apiserver {self.result.version} validated the change"
             )
 
-    def _check_candidate(self, candidate: Candidate, failure: StepResult | None) -> _Verdict:
+    def _check_candidate(self, candidate: Candidate, failure: StepFailure | None) -> _Verdict:
         """Report the refusals of an object and its pods. The last reason to skip one is shown."""
         new = candidate.new
         if failure and failure.status is not DryRunStatus.REFUSED:
@@ -193,7 +193,7 @@ class _ResultReader:
         The apply fails with "no matches for kind". It's a note if the cluster may have the API.
         """
         if status is DryRunStatus.NO_CRD:
-            is_flux_or_argo = is_deployer(new) or new.identity.group_kind == PROJECT
+            is_flux_or_argo = is_gitops_object(new) or new.identity.group_kind == PROJECT
             return _Verdict(skip_reason=None if is_flux_or_argo else "no CRD in the manifests")
 
         api_version = new.value["apiVersion"]

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 
 from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.findings.custom_kinds import guess_chart_names, needs_crd
 from foretell.kubernetes.findings.lookup_keys import list_groups_without_crd, list_lookup_keys
-from foretell.kubernetes.findings.operators import guess_chart_names, needs_crd
 from foretell.kubernetes.gitops.walk.selection import RenderReason, SourceSelection
 from foretell.kubernetes.gitops.walk.word_search import has_any_lookup_key, may_install_chart
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
