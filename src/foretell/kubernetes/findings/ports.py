@@ -58,13 +58,13 @@ def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
         declared = _list_declared_ports(backends)
         has_new_number = any(port.isdigit() for port in declared - old_declared)
         for index, (port, target) in enumerate(_map_target_ports(service).items()):
-            worked_before = old_targets.get(port, target) in old_declared
-            if not worked_before or target in declared or is_unresolved([target, *declared]):
+            old_or_added_target = old_targets.get(port, target)
+            was_declared = old_or_added_target in old_declared
+            if not was_declared or target in declared or is_unresolved([target, *declared]):
                 continue
             # A pod that drops `containerPort: 3000`, and declares no new number, may still use it.
-            if target.isdigit() and changed_backend and not has_new_number:
-                continue
-            if any(mentions_port(backend.pod, target) for backend in backends):
+            may_listen = target.isdigit() and changed_backend and not has_new_number
+            if may_listen or any(mentions_port(backend.pod, target) for backend in backends):
                 continue
 
             names = join_objects(backends)

@@ -14,6 +14,7 @@ from foretell.errors import InvalidRequest
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.secrets.masking import Secrets
 from foretell.text.nested import FieldPath, find_by_pointer, get_at, get_map
 from foretell.text.patterns import make_matcher
 from foretell.text.wording import shorten
@@ -34,8 +35,9 @@ _NOT_PROMQL = re.compile(
     r"|\||\}\s*+![=~]\s*+\""  # Loki's LogQL: `{app="api"} |= "error"`, `{app="api"} != "ok"`
     r"|\b(?:default|if|ifnot|keep_metric_names|limit|WITH)\b"  # VictoriaMetrics' MetricsQL
 )
+_NONEMPTY_STRING = '"a"'
 _DIGIT_SEPARATOR = re.compile(r"(?<=\d)_(?=\d)")
-_VALID_IN_DIALECTS = re.compile("unknown function|type|inside brackets|only allowed|BOOL modifier")
+_DIALECT_ERRORS = ("unknown function", "type", "inside brackets", "only allowed", "BOOL modifier")
 """Errors for what VictoriaMetrics, or another version of Prometheus, accepts."""
 
 
@@ -63,17 +65,21 @@ def check_queries(cluster: Transition) -> Iterator[RawFinding]:
             if not error:
                 continue
             old_versions = (old_rule for old_rule in old_rules if old_rule.name == rule.name)
-            if any(_find_error(old_rule.query) for old_rule in old_versions):
-                continue
+            was_invalid = any(_find_error(old_rule.query) for old_rule in old_versions)
+            if not was_invalid:
+                yield _report(new, rule, error, cluster.secrets)
 
-            # The rules in a ConfigMap may be for another tool than Prometheus.
-            may_be_valid = new.identity.kind == "ConfigMap" or _VALID_IN_DIALECTS.search(error)
-            severity = Severity.NOTE if may_be_valid else Severity.BREAKS
-            # An error can quote a secret in an altered form, so report that of the masked query.
-            masked_error = _find_error(cluster.secrets.mask_text(rule.query)) or "syntax error"
-            reason = shorten(cluster.secrets.mask_text(masked_error), _MAX_ERROR_LENGTH)
-            message = f"{new}: the query of `{rule.name}` isn't valid PromQL: {reason}"
-            yield new.report(severity, Check.INVALID_QUERY, rule.path, message)
+
+def _report(resource: ClusterObject, rule: _Rule, error: str, secrets: Secrets) -> RawFinding:
+    may_be_for_other_tool = resource.identity.kind == "ConfigMap"
+    may_be_dialect = any(fragment in error for fragment in _DIALECT_ERRORS)
+    severity = Severity.NOTE if may_be_for_other_tool or may_be_dialect else Severity.BREAKS
+
+    # An error can quote a secret in an altered form, so report that of the masked query.
+    masked_error = _find_error(secrets.mask_text(rule.query)) or "syntax error"
+    reason = shorten(secrets.mask_text(masked_error), _MAX_ERROR_LENGTH)
+    message = f"{resource}: the query of `{rule.name}` isn't valid PromQL: {reason}"
+    return resource.report(severity, Check.INVALID_QUERY, rule.path, message)
 
 
 def _list_rules(resource: ClusterObject) -> Iterator[_Rule]:
@@ -97,8 +103,8 @@ def _read_groups(document: object) -> Iterator[_Rule]:
     for path in find_by_pointer(document, "/groups/*/rules/*/expr"):
         rule = get_at(document, path[:-1])
         name = str(rule.get("alert") or rule.get("record"))
-        query = str(rule["expr"] or 0)  # `0` is valid PromQL, so an empty `expr` isn't reported
-        yield _Rule(path, name, query)
+        if rule["expr"]:
+            yield _Rule(path, name, str(rule["expr"]))
 
 
 def _find_error(query: str) -> str | None:
@@ -125,7 +131,7 @@ def _find_error(query: str) -> str | None:
 
 def _replace_raw_string(match: re.Match[str]) -> str:
     text = match.group()
-    return '"a"' if text.startswith("`") and text.endswith("`") else text
+    return _NONEMPTY_STRING if text.startswith("`") and text.endswith("`") else text
 
 
 def _is_about_valid_regex(error: ValueError) -> bool:
