@@ -15,6 +15,7 @@ The entry point is `walk_sources` in `repeat.py`, which repeats a pass over the 
 
     State       side.py, node.py       the tree of one revision
                 definitions.py         the ConfigMaps etc. that were rendered too early
+                bootstrap.py           the Kustomization that deploys itself
                 selection.py           the sources to render, each with its reason
     Selecting   inputs.py              the files that a source reads
                 word_search.py         the objects that an unrendered source may have

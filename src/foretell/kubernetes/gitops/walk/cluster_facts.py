@@ -30,6 +30,8 @@ from foretell.text.nested import get_field, get_map, get_maps
 
 _API = re.compile(r"[\w.-]{1,253}/\w{1,63}/\w{1,63}", re.ASCII)
 """GROUP/VERSION/KIND, such as `monitoring.coreos.com/v1/ServiceMonitor`."""
+_UNKNOWN_SERVER = ""
+"""The `server` of a cluster whose Secret is unreadable."""
 _ApisByCluster = Mapping[str, tuple[str, ...]]
 
 
@@ -107,8 +109,9 @@ def _find_variables_to_hide(pairs: SourcePairs) -> dict[str, list[str]]:
     moved = defaultdict[str, list[str]](list)
     for pair in pairs.pairs:
         if pair.before and pair.after:
+            old_origins = pair.before.variable_sources
             for name, origin in sorted(pair.after.variable_sources.items()):
-                if pair.before.variable_sources.get(name, origin) != origin:
+                if name in old_origins and old_origins[name] != origin:
                     moved[pair.source.title].append(name)
     return dict(moved)
 
@@ -169,9 +172,12 @@ def _may_depend_on(render: Render, apis: set[str]) -> bool:
     for problem in render.problems:
         if problem.lacks_objects and problem.reason is not Reason.NOT_FETCHED:
             return True
-    return any(
-        chart.asked_apis is None or not apis.isdisjoint(chart.asked_apis) for chart in render.charts
-    )
+    for chart in render.charts:
+        if chart.asked_apis is None:
+            return True  # it may test for any API
+        if not apis.isdisjoint(chart.asked_apis):
+            return True
+    return False
 
 
 def _list_objects_by_revision(pairs: SourcePairs) -> list[list[RenderedObject]]:
@@ -212,14 +218,16 @@ async def _find_clusters(
     secrets = list(filter(may_define_cluster, objects))
     clusters += await context.tools.isolation.run(read_clusters, secrets)
 
-    # A cluster without a server marks an unreadable Secret. Clusters in the config replace those.
     configured = _list_configured_clusters(context)
-    return configured + [cluster for cluster in clusters if cluster.server or not configured]
+    if not configured:
+        return clusters
+    # The clusters in the config take the place of those whose Secrets are unreadable.
+    return configured + [cluster for cluster in clusters if cluster.server != _UNKNOWN_SERVER]
 
 
 async def _read_clusters_at(context: RenderContext, path: str) -> list[ArgoCluster]:
     """Return the clusters at a path of `clusterSecrets`, which this revision may not have."""
-    unreadable = [ArgoCluster(name=path, server="")]
+    unreadable = [ArgoCluster(name=path, server=_UNKNOWN_SERVER)]
     run_isolated = context.tools.isolation.run
     try:
         if not safe_join(context.root, path).exists():

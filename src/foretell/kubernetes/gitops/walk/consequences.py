@@ -13,6 +13,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from functools import partial
 
+from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, list_references_to
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
@@ -108,11 +109,18 @@ def _read_source_ref(chart: RenderedObject) -> FluxReference:
 
 async def _select_in_deleted_scopes(selection: SourceSelection, cascade: Cascade) -> None:
     """Select the sources that mention a deleted Namespace, or a deleted CRD's group and kind."""
-    lookup_keys = {}
-    for cluster, scopes in cascade.deleted_scopes.items():
-        # `scope.kind` is a (group, kind) tuple, so both operands are tuples of names.
-        lookup_keys[cluster] = [LookupKey(scope.kind or (scope.namespace,)) for scope in scopes]
+    lookup_keys = {
+        cluster: [_make_lookup_key(scope) for scope in scopes]
+        for cluster, scopes in cascade.deleted_scopes.items()
+    }
     await selection.select_by_cluster(has_any_lookup_key, lookup_keys, RenderReason.DELETED_SCOPE)
+
+
+def _make_lookup_key(scope: DeletedScope) -> LookupKey:
+    if scope.kind:
+        group, kind = scope.kind
+        return LookupKey((group, kind))
+    return LookupKey((scope.namespace,))
 
 
 def _may_need_project(objects: RevisionObjects) -> bool:
@@ -120,8 +128,9 @@ def _may_need_project(objects: RevisionObjects) -> bool:
     base_keys = {manifest.key for manifest in objects.base}
     for manifest in objects.changed:
         is_new = manifest.key not in base_keys
-        title = manifest.deployers[-1] if is_new else manifest.title
-        if title.startswith("Application/"):
+        if is_new and manifest.deployers[-1].startswith("Application/"):
+            return True
+        if not is_new and manifest.title.startswith("Application/"):
             return True
     return False
 

@@ -30,10 +30,16 @@ from foretell.text.yaml import load_documents
 _PATH_KEY = re.compile(r"(?i)(?:paths?|dirs?|director(?:y|ies)|folders?)\Z")
 _SOURCE_KEY = re.compile(r"(?i)source|repo")
 _CHART_METADATA = re.compile(r"(?:^|/)(?:Chart\.yaml\Z|templates/|crds/)")
-_VALUES_KEY = re.compile(rb"""\bvalues(?:\.yaml)?["']?:""")
-_SOURCE_NAME = re.compile(rb"""(?i)(?:name|repo\w{0,9}|source\w{0,9})["']?: *+["']?([\w.-]++)""")
-"""Captures `fleet` in `name: fleet`, `repository: fleet` or `sourceName: fleet`."""
-_WORD = re.compile(rb"[\w.:/@~-]++")
+_VALUES_KEY = re.compile(rb"""\bvalues(?:\.yaml)?["']?:""")  # `values:` or `"values.yaml":`
+_SOURCE_NAME = re.compile(
+    rb"""
+    (?: name | repo\w{0,9} | source\w{0,9} )  # with a short suffix: `repository`, `sourceName`
+    ["']? : [ ]*+ ["']?
+    (?P<name> [\w.-]++ )                      # `fleet` in `repository: fleet`
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+_URL_CHARACTERS = re.compile(rb"[\w.:/@~-]++")  # `git@github.com:acme/shop.git`
 _MAX_FILE_BYTES = 1024**2
 
 
@@ -51,6 +57,14 @@ class ChartValues:
 
     inline: Sequence[Mapping[str, Any]] = field(repr=False)
     files: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
+class DeployingChart:
+    """A remote chart that may deploy the files in some directories, or any file."""
+
+    directories: Sequence[str] = ()
+    may_deploy_any_file: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,21 +117,20 @@ def _find_names_in_values(text: bytes) -> frozenset[str]:
     for document in text.split(b"\n---"):
         if values := _VALUES_KEY.search(document):
             names.update(_SOURCE_NAME.findall(document, values.end()))
-            names.update(word for word in _WORD.findall(document, values.end()) if b"/" in word)
+            names.update(
+                word for word in _URL_CHARACTERS.findall(document, values.end()) if b"/" in word
+            )
     return frozenset(name.decode() for name in names)
 
 
 def find_deploying_charts(
     root: Path, sources: Mapping[str, ChartValues], repository: RepositoryNames
-) -> dict[str, list[str]]:
-    """Map the key of each source whose values name the repository to the directories they name.
-
-    An empty list means that the chart may deploy any file.
-    """
+) -> dict[str, DeployingChart]:
+    """Return the charts whose values name the repository, by the key of their source."""
     files = {path for values in sources.values() for path in values.files if _may_be_values(path)}
     naming_files = {path for path in files if _names_repository(root, path, repository)}
 
-    directories_by_source = {}
+    charts = {}
     for key, values in sources.items():
         fields = list(_list_fields(values.inline))
         is_named_inline = any(map(repository.is_in_field, fields))
@@ -126,8 +139,8 @@ def find_deploying_charts(
 
         for path in values.files & files:
             fields += _list_fields(_parse_values(read_input(root, path)))
-        directories_by_source[key] = _list_directories(root, fields)
-    return directories_by_source
+        charts[key] = _estimate_deployed_files(root, fields)
+    return charts
 
 
 def _may_be_values(path: str) -> bool:
@@ -165,11 +178,11 @@ def _list_fields(value: object, parent_key: str = "", key: str = "") -> Iterator
         yield _Field(parent_key, key, value)
 
 
-def _list_directories(root: Path, fields: Iterable[_Field]) -> list[str]:
-    """Return the existing directories that the values name.
+def _estimate_deployed_files(root: Path, fields: Iterable[_Field]) -> DeployingChart:
+    """Limit a chart to the existing directories that its values name.
 
-    The list is empty, which means any file, if the root is among them, or if none is under a key
-    such as `path`. Under another key, a match may be a coincidence, such as the image `apps/web`.
+    At least one must be under a key such as `path`. Under another key, a match may be a
+    coincidence, such as the image `apps/web`.
     """
     directories = set()
     has_path_field = False
@@ -181,9 +194,11 @@ def _list_directories(root: Path, fields: Iterable[_Field]) -> list[str]:
 
         name = posixpath.normpath(text.partition("*")[0] or ".")  # `apps/*/prod` -> `apps`
         if name == ".":
-            return []
+            return DeployingChart(may_deploy_any_file=True)
         path = join_without_links(root, name)
         if path and path.is_dir():
             directories.add(name)
             has_path_field |= is_path_field
-    return sorted(directories) if has_path_field else []
+    if not has_path_field:
+        return DeployingChart(may_deploy_any_file=True)
+    return DeployingChart(sorted(directories))

@@ -35,7 +35,7 @@ async def find_source_inputs(finder: InputFinder, entry: SourceEntry) -> Inputs:
 
     # `word_search.py` searches the settings. Leave out the fields that name referenced objects, or
     # a source that only uses `ConfigMap/vars` would seem to define it.
-    variables = spec.variables and Variables(spec.variables.values)
+    variables = Variables(spec.variables.values) if spec.variables else None
     searchable_spec = replace(spec, variables=variables, placeholders=(), notes=())
     settings = encode((searchable_spec, {"namespace": spec.namespace or "default"}))
 
@@ -57,14 +57,13 @@ async def find_hidden_inputs(finder: InputFinder, entry: SourceEntry, render: Re
         inputs |= await _estimate_from_paths(finder, entry.side, deployer)
 
     # A remote chart that failed may have deployers too: see `deploying_charts.py`.
-    directories = entry.deployed_directories
-    if directories is None or not render.lacks_objects:
+    chart = entry.deploying_chart
+    if chart is None or not render.lacks_objects:
         return inputs
-    if directories:
-        inspector = SourceInspector(finder, entry.side.context)
-        return inputs | await inspector.find_possible_inputs(map(GitPath, directories))
-    # Its values name no directory, so it may deploy any file.
-    return inputs | Inputs(frozenset(filter(_may_be_deployed, finder.changes.files)))
+    if chart.may_deploy_any_file:
+        return inputs | Inputs(frozenset(filter(_may_be_deployed, finder.changes.files)))
+    inspector = SourceInspector(finder, entry.side.context)
+    return inputs | await inspector.find_possible_inputs(map(GitPath, chart.directories))
 
 
 def _may_be_deployed(path: str) -> bool:
@@ -89,21 +88,21 @@ async def _estimate_unreadable_source(finder: InputFinder, entry: SourceEntry) -
 
 
 async def _estimate_from_paths(
-    finder: InputFinder, side: WalkedSide, deployer: RenderedObject
+    finder: InputFinder, side: WalkedSide, manifest: RenderedObject
 ) -> Inputs:
-    """Return all files that may be read through the paths in a deployer's manifest."""
+    """Return all files that may be read through the paths in a deployer or HelmChart."""
     inspector = SourceInspector(finder, side.context)
-    if deployer.group == "argoproj.io":
-        paths = await finder.compute(deployer.text, argo.estimate_paths, deployer)
+    if manifest.group == "argoproj.io":
+        paths = await finder.compute(manifest.text, argo.estimate_paths, manifest)
         return await inspector.find_possible_inputs(paths)
 
     # The groups are `source.toolkit.fluxcd.io` and `source.extensions.fluxcd.io`.
     flux_sources = [
         candidate
         for candidate in side.referable_objects
-        if candidate.cluster == deployer.cluster and "source." in candidate.group
+        if candidate.cluster == manifest.cluster and "source." in candidate.group
     ]
-    locations = await finder.isolation.run(flux.list_paths, deployer, flux_sources)
+    locations = await finder.isolation.run(flux.list_paths, manifest, flux_sources)
     return add_ignore_files(await inspector.find_possible_inputs(locations))
 
 

@@ -11,6 +11,7 @@ follows the path and records the guess. Users confirm it by listing the name in 
 
 from collections import defaultdict
 from collections.abc import Sequence
+from enum import Enum, auto
 from pathlib import Path
 
 from foretell.kubernetes.flux.references import FluxReference, list_paths
@@ -30,6 +31,16 @@ from foretell.text.nested import get_field
 _MIN_SHARE_OF_EXISTING_PATHS = 0.5
 
 
+class _Match(Enum):
+    """Whether an undefined GitRepository is the planned repository."""
+
+    RECOGNIZED = auto()
+    """There is evidence for it, which then holds for the other revision too."""
+    ASSUMED = auto()
+    """It's followed only because of `assumes_sources`."""
+    REJECTED = auto()
+
+
 class OwnRepositories:
     """Recognizes undefined GitRepositories as this repository, during one pass.
 
@@ -40,6 +51,7 @@ class OwnRepositories:
 
     def __init__(self, sides: Sequence[WalkedSide], *, assumes_sources: bool) -> None:
         self._sides = sides
+        self._trusted_side = sides[0]
         self._assumes_sources = assumes_sources
         self._recognized: set[FluxReference] = set()
 
@@ -49,7 +61,10 @@ class OwnRepositories:
         for side in self._sides:
             missing = await _find_missing_repositories(side)
             for reference, deployers in missing.items():
-                if self._recognize(side, reference, deployers):
+                match = self._classify(side, reference, deployers)
+                if match is _Match.RECOGNIZED:
+                    self._recognized.add(reference)
+                if match is not _Match.REJECTED:
                     side.define_as_this_repository(reference)
                     has_defined = True
         return has_defined
@@ -57,28 +72,25 @@ class OwnRepositories:
     def list_unconfirmed(self) -> frozenset[str]:
         """Return the recognized names that `repoAliases` lacks, such as `GitRepository/fleet`."""
         aliases = frozenset(reference.alias for reference in self._recognized)
-        return aliases.difference(self._sides[0].context.config.repo_aliases)
+        return aliases.difference(self._trusted_side.context.config.repo_aliases)
 
-    def _recognize(
+    def _classify(
         self, side: WalkedSide, reference: FluxReference, deployers: Sequence[RenderedObject]
-    ) -> bool:
-        """Return whether to follow a GitRepository, and remember a match for the other revision."""
+    ) -> _Match:
         if reference in self._recognized or reference.alias in side.context.config.repo_aliases:
-            self._recognized.add(reference)
-            return True
+            return _Match.RECOGNIZED
 
         # If `apps/web` is already deployed from here, `fleet` is probably another repository with
         # the same layout.
         if _already_deploys_any_path(side, deployers):
-            return False
+            return _Match.REJECTED
 
         # If there is a base, only its files are evidence, so that a pull request can't add
         # directories to pass off any repository as this one.
-        if side is self._sides[0] and _has_enough_paths(side.context.root, deployers):
-            self._recognized.add(reference)
-            return True
+        if side is self._trusted_side and _has_enough_paths(side.context.root, deployers):
+            return _Match.RECOGNIZED
 
-        return self._assumes_sources
+        return _Match.ASSUMED if self._assumes_sources else _Match.REJECTED
 
 
 def list_repository_names(side: WalkedSide) -> RepositoryNames:
@@ -98,7 +110,7 @@ def list_repository_names(side: WalkedSide) -> RepositoryNames:
 async def _find_missing_repositories(side: WalkedSide) -> dict[FluxReference, list[RenderedObject]]:
     """Map each undefined GitRepository to the deployers that wait for it."""
     missing = defaultdict[FluxReference, list[RenderedObject]](list)
-    for node in await side.read_waiting():
+    for node in await side.resolve_waiting():
         for reference in node.source.references:
             if reference.kind == "GitRepository" and reference not in side.defined_references:
                 missing[reference].append(node.deployer)

@@ -36,7 +36,7 @@ def make_pairs(
             after=get_render(entries[selection.head]) if selection.head in entries else None,
             is_affected=any(map(selection.is_affected, entries.values())),
         )
-        pair = _require_same_omissions(pair)
+        pair = _discard_if_omissions_differ(pair)
         if changes:
             pair = _add_changed_files(pair, entries.values(), changes)
         pairs.append(pair)
@@ -65,7 +65,7 @@ def _match_entries(selection: SourceSelection) -> Iterable[dict[WalkedSide, Sour
     return matched.values()
 
 
-def _require_same_omissions(pair: SourcePair) -> SourcePair:
+def _discard_if_omissions_differ(pair: SourcePair) -> SourcePair:
     """Discard a chart's render if it omits other secret values than the other revision's render.
 
     If a commit moves Helm values into an encrypted Secret, the head renders without them. The diff

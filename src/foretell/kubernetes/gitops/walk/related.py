@@ -15,16 +15,18 @@ from functools import cached_property, partial
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.custom_kinds import guess_chart_names, needs_crd
 from foretell.kubernetes.findings.lookup_keys import list_groups_without_crd, list_lookup_keys
-from foretell.kubernetes.gitops.walk.selection import RenderReason, SourceSelection
-from foretell.kubernetes.gitops.walk.word_search import has_any_lookup_key, may_install_chart
+from foretell.kubernetes.gitops.walk.selection import RenderReason, SourceSelection, WordFilter
+from foretell.kubernetes.gitops.walk.word_search import (
+    has_any_lookup_key,
+    may_install_any_chart,
+    may_install_chart,
+)
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
 
 MAX_REMOTE_RELATED_SOURCES = 10
 """The budget: how many sources with a remote chart are rendered for the checks of one cluster."""
 _OPERATOR_WORDS = ("operator", "controller", "installCRDs")
-_ANY_CHART = ("",)
-"""Names are matched as substrings, so the empty name matches every chart."""
 
 
 @dataclass(frozen=True)
@@ -57,7 +59,14 @@ class RelatedSources:
         changed_clusters = {manifest.cluster for manifest in objects.changed}
         incomplete_clusters = {entry.source.cluster for entry in self._selection.unrendered}
         for cluster in sorted(changed_clusters & incomplete_clusters):
-            self._select_within_budget(cluster, await self._find_related(cluster, objects))
+            related = await self._find_related(cluster, objects)
+            # Local sources may lead to more relevant charts, so they're rendered first. The pass
+            # calls this again whenever a source was selected.
+            if local := related.keys() - self._find_remote_charts(cluster):
+                for fingerprint in local:
+                    self._selection.select([fingerprint], related[fingerprint])
+            else:
+                self._select_remote_charts(cluster, related)
 
     async def select_crd_charts(self, objects: RevisionObjects) -> bool:
         """Select charts that may install a CRD which the API server needs to validate a change.
@@ -84,16 +93,27 @@ class RelatedSources:
             if not groups:
                 continue
 
-            entries = selection.list_in_cluster(cluster)
-            likely_names = [name for group in groups for name in guess_chart_names(group)]
-            for names in (likely_names, _OPERATOR_WORDS, _ANY_CHART):
-                matches = await selection.search_skipped(partial(may_install_chart, names), entries)
-                # All matches must fit, although only the remote charts use up the budget.
-                if matches and len(matches) <= self._budget_by_cluster[cluster]:
-                    remote = self._find_remote_charts(cluster).intersection(matches)
-                    self._budget_by_cluster[cluster] -= len(remote)
-                    return selection.select(matches, RenderReason.SCHEMA)
+            if matches := await self._guess_crd_charts(cluster, groups):
+                remote = self._find_remote_charts(cluster).intersection(matches)
+                self._budget_by_cluster[cluster] -= len(remote)
+                return selection.select(matches, RenderReason.SCHEMA)
         return False
+
+    async def _guess_crd_charts(self, cluster: str, api_groups: Iterable[str]) -> list[str]:
+        """Return the fingerprints for the narrowest guess whose skipped sources fit the budget."""
+        entries = self._selection.list_in_cluster(cluster)
+        likely_names = [name for group in api_groups for name in guess_chart_names(group)]
+        narrowest_first: list[WordFilter] = [
+            partial(may_install_chart, likely_names),
+            partial(may_install_chart, _OPERATOR_WORDS),
+            may_install_any_chart,
+        ]
+        for guess in narrowest_first:
+            matches = await self._selection.search_skipped(guess, entries)
+            # All matches must fit, although only the remote charts use up the budget.
+            if matches and len(matches) <= self._budget_by_cluster[cluster]:
+                return matches
+        return []
 
     def count_skipped(self) -> dict[str, int]:
         """Count by cluster the sources that exceeded the budget, and weren't selected later."""
@@ -128,13 +148,7 @@ class RelatedSources:
                     related.setdefault(fingerprint, reason)
         return related
 
-    def _select_within_budget(self, cluster: str, related: Mapping[str, RenderReason]) -> None:
-        # Local sources may lead to more relevant charts, so remote charts wait for a later call.
-        if local := related.keys() - self._find_remote_charts(cluster):
-            for fingerprint in local:
-                self._selection.select([fingerprint], related[fingerprint])
-            return
-
+    def _select_remote_charts(self, cluster: str, related: Mapping[str, RenderReason]) -> None:
         for fingerprint, reason in related.items():
             # A policy rule that can block the merge needs these findings, so it may overdraw the
             # budget. `select_crd_charts` has no such exception.

@@ -18,6 +18,7 @@ from functools import partial
 from typing import TypeVar
 
 from foretell.kubernetes.gitops.pairs import ObjectSource
+from foretell.kubernetes.gitops.walk.deploying_charts import DeployingChart
 from foretell.kubernetes.gitops.walk.node import Node
 from foretell.kubernetes.gitops.walk.side import WalkedSide
 from foretell.kubernetes.inputs import InputFinder, Inputs, TokenIndex, encode
@@ -59,15 +60,14 @@ class SourceEntry:
     Attributes:
         fingerprint: Entries with equal fingerprints render the same, unless their files differ.
         inputs: The files and settings that it reads. Empty if the changed files are unknown.
-        deployed_directories: The directories of this repository that its remote chart may deploy.
-            Empty means any directory, and None that it has no such chart.
+        deploying_chart: Its remote chart, if that may deploy files of this repository.
     """
 
     side: WalkedSide
     node: Node
     fingerprint: str
     inputs: Inputs = field(default_factory=Inputs)
-    deployed_directories: Sequence[str] | None = None
+    deploying_chart: DeployingChart | None = None
 
     @property
     def source(self) -> ObjectSource:
@@ -186,9 +186,11 @@ class SourceSelection:
         return await self.finder.select(self.finder.changes.head, inputs, matches)
 
 
-def _fingerprint(source: ObjectSource, settings: str) -> str:
-    spec = source.spec
-    deployer = source.deployer
-    # If the spec is unreadable, any edit of the deployer's YAML may change its objects.
-    identity = spec if isinstance(spec, DeploySpec) else (spec.identity, deployer and deployer.text)
-    return digest("node", settings, *source.key, encode(identity), source.inputs.settings)
+def _fingerprint(source: ObjectSource, context_settings: str) -> str:
+    if isinstance(source.spec, DeploySpec):
+        definition = encode(source.spec)
+    else:
+        # If the spec is unreadable, any edit of the deployer's YAML may change its objects.
+        deployer_text = source.deployer.text if source.deployer else None
+        definition = encode((source.spec.identity, deployer_text))
+    return digest("node", context_settings, *source.key, definition, source.inputs.settings)

@@ -14,12 +14,10 @@ visit and appears later, or was rendered too early (`definitions.py`). A mere du
 discards nothing. `single_pass.py` decides when to visit, and which sources to render.
 """
 
-import posixpath
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.flux.references import (
     FluxReference,
@@ -30,13 +28,13 @@ from foretell.kubernetes.flux.references import (
 )
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import SPEC_READERS, DeployerReading, read_deployers
+from foretell.kubernetes.gitops.walk.bootstrap import replaces_parent
 from foretell.kubernetes.gitops.walk.definitions import LatestDefinitions
 from foretell.kubernetes.gitops.walk.node import DeployerId, Node, SpecReadiness
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import DeploySpec, Directory
+from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.digest import digest
 
 
@@ -60,7 +58,8 @@ class WalkedSide:
         self._parents: dict[DeployerId, Node] = {}  # the node whose render has the deployer
         self._nodes_by_missing_reference = defaultdict[FluxReference, list[Node]](list)
         self._definitions = LatestDefinitions()
-        self._waiting_cache: list[Node] | None = None  # for `read_waiting`; None if outdated
+        self._resolved: list[Node] = []  # the last result of `resolve_waiting`
+        self._needs_resolving = True
         self._size_bytes = 0
 
     def add_render(self, node: Node, render: Render) -> None:
@@ -79,7 +78,8 @@ class WalkedSide:
                 reference = FluxReference.to(manifest)
                 self._define(reference, manifest)
                 outdated_nodes += self._nodes_by_missing_reference.pop(reference, ())
-                if self._definitions.record(manifest, node):
+                replaces_stale_version = self._definitions.record(manifest, node)
+                if replaces_stale_version:
                     outdated_nodes += self._find_referring_nodes(manifest)
             elif (manifest.group, manifest.kind) in SPEC_READERS:
                 deployer_id = DeployerId(manifest.cluster, manifest.text)
@@ -98,9 +98,9 @@ class WalkedSide:
 
     async def visit(self, min_readiness: SpecReadiness) -> list[Node]:
         """Add the waiting deployers that are at least this ready, and return their nodes."""
-        waiting = await self.read_waiting()
+        waiting = await self.resolve_waiting()
         ready = [node for node in waiting if node.readiness >= min_readiness]
-        self._waiting_cache = [node for node in waiting if node.readiness < min_readiness]
+        self._resolved = [node for node in waiting if node.readiness < min_readiness]
 
         self.nodes += ready
         for node in ready:
@@ -110,51 +110,56 @@ class WalkedSide:
                 self._nodes_by_missing_reference[reference].append(node)
         return ready
 
-    async def read_waiting(self) -> list[Node]:
+    async def resolve_waiting(self) -> list[Node]:
         """Read the spec of each waiting deployer, and return the nodes that `visit` would add.
 
         If a deployer turns out to replace its parent, the parent's other children are dropped.
         """
-        if self._waiting_cache is not None:
-            return self._waiting_cache
+        if not self._needs_resolving:
+            return self._resolved
         if not self._waiting:
             return []
 
+        nodes = await self._read_waiting_specs()
+        self._replace_bootstrap_parents(nodes)
+        self._resolved = [node for node in nodes if node.deployer_id in self._waiting]
+        self._needs_resolving = False
+        return self._resolved
+
+    async def _read_waiting_specs(self) -> list[Node]:
         tools = self.context.tools
         deployers = list(self._waiting.values())
         readings = await tools.cache.get_or_create(
             digest("specs", _make_cache_key(deployers), _make_cache_key(self.referable_objects)),
             lambda: tools.isolation.run(read_deployers, deployers, self.referable_objects),
         )
-        nodes = list(map(self._make_node, deployers, readings))
-
-        self._replace_bootstrap_parents(nodes)
-        self._waiting_cache = [node for node in nodes if node.deployer_id in self._waiting]
-        return self._waiting_cache
+        return list(map(self._make_node, deployers, readings))
 
     def find_stale_references(self) -> set[FluxReference]:
         """Return the references of visited deployers that lead to an object of a discarded node."""
         stale = self._definitions.find_stale()
         if not stale:
             return set()
-        return stale & set().union(*map(self._list_references, self._visited.values()))
+        return stale & set().union(*map(self._list_all_references, self._visited.values()))
 
     def _find_referring_nodes(self, manifest: RenderedObject) -> list[Node]:
         references = set(list_references_to(manifest))
-        return [node for node in self._visited.values() if references & self._list_references(node)]
+        return [
+            node for node in self._visited.values() if references & self._list_all_references(node)
+        ]
 
-    def _list_references(self, node: Node) -> set[FluxReference]:
+    def _list_all_references(self, node: Node) -> set[FluxReference]:
         # `node.source.references` is empty if the spec is complete.
         return set(list_references(node.deployer, self.referable_objects))
 
     def _define(self, reference: FluxReference, manifest: RenderedObject) -> None:
         self.referable_objects.append(manifest)
         self.defined_references.add(reference)
-        self._waiting_cache = None
+        self._needs_resolving = True
 
     def _queue(self, deployer_id: DeployerId, deployer: RenderedObject) -> None:
         self._waiting[deployer_id] = deployer
-        self._waiting_cache = None
+        self._needs_resolving = True
 
     def _discard(self, node: Node) -> None:
         node.is_discarded = True
@@ -193,42 +198,11 @@ class WalkedSide:
         """Drop the objects and the other children of each parent that one of the nodes replaces."""
         for node in nodes:
             parent = self._parents.get(node.deployer_id)
-            if parent and not parent.replaced_by and self._replaces(node.source, parent.source):
+            if parent is None or parent.replaced_by:
+                continue
+            if replaces_parent(node.source, parent.source, self.context):
                 self._undo_render(parent, kept_child=node.deployer_id)
                 parent.replaced_by = node.source.title
-
-    def _replaces(self, child: ObjectSource, parent: ObjectSource) -> bool:
-        """Return whether a Flux Kustomization deploys the very directory that it was found in.
-
-        Flux is bootstrapped that way: `clusters/prod` has the Kustomization `flux-system` with
-        `path: ./clusters/prod`. The child's render wins, because it has the variables and patches.
-        """
-        child_directory = _get_only_directory(child.spec)
-        directory = _get_only_directory(parent.spec)
-        if child_directory is None or directory is None:
-            return False
-
-        location = child_directory.location
-        parent_path = posixpath.normpath(directory.location.path)
-        if location.path != parent_path or child.cluster != parent.cluster:
-            return False
-        if parent.deployer and parent.title != child.title:
-            return False  # two different Kustomizations deploy the directory
-        has_variables = isinstance(parent.spec, DeploySpec) and parent.spec.variables
-        if not parent.deployer and (directory.overrides or directory.exclude or has_variables):
-            return False  # the child's render would lose the options in the target's config
-        try:
-            return self.context.is_in_planned_revision(location)
-        except NotRenderable:
-            return False
-
-
-def _get_only_directory(spec: DeploySpec | RenderProblem) -> Directory | None:
-    match spec:
-        case DeploySpec(sources=[Directory() as directory]):
-            return directory
-        case _:
-            return None
 
 
 def _make_cache_key(objects: Iterable[RenderedObject]) -> list[tuple[str, ...]]:

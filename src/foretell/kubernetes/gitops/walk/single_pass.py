@@ -147,11 +147,7 @@ class WalkPass:
 
         for entry in entries:
             entry.inputs = await find_source_inputs(finder, entry)
-            self._input_bytes += entry.inputs.estimate_bytes()
-            if self._input_bytes > MAX_INPUT_BYTES:
-                raise AgentRejected(
-                    "the sources read too many files together: plan a smaller directory"
-                )
+            self._count_input_bytes(entry)
             if entry.inputs.are_changed_by(finder.changes):
                 selection.mark_affected(entry.fingerprint)
 
@@ -162,9 +158,16 @@ class WalkPass:
             deploys_files = partial(may_deploy_files, await finder.list_charts())
             await selection.select_matching(deploys_files, entries, RenderReason.DEPLOYS_FILES)
 
-        # Even if all are selected: a chart that fails to download needs `deployed_directories`.
+        # Even if all are selected: a chart that fails to download needs `deploying_chart`.
         if follows_deployers:
             await self._select_deploying_charts(side, entries)
+
+    def _count_input_bytes(self, entry: SourceEntry) -> None:
+        self._input_bytes += entry.inputs.estimate_bytes()
+        if self._input_bytes > MAX_INPUT_BYTES:
+            raise AgentRejected(
+                "the sources read too many files together: plan a smaller directory"
+            )
 
     async def _select_deploying_charts(
         self, side: WalkedSide, entries: Sequence[SourceEntry]
@@ -183,12 +186,12 @@ class WalkPass:
         if not charts:
             return
 
-        directories = await selection.isolation.run(
+        deploying_charts = await selection.isolation.run(
             find_deploying_charts, side.context.root, charts, repository
         )
         for entry in entries:
-            entry.deployed_directories = directories.get(entry.fingerprint)
-        selection.select(directories.keys(), RenderReason.DEPLOYS_FILES)
+            entry.deploying_chart = deploying_charts.get(entry.fingerprint)
+        selection.select(deploying_charts.keys(), RenderReason.DEPLOYS_FILES)
 
     async def _select_referenced_sources(self) -> bool:
         """Select the sources that may define a missing or stale object that a deployer needs."""
@@ -198,7 +201,7 @@ class WalkPass:
             # A Secret is only worth the search once the deployer that uses it is selected.
             references = {
                 reference
-                for node in await side.read_waiting()
+                for node in await side.resolve_waiting()
                 for reference in node.source.references
                 if reference.kind != "Secret"
             }
@@ -206,7 +209,8 @@ class WalkPass:
                 if entry.side is side and selection.is_selected(entry):
                     references.update(entry.source.references)
 
-            for reference in (references - side.defined_references) | side.find_stale_references():
+            undefined = references - side.defined_references
+            for reference in undefined | side.find_stale_references():
                 missing[reference.cluster].add(reference)
         return await selection.select_by_cluster(may_provide_any, missing, RenderReason.REFERENCED)
 

@@ -23,7 +23,13 @@ from foretell.text.yaml import load_documents
 _MAX_FULLY_PARSED_BYTES = 100_000
 """A larger file, such as a bundle of CRDs, is slow to parse. Only its Secrets are read."""
 _DOCUMENT_START = re.compile(rb"\n(?=---\s)")
-_DEFINES_SECRET = re.compile(rb"""kind["']?: *+["']?Secret(?:Generator)?\b|secretGenerator""")
+_DEFINES_SECRET = re.compile(
+    rb"""
+    kind ["']? : [ ]*+ ["']? Secret (?:Generator)? \b  # `kind: Secret`
+    | secretGenerator                                  # in a kustomization
+    """,
+    re.VERBOSE,
+)
 
 
 def list_values(source: ObjectSource) -> Iterator[Mapping[str, Any]]:
@@ -55,7 +61,8 @@ def read_possible_secrets(
             continue
         content = read_input(root, path)
         if len(content) > _MAX_FULLY_PARSED_BYTES:
-            content = b"\n".join(filter(_DEFINES_SECRET.search, _DOCUMENT_START.split(content)))
+            texts = _DOCUMENT_START.split(content)
+            content = b"\n".join(text for text in texts if _DEFINES_SECRET.search(text))
         if not content or not names.may_occur_in(content.decode(errors="replace")):
             continue
 

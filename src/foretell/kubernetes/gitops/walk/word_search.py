@@ -21,12 +21,21 @@ from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.model.inventory import CLUSTER_LABEL
 
 _DIRECTORY_DEPLOYER_API = re.compile(
-    rb"(?:kustomize\.toolkit\.fluxcd|fluxcd\.controlplane)\.io/[v{$<]"
+    rb"""
+    (?: kustomize\.toolkit\.fluxcd  # the `apiVersion` of a Kustomization
+      | fluxcd\.controlplane        # or of a ResourceSet
+    ) \.io/
+    [v{$<]                          # `v1`, or a template such as `{{ .version }}`
+    """,
+    re.VERBOSE,
 )
-"""The `apiVersion` of a Flux Kustomization or ResourceSet. The version may be templated."""
 _CLUSTER_LABEL = re.compile(re.escape(CLUSTER_LABEL.encode()))
 _ADMISSION_POLICY = re.compile(
-    rb"""apiVersion["']?: *+["']?(?:(?:policies\.)?kyverno\.io|constraints\.gatekeeper\.sh)/"""
+    rb"""
+    apiVersion ["']? : [ ]*+ ["']?  # as in `apiVersion: kyverno.io/v1`
+    (?: (?:policies\.)? kyverno\.io | constraints\.gatekeeper\.sh ) /
+    """,
+    re.VERBOSE,
 )
 _SECRET_GENERATOR = re.compile(b"secretGenerator")
 _REFERRING_WORDS = ("fluxcd", "sourceRef", "chartRef", "valuesFrom", "substituteFrom")
@@ -65,8 +74,12 @@ def may_install_chart(names: Iterable[str], source: TokenIndex) -> bool:
     """
     inputs = source.inputs
     text = "\n".join((inputs.settings, *inputs.paths))
-    if not any(name in text for name in names):
-        return False
+    return any(name in text for name in names) and may_install_any_chart(source)
+
+
+def may_install_any_chart(source: TokenIndex) -> bool:
+    """Return whether a source may install a remote chart, directly or through a HelmRelease."""
+    inputs = source.inputs
     return inputs.has_remote_charts or inputs.has_remote_files or source.mentions("HelmRelease")
 
 
