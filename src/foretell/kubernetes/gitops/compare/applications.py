@@ -38,6 +38,7 @@ NO_APPLICATION = ""
 """The name of the group with the objects that belong to no application."""
 _ROOT_TITLE = ""
 """Takes the place of a deployer's title for the `path` in the agent's config."""
+_ObjectKey = tuple[str, ...]
 
 
 @dataclass(slots=True)
@@ -116,22 +117,11 @@ def group_by_application(
         inherit_diagnostics: Also give an application its parents' diagnostics that hide objects.
             Use this if the parents aren't shown.
     """
-    all_names = [NO_APPLICATION, *sorted({*names.by_title.values(), *names.listed})]
-    applications = {name: ApplicationObjects(name) for name in all_names}
-    applications[NO_APPLICATION].titles.add(_ROOT_TITLE)
-
-    # An object has the same application in both revisions, so that a move doesn't show as a
-    # deletion. The last entry wins: the head over the base, and a changed definition over others.
     objects = list_objects(chain(*pairs.sides), with_second_render=True)
-    name_by_key = {}
-    for obj in (*objects, *_list_changed_definitions(pairs)):
-        name_by_key[obj.key] = _list_enclosing_applications(obj, names)[-1]
-    for obj in objects:
-        application = applications[name_by_key[obj.key]]
-        application.titles.add(obj.title)
-        application.deployers.update(obj.deployers)
-
+    name_by_key = _assign_objects(objects, _list_changed_definitions(pairs), names)
+    applications = _create_applications(objects, name_by_key, names)
     index = _ApplicationIndex(applications.values(), names, name_by_key)
+
     if pairs.has_current:
         for name, revision in index.split_revision(pairs.current, cascade.current).items():
             applications[name].base = revision
@@ -148,6 +138,32 @@ def group_by_application(
     return applications
 
 
+def _assign_objects(
+    base_then_head: Sequence[RenderedObject],
+    changed: Sequence[RenderedObject],
+    names: ApplicationNames,
+) -> dict[_ObjectKey, str]:
+    """Give each object one application for both revisions, so that a move isn't a deletion."""
+    lowest_priority_first = (*base_then_head, *changed)
+    return {obj.key: _list_enclosing_applications(obj, names)[-1] for obj in lowest_priority_first}
+
+
+def _create_applications(
+    objects: Sequence[RenderedObject],
+    name_by_key: Mapping[_ObjectKey, str],
+    names: ApplicationNames,
+) -> dict[str, ApplicationObjects]:
+    """Return the applications with only their `titles` and `deployers`."""
+    all_names = [NO_APPLICATION, *sorted({*names.by_title.values(), *names.listed})]
+    applications = {name: ApplicationObjects(name) for name in all_names}
+    applications[NO_APPLICATION].titles.add(_ROOT_TITLE)
+    for obj in objects:
+        application = applications[name_by_key[obj.key]]
+        application.titles.add(obj.title)
+        application.deployers.update(obj.deployers)
+    return applications
+
+
 class _ApplicationIndex:
     """Looks up the names of the applications that an object, deployer or diagnostic belongs to.
 
@@ -160,12 +176,14 @@ class _ApplicationIndex:
         self,
         applications: Collection[ApplicationObjects],
         names: ApplicationNames,
-        name_by_key: Mapping[tuple[str, ...], str],
+        name_by_key: Mapping[_ObjectKey, str],
     ) -> None:
         self._names = names
         self._name_by_key = name_by_key
         self._all = [application.name for application in applications]
-        self._empty = [application.name for application in applications if not application.titles]
+        self._listed_but_not_found = [
+            application.name for application in applications if not application.titles
+        ]
 
         self.containing = defaultdict[str, list[str]](list)
         self.at_or_below = defaultdict[str, list[str]](list)
@@ -182,7 +200,7 @@ class _ApplicationIndex:
         by_title = self.at_or_below if inherit else self.containing
         recipients = by_title[diagnostic.subject] or [NO_APPLICATION]
         # An application that is listed but wasn't found may be among the hidden objects.
-        return recipients + self._empty
+        return recipients + self._listed_but_not_found
 
     def split_revision(
         self, renders: Sequence[Render], deployer_rules: Mapping[DeployerKey, ReleaseObjects]

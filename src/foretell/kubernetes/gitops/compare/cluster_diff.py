@@ -77,17 +77,7 @@ class ClusterComparer:
         """Return the diff with `secrets` masked. Raises AgentRejected if an object is invalid."""
         target = self.target
         base, head = self._make_manifests(application, cluster)
-        config = DiffConfig(
-            target.context.compare,
-            secrets,
-            target.subject,
-            has_findings=False,  # all applications are checked together later
-            outside_git=target.outside_git,
-            # The values of a failed source may be secrets that no render has revealed.
-            without_context=self.failed_sources.failed_input_titles,
-            unrendered_inputs=self.failed_sources.unrendered_input_titles & application.titles,
-            unknown_current_hint=target.unknown_current_hint,
-        )
+        config = self._make_diff_config(application, secrets)
         diff = await compare_target(self.tools, base, head, config, target.context)
         (result,) = diff.results
 
@@ -129,6 +119,22 @@ class ClusterComparer:
             findings_input=findings_input,
         )
 
+    def _make_diff_config(
+        self, application: ApplicationObjects, secrets: frozenset[str]
+    ) -> DiffConfig:
+        target = self.target
+        return DiffConfig(
+            target.context.compare,
+            secrets,
+            target.subject,
+            has_findings=False,  # all applications are checked together later
+            outside_git=target.outside_git,
+            # The values of a failed source may be secrets that no render has revealed.
+            without_context=self.failed_sources.failed_input_titles,
+            unrendered_inputs=self.failed_sources.unrendered_input_titles & application.titles,
+            unknown_current_hint=target.unknown_current_hint,
+        )
+
     def _make_manifests(
         self, application: ApplicationObjects, cluster: str
     ) -> tuple[Manifests | None, Manifests | None]:
@@ -157,7 +163,8 @@ class ClusterComparer:
         """
         if any(diagnostic.hides_objects for diagnostic in application.diagnostics):
             return True
-        if len(self.pairs.pairs) == 1:
+        has_only_configured_path = len(self.pairs.pairs) == 1
+        if has_only_configured_path:
             return False
         if cluster != OWN_CLUSTER or application.name != NO_APPLICATION:
             return True

@@ -31,7 +31,11 @@ from foretell.kubernetes.gitops.compare.findings import add_findings
 from foretell.kubernetes.gitops.compare.outcome import combine_cluster_diffs
 from foretell.kubernetes.gitops.compare.shared_secrets import find_shared_secrets
 from foretell.kubernetes.gitops.compare.target import ComparedTarget, Mask
-from foretell.kubernetes.gitops.compare.uses import lacks_only_deployers, list_idle_uses, list_uses
+from foretell.kubernetes.gitops.compare.uses import (
+    is_unknown_only_by_unfollowed_deployers,
+    list_idle_uses,
+    list_uses,
+)
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.pairs import SourcePairs
 from foretell.model.diagnostic import Diagnostic
@@ -142,7 +146,7 @@ class ApplicationComparer:
             diagnostics=tuple(_mask_diagnostics(outcome.diagnostics, application, mask)),
             changed_files=tuple(sorted(files)) if self.pairs.tracks_files else None,
             uses=tuple(list_uses(self.target, self.pairs, application, mask)),
-            lacks_only_deployers=lacks_only_deployers(application, outcome),
+            lacks_only_deployers=is_unknown_only_by_unfollowed_deployers(application, outcome),
         )
 
 

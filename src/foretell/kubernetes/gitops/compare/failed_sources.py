@@ -90,18 +90,19 @@ class FailedSources:
 
     def _list_input_titles(self, pairs: Iterable[SourcePair]) -> frozenset[str]:
         """Return the Flux and Argo CD objects above these sources, and the ConfigMaps they read."""
-        titles = set[str]()
+        deployers = set[str]()
         for pair in pairs:
             for render in pair.renders:
-                titles.update(render.source.deployers)
+                deployers.update(render.source.deployers)
 
+        config_maps = set[str]()
         for render in self.pairs.renders:
             deployer = render.source.deployer
-            if deployer and deployer.title in titles:
+            if deployer and deployer.title in deployers:
                 for reference in list_references(deployer, ()):
                     if reference.kind == "ConfigMap":
-                        titles.add(f"ConfigMap/{reference.namespace}/{reference.name}")
-        return frozenset(titles)
+                        config_maps.add(f"ConfigMap/{reference.namespace}/{reference.name}")
+        return frozenset(deployers | config_maps)
 
     def _collect_changed_inputs(
         self, pairs: Sequence[SourcePair], secrets: frozenset[str]

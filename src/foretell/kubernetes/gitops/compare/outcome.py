@@ -86,17 +86,22 @@ def _is_policy_input_complete(
         if is_unknown([diagnostic])
         or diagnostic.reason in (Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE)
     }
-    if not reasons:
-        return True
+    return not reasons or _only_repairs_yaml(reasons, application, left_out)
 
-    # There is one exception: the base has ambiguous YAML, and the head repairs it. The new objects
-    # can't be compared then (`ONE_SIDE`), but rules still get them.
-    is_only_malformed_yaml = reasons - {Reason.ONE_SIDE} == {Reason.MALFORMED_YAML}
-    if not is_only_malformed_yaml or left_out.current:
+
+def _only_repairs_yaml(
+    reasons: set[Reason], application: ApplicationObjects, left_out: LeftOut
+) -> bool:
+    """Return whether the only problem is ambiguous YAML in the base, which the head repairs.
+
+    The new objects can't be compared then (`ONE_SIDE`), but rules still get them.
+    """
+    if reasons not in ({Reason.MALFORMED_YAML}, {Reason.MALFORMED_YAML, Reason.ONE_SIDE}):
         return False
-    return not any(
-        pair.after.problems for pair in application.pairs if pair.after and pair.is_affected
-    )
+    if left_out.current:
+        return False
+    head_renders = (pair.after for pair in application.pairs if pair.after and pair.is_affected)
+    return not any(render.problems for render in head_renders)
 
 
 def _merge_cluster_results(results: Sequence[KindResult]) -> KindResult:

@@ -96,7 +96,7 @@ def list_idle_uses(target: ComparedTarget, pairs: SourcePairs) -> Iterator[Sourc
             yield SourceUse(files=(), deployer=mask(pair.source.title), excluded_files=excluded)
 
 
-def lacks_only_deployers(application: ApplicationObjects, outcome: Done) -> bool:
+def is_unknown_only_by_unfollowed_deployers(application: ApplicationObjects, outcome: Done) -> bool:
     """Return whether the outcome is Unknown only because some deployers can't be followed.
 
     A deployer that both revisions have counts only if its render problems are the same in both.
