@@ -65,6 +65,13 @@ class Cascade:
     installs: frozenset[DeployerKey]
 
 
+@dataclass(frozen=True, slots=True)
+class _ChangedInput:
+    """A deployer's changed manifest, files or referenced object. `hold` is why it's held back."""
+
+    hold: str | None = None
+
+
 async def follow_cascade(pairs: SourcePairs, isolation: Isolation) -> Cascade:
     """Compute the cascade. Deployers come from the pull request, so that runs in the sandbox."""
     if len(pairs.pairs) == 1:  # only the path in the agent's config, without any deployer
@@ -110,7 +117,7 @@ def _compute_cascade(pairs: SourcePairs) -> Cascade:
 
         previous = state
         state = CascadeState(deployers, deleted_scopes)
-        if state.snapshot() == previous.snapshot():
+        if state.has_same_predictions(previous):
             break
     return _summarize(state)
 
@@ -142,7 +149,7 @@ def _read_deployers(
 
 
 def _read_release(render: Render) -> ReleaseObjects:
-    """Return a deployer's rules, with the rendered chart, or else the chart name in its spec."""
+    """Return a deployer's release with the rendered chart, or else the chart name in its spec."""
     assert render.source.rules
     release = replace(render.source.rules, charts=render.charts)
     spec = render.source.helm_release
@@ -176,7 +183,7 @@ def _add_consequences(
     old = deployer.current
     new = deployer.proposed
     if new is None:
-        removed = _qualify_removal(deployer.latest, prediction.effect, has_moved=is_in_head)
+        removed = _qualify_removal(deployer.latest, prediction.effect, is_in_head=is_in_head)
         return DeployerChange(removed, None)
 
     # A manifest that is still in git can be deleted too, for example with its Namespace. Together
@@ -188,52 +195,50 @@ def _add_consequences(
         return DeployerChange(old, replace(new, is_recreated=True))
 
     # An existing deployer still applies some changes if at least one changed input reaches it.
-    holds = list(_list_input_holds(deployer, manifest, objects, state, effect=prediction.effect))
-    first_hold = next(filter(None, holds), None)
-    if first_hold and (all(holds) or old is None):
-        return DeployerChange(old, replace(new, hold=first_hold))
+    inputs = list(_list_changed_inputs(deployer, manifest, objects, state, prediction.effect))
+    holds = [changed.hold for changed in inputs if changed.hold]
+    are_all_held = len(holds) == len(inputs)
+    if holds and (are_all_held or old is None):
+        return DeployerChange(old, replace(new, hold=holds[0]))
 
-    inherited_delay = f"only in part, because {first_hold}" if first_hold else prediction.reason
+    inherited_delay = f"only in part, because {holds[0]}" if holds else prediction.reason
     rules = replace(new.deployer_rules, delay=new.deployer_rules.delay or inherited_delay)
     return DeployerChange(old, replace(new, deployer_rules=rules))
 
 
-def _qualify_removal(release: ReleaseObjects, effect: Effect, *, has_moved: bool) -> ReleaseObjects:
+def _qualify_removal(
+    release: ReleaseObjects, effect: Effect, *, is_in_head: bool
+) -> ReleaseObjects:
     """Mark a removed deployer as keeping its objects, unless `effect` deletes its manifest."""
     if effect in (Effect.DELETED, Effect.RECREATED):
         return release
     if effect is Effect.NOT_APPLIED:
         return replace(release, hold=f"the change of its {release.kind} isn't applied")
-    reason = "its destination changes" if has_moved else f"its {release.kind} stays"
+    reason = "its destination changes" if is_in_head else f"its {release.kind} stays"
     return replace(release, deployer_rules=replace(release.deployer_rules, no_cascade=reason))
 
 
-def _list_input_holds(
+def _list_changed_inputs(
     deployer: DeployerChange,
     manifest: RenderedObject,
     objects: ChangedObjects,
     state: CascadeState,
-    *,
-    effect: Effect,
-) -> Iterator[str | None]:
-    """For each changed input, yield why it doesn't reach the deployer, or None if it does.
-
-    The inputs are its manifest, which has `effect`, its files, and the objects that it refers to.
-    """
+    manifest_effect: Effect,
+) -> Iterator[_ChangedInput]:
     old = deployer.current
     new = deployer.latest
-    if effect is Effect.NOT_APPLIED:
-        yield f"the change of its {new.kind} isn't applied"
-    elif effect is not Effect.NONE:
-        yield None
+    if manifest_effect is Effect.NOT_APPLIED:
+        yield _ChangedInput(hold=f"the change of its {new.kind} isn't applied")
+    elif manifest_effect is not Effect.NONE:
+        yield _ChangedInput()
 
     # A GitRepository still fetches the commit that suspends it. So it holds back files only if it's
     # suspended in both revisions.
     source_hold = None
     if old and old.deployer_rules.source_suspension:
-        source_hold = new.deployer_rules.source_suspension or None
+        source_hold = new.deployer_rules.source_suspension
     if new.has_changed_files:
-        yield source_hold
+        yield _ChangedInput(hold=source_hold)
 
     if old is None:
         return
@@ -242,9 +247,11 @@ def _list_input_holds(
         if obj.cluster != manifest.cluster or obj.name not in manifest.text:
             continue
         if objects.predict(obj.key, state).effect is Effect.NOT_APPLIED:
-            yield f"the change of {obj.title} isn't applied"
+            yield _ChangedInput(hold=f"the change of {obj.title} isn't applied")
+        elif is_flux_source(obj):
+            yield _ChangedInput(hold=source_hold)
         else:
-            yield source_hold if is_flux_source(obj) else None
+            yield _ChangedInput()
 
 
 def _summarize(state: CascadeState) -> Cascade:

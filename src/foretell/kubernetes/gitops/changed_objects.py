@@ -38,10 +38,17 @@ class CascadeState:
     deployers: Mapping[DeployerKey, DeployerChange]
     deleted_scopes: Mapping[str, tuple[DeletedScope, ...]]
 
-    def snapshot(self) -> object:
-        """Return a form that compares by value. A `DeployerChange` compares by identity."""
-        rules = [(deployer.current, deployer.proposed) for deployer in self.deployers.values()]
-        return rules, self.deleted_scopes
+    def has_same_predictions(self, other: "CascadeState") -> bool:
+        """Compare two states of the same deployers. `==` would compare them by identity."""
+        for key, deployer in self.deployers.items():
+            theirs = other.deployers[key]
+            if (deployer.current, deployer.proposed) != (theirs.current, theirs.proposed):
+                return False
+        return self.deleted_scopes == other.deleted_scopes
+
+    def list_claims(self, definitions: Iterable[RenderedObject]) -> list[Claim]:
+        """Pair each definition of an object with the prediction for its deployer."""
+        return [Claim(self.deployers[get_deployer_key(obj)], obj.is_in_crds) for obj in definitions]
 
 
 class ChangedObjects:
@@ -57,13 +64,13 @@ class ChangedObjects:
         self._old = _index_objects(pairs.current, left_out.current)
         self._new = _index_objects(pairs.proposed, left_out.proposed)
 
-        self._changed: dict[_ObjectKey, list[RenderedObject]] = {}
+        self._edited_or_moved: dict[_ObjectKey, list[RenderedObject]] = {}
         self.changed_inputs: list[RenderedObject] = []
         for key in sorted(self._old.keys() | self._new.keys()):
             old = self._old.get(key, [])
             new = self._new.get(key, [])
             if _fingerprint(old) != _fingerprint(new):
-                self._changed[key] = old + new
+                self._edited_or_moved[key] = old + new
                 self.changed_inputs += filter(_may_be_deployer_input, old + new)
 
     def find_changes_compared_elsewhere(self, sources: Iterable[ObjectSource]) -> set[DeployerKey]:
@@ -74,7 +81,7 @@ class ChangedObjects:
         """
         manifests = {source.deployer.key for source in sources if source.deployer}
         result = set[DeployerKey]()
-        for key, definitions in self._changed.items():
+        for key, definitions in self._edited_or_moved.items():
             deployers = set(map(get_deployer_key, definitions))
             if key in manifests or len(deployers) > 1:
                 result |= deployers
@@ -103,13 +110,13 @@ class ChangedObjects:
         templated_by = {obj.deployers for obj in old if not obj.is_in_crds}
         new = [obj for obj in new if not (obj.is_in_crds and obj.deployers in templated_by)]
 
-        old_claims = [Claim(state.deployers[get_deployer_key(obj)], obj.is_in_crds) for obj in old]
-        new_claims = [Claim(state.deployers[get_deployer_key(obj)], obj.is_in_crds) for obj in new]
+        old_claims = state.list_claims(old)
+        new_claims = state.list_claims(new)
         deleted_scope = find_scope(state.deleted_scopes.get(latest.cluster, ()), latest.identity)
         is_uninstalled = any(
             claim.deployer.is_deleted or claim.deployer.is_reinstalled for claim in old_claims
         )
-        if not (key in self._changed or deleted_scope or is_uninstalled):
+        if not (key in self._edited_or_moved or deleted_scope or is_uninstalled):
             return Prediction(Effect.NONE)
 
         old_value = old[-1].value if old else None
@@ -118,7 +125,8 @@ class ChangedObjects:
         is_ignored = False
         if old_value and new_value and is_changed:
             rules = new_claims[-1].deployer.latest.deployer_rules
-            pair = remove_ignored_fields(Pair(latest.identity, old_value, new_value), rules, {})
+            pair = Pair(latest.identity, old_value, new_value)
+            pair = remove_ignored_fields(pair, rules, jq_filters={})
             is_ignored = is_equal(pair.before, pair.after)
 
         case = ObjectCase(

@@ -37,8 +37,9 @@ async def find_checkout(
     if url and revision:
         find = partial(checkouts.find_version, config.path, url, revision, raw, context)
         # The side's role is in the cache key, because it can change which commit is chosen.
-        role = raw is context.proposed, raw.is_merge_base
-        origin = repr((url, raw.agent_config.get("revision"), raw.version, role))
+        is_proposed = raw is context.proposed
+        role = (is_proposed, raw.is_merge_base)
+        location_key = repr((url, raw.agent_config.get("revision"), raw.version, role))
     else:
         find = partial(
             checkouts.find,
@@ -48,9 +49,9 @@ async def find_checkout(
             checkout=raw.checkout,
             plan_id=context.plan_id,
         )
-        origin = url or repr((config.path, raw.checkout))
+        location_key = url or repr((config.path, raw.checkout))
 
-    key = digest("checkout", context.plan_id, origin, revision)
+    key = digest("checkout", context.plan_id, location_key, revision)
     checkout = await cache.get_or_create(key, find)
     # A cached clone has the path of the first target that requested it.
     return replace(checkout, path=config.path) if url else checkout

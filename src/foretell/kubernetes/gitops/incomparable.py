@@ -128,8 +128,9 @@ def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, 
 
     for new in pair.after.objects:
         old = removed.get((new.group, new.kind, new.name))
-        is_known_cluster_scoped = (new.group, new.kind) in CLUSTER_SCOPED
-        if old and not (old.namespace and new.namespace) and not is_known_cluster_scoped:
+        if old is None or (new.group, new.kind) in CLUSTER_SCOPED:
+            continue
+        if not old.namespace or not new.namespace:
             yield old, new
 
 
@@ -154,12 +155,14 @@ def _select_incomparable(
 
     incomparable = set()
     for obj in list_objects(revision, with_second_render=True):
-        if obj.key not in other_keys and incomplete_in_other.intersection(obj.deployers):
+        is_missing_in_other = obj.key not in other_keys
+        differs_in_other = obj.text not in other_texts
+        if (
+            (is_missing_in_other and incomplete_in_other.intersection(obj.deployers))
+            or (differs_in_other and refused_by_flux.intersection(obj.deployers))
+            or (differs_in_other and any(generator.may_generate(obj) for generator in generators))
+        ):
             incomparable.add(obj)
-        elif obj.text not in other_texts:
-            is_generated = any(generator.may_generate(obj) for generator in generators)
-            if is_generated or refused_by_flux.intersection(obj.deployers):
-                incomparable.add(obj)
     return frozenset(incomparable)
 
 
@@ -171,9 +174,12 @@ def _find_replaced_generators(pair: SourcePair) -> Iterator[str]:
     """
     if not (pair.before and pair.after):
         return
-    for render, other in ((pair.before, pair.after), (pair.after, pair.before)):
-        if _list_plugin_digests(other) - _list_plugin_digests(render):
-            yield from Counter(render.generators) - Counter(other.generators)
+    old, new = pair.before, pair.after
+    old_plugins, new_plugins = _list_plugin_digests(old), _list_plugin_digests(new)
+    if new_plugins - old_plugins:  # an added plug-in may replace the removed generators
+        yield from Counter(old.generators) - Counter(new.generators)
+    if old_plugins - new_plugins:  # the added generators may replace a removed plug-in
+        yield from Counter(new.generators) - Counter(old.generators)
 
 
 def _list_plugin_digests(render: Render) -> set[str]:

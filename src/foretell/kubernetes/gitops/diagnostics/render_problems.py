@@ -17,6 +17,7 @@ CI sets, the diagnostic is usually an assumption: the diff is shown, but needs r
 import posixpath
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from enum import Enum, auto
 
 from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER
 from foretell.kubernetes.gitops.diagnostics.certain_errors import is_certain_error
@@ -41,6 +42,17 @@ from foretell.text.nested import find_strings, get_field
 from foretell.text.wording import join_with_and
 
 
+class _Remaining(Enum):
+    """The meaning of a problem that both revisions have."""
+
+    FLUX_CHECK = auto()
+    """All objects are rendered, and the cluster may run a Flux version without this check."""
+    BROKEN_SINCE_DEPLOYED = auto()
+    """The base is a version that was really deployed, so it didn't have this error then."""
+    UNCHANGED_PLACEHOLDER = auto()
+    MAY_HIDE_CHANGES = auto()
+
+
 def diagnose_render_problems(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     """Yield the diagnostics for the problems of the head only, of both, and of the base only."""
     new_problems = list_new_problems(pair, change.pairs)
@@ -63,7 +75,9 @@ def _diagnose_new_problem(
         return Diagnostic(Reason.NEW_ERROR, problem.message, title, is_certain=is_certain)
     if problem.has_placeholder and (problem.missing_input or pair.before is None):
         return _describe_placeholder(problem, pair)
-    return Diagnostic(_get_reason(problem), problem.message, title, suggestion=problem.suggestion)
+    return Diagnostic(
+        _get_blameless_reason(problem), problem.message, title, suggestion=problem.suggestion
+    )
 
 
 def _is_error_of_change(problem: RenderProblem, pair: SourcePair, change: TargetChange) -> bool:
@@ -106,28 +120,40 @@ def _diagnose_remaining_problems(
     title = pair.source.title
     reported_checks = set()
     for problem in problems:
-        if problem.flux_check and not problem.lacks_objects:
-            # The cluster may run a Flux version without this check. One note per check is enough.
-            if problem.flux_check not in reported_checks:
+        match _classify_remaining(problem, pair, change):
+            case _Remaining.FLUX_CHECK:
+                if problem.flux_check in reported_checks:
+                    continue
                 reported_checks.add(problem.flux_check)
                 detail = f"Flux would refuse {title} with or without this change: {problem.message}"
                 yield Diagnostic(Reason.NOTE, detail, title, is_preexisting=True)
-        elif problem.is_error and not problem.flux_check and not change.compares_revisions:
-            # The base is a version that was really deployed, so it didn't have this error then.
-            yield Diagnostic(Reason.NEW_ERROR, problem.message, title)
-        elif problem.has_placeholder and problem.file not in pair.changed_files:
-            yield replace(_describe_placeholder(problem, pair), is_preexisting=True)
-        else:
-            prefix = "it fails with or without this change: " if problem.is_error else ""
-            # A mandatory policy rule needs all objects of the source, even unchanged ones (ADR 45).
-            is_preexisting = _is_untouched(problem, pair, change) and not change.has_mandatory_rules
-            yield Diagnostic(
-                _get_reason(problem),
-                prefix + problem.message,
-                title,
-                is_preexisting=is_preexisting,
-                suggestion=problem.suggestion,
-            )
+            case _Remaining.BROKEN_SINCE_DEPLOYED:
+                yield Diagnostic(Reason.NEW_ERROR, problem.message, title)
+            case _Remaining.UNCHANGED_PLACEHOLDER:
+                yield replace(_describe_placeholder(problem, pair), is_preexisting=True)
+            case _Remaining.MAY_HIDE_CHANGES:
+                prefix = "it fails with or without this change: " if problem.is_error else ""
+                is_untouched = _is_untouched(problem, pair, change)
+                yield Diagnostic(
+                    _get_blameless_reason(problem),
+                    prefix + problem.message,
+                    title,
+                    # A mandatory policy rule needs all objects, even unchanged ones (ADR 45).
+                    is_preexisting=is_untouched and not change.has_mandatory_rules,
+                    suggestion=problem.suggestion,
+                )
+
+
+def _classify_remaining(
+    problem: RenderProblem, pair: SourcePair, change: TargetChange
+) -> _Remaining:
+    if problem.flux_check and not problem.lacks_objects:
+        return _Remaining.FLUX_CHECK
+    if problem.is_error and not problem.flux_check and not change.compares_revisions:
+        return _Remaining.BROKEN_SINCE_DEPLOYED
+    if problem.has_placeholder and problem.file not in pair.changed_files:
+        return _Remaining.UNCHANGED_PLACEHOLDER
+    return _Remaining.MAY_HIDE_CHANGES
 
 
 def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange) -> bool:
@@ -148,11 +174,13 @@ def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange
     if problem.scope is ProblemScope.FILE:
         return problem.file not in pair.changed_files
     if problem.scope is ProblemScope.BUILD:
+        if not pair.changed_files:
+            return False  # something other than a file affects the source
         # Editing `deployment.yaml` affects only the objects rendered from it. Any other file, such
         # as a patch or `kustomization.yaml`, may affect the hidden objects too.
         files = {obj.file for obj in list_objects(pair.renders)}
         manifests = {file for file in files if posixpath.basename(file) not in KUSTOMIZATION_FILES}
-        return bool(pair.changed_files) and pair.changed_files <= manifests
+        return pair.changed_files <= manifests
     return False
 
 
@@ -181,10 +209,10 @@ def _diagnose_removed_problems(pair: SourcePair) -> Iterator[Diagnostic]:
             yield _describe_placeholder(problem, pair)
         elif problem.lacks_objects or not problem.flux_check:  # a Flux check alone hides nothing
             prefix = "the current side: " if problem.is_error else ""
-            yield Diagnostic(_get_reason(problem), prefix + problem.message, title)
+            yield Diagnostic(_get_blameless_reason(problem), prefix + problem.message, title)
 
 
-def _get_reason(problem: RenderProblem) -> Reason:
+def _get_blameless_reason(problem: RenderProblem) -> Reason:
     """Return the reason for a problem that isn't reported as an error of the change."""
     return Reason.OLD_ERROR if problem.is_error else problem.reason
 
