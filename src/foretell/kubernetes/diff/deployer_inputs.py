@@ -27,8 +27,17 @@ _INPUT_KEYS: Final = frozenset(
 """All strings below these keys are inputs of a render, and may end up in a Secret."""
 _LOCATOR_KEYS: Final = ("apiVersion", "kind", "name", "namespace", "labelSelector", "path")
 """These identify a parameter or the target of a patch, which a reviewer needs to read a change."""
-_YAML_LINE: Final = re.compile(r"""([ \t-]*+(?:["']?([\w./-]++)["']?:(?:\s++|$))?)(.*+)""")
-"""Captures the prefix (`  - key: `), the key and the value of a line. Each may be missing."""
+_YAML_LINE: Final = re.compile(
+    r"""
+    (?P<prefix>
+        [ \t-]*+  # indentation and list markers
+        (?: ["']? (?P<key>[\w./-]++) ["']? : (?:\s++|$) )?
+    )
+    (?P<value>.*+)
+    """,
+    re.VERBOSE,
+)
+"""Splits `  - host: db` into the prefix `  - host: `, the key `host` and the value `db`."""
 
 
 def omit_unchanged_inputs(old: Any, new: Any) -> tuple[Any, Any]:
@@ -79,11 +88,16 @@ def _omit_in_texts(old: str, new: str) -> tuple[str, str]:
     old_lines = old.split("\n")
     new_lines = new.split("\n")
     for i, j in _pair_in_order(old_lines, new_lines):
-        if old_lines[i] == new_lines[j] and (line := _YAML_LINE.fullmatch(old_lines[i])):
-            prefix, key, value = line.groups("")
-            if not (_is_locator(key, value) or _is_harmless(value)):
-                old_lines[i] = new_lines[j] = prefix + OMITTED
+        if old_lines[i] == new_lines[j]:
+            old_lines[i] = new_lines[j] = _omit_in_line(old_lines[i])
     return "\n".join(old_lines), "\n".join(new_lines)
+
+
+def _omit_in_line(line: str) -> str:
+    match = _YAML_LINE.fullmatch(line)
+    if not match or _is_locator(match["key"] or "", match["value"]) or _is_harmless(match["value"]):
+        return line
+    return match["prefix"] + OMITTED
 
 
 def _pair_in_order(old: list[Any], new: list[Any]) -> list[tuple[int, int]]:

@@ -31,7 +31,8 @@ Other tools read these lines as YAML. The pattern allows no quotes, which could 
 changes the meaning of the following lines.
 """
 _LIST_FIELDS = frozenset({"apiVersion", "kind", "metadata", "items"})
-_METADATA_FIELDS = frozenset({"name", "namespace", "annotations"})
+_CASE_CHECKED_FIELDS = _LIST_FIELDS  # any object could pose as a List, as with `Items`
+_CASE_CHECKED_METADATA = frozenset({"name", "namespace", "annotations"})
 _MAX_LISTED_FIELDS = 4
 _MAX_LISTED_FIELD_LENGTH = 39
 
@@ -116,15 +117,12 @@ def _list_objects(value: Any, location: str) -> Iterator[KubeObject]:
     `List`, and Argo CD decides by the other fields. So only a plain List may have that key.
     """
     _check_object(value, location)
-    kind = value["kind"]
-    items = value.get("items")
-    # A custom resource may have `items: [10.0.0.0/8]`, because strings can't hide an object.
-    has_only_strings = isinstance(items, list) and {type(item) for item in items} == {str}
-    may_contain_objects = "items" in value and not has_only_strings
-    if kind != "List" and not may_contain_objects:
+    if not _may_be_read_as_list(value):
         yield value
         return
 
+    kind = value["kind"]
+    items = value.get("items")
     is_plain_list = (
         kind.endswith("List") and isinstance(items, list | None) and value.keys() <= _LIST_FIELDS
     )
@@ -144,6 +142,18 @@ def _list_objects(value: Any, location: str) -> Iterator[KubeObject]:
         yield item
 
 
+def _may_be_read_as_list(value: KubeObject) -> bool:
+    if value["kind"] == "List":
+        return True
+    if "items" not in value:
+        return False
+    items = value["items"]
+    if not isinstance(items, list) or not items:
+        return True
+    # A custom resource may have `items: [10.0.0.0/8]`, because strings can't hide an object.
+    return any(type(item) is not str for item in items)
+
+
 def _get_helm_hook(value: KubeObject) -> object:
     return get_map(value, "metadata", "annotations").get("helm.sh/hook")
 
@@ -158,8 +168,8 @@ def _check_object(value: object, location: str) -> None:
     missing = [key for key in ("apiVersion", "kind") if not get_string(value, key, location)]
     if missing:
         raise InvalidRequest(f"{location} has no {' and '.join(missing)}{_describe_fields(value)}")
-    check_key_case(value, _LIST_FIELDS, location)
-    check_key_case(get_map(value, "metadata"), _METADATA_FIELDS, location)
+    check_key_case(value, _CASE_CHECKED_FIELDS, location)
+    check_key_case(get_map(value, "metadata"), _CASE_CHECKED_METADATA, location)
 
 
 def _describe_fields(value: KubeObject) -> str:

@@ -21,26 +21,22 @@ from collections.abc import Iterator, Sequence, Set
 from itertools import pairwise
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.random_text import (
-    DATE_OR_TIME,
-    DAY_OR_MONTH,
-    PEM_BLOCK,
-    have_same_words,
-    is_shuffled_list,
-)
+from foretell.kubernetes.diff.random_text import PEM_BLOCK, have_same_words, is_shuffled_list
 from foretell.kubernetes.diff.secret_values import is_redacted_by_server
+from foretell.kubernetes.diff.timestamps import DATE_OR_TIME, DAY_OR_MONTH
 from foretell.kubernetes.diff.unstable import NAME_PATH
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.nested import MISSING, FieldPath, format_path, get_at, is_equal
 
+_NUMBER_OR_DATE_WORD = rf"(?:[0-9T]+|{DAY_OR_MONTH})"
 _TOKEN = re.compile(
-    rf"(?:(?:[0-9T]+|{DAY_OR_MONTH})[-:./_+, ]{{1,2}}){{1,12}}[0-9TZ]+(?:[AP]M)?\b"
+    # A sequence of numbers is one token: `26 Dec 10:00PM`.
+    rf"(?:{_NUMBER_OR_DATE_WORD}"  # `26`, `Dec` and `10`,
+    r"[-:./_+, ]{1,2}){1,12}"  # each with a separator such as `:` or `, `
+    r"[0-9TZ]+(?:[AP]M)?\b"  # `00PM`
+    # So is a word or digit: `db2`, `7`. Random values too easily share a single letter.
     r"|[A-Za-z0-9]{2,}|[0-9]"
 )
-"""A sequence of numbers, such as `26 Dec 10:00`, or a run of letters and digits, such as `db2`.
-
-A single letter doesn't match, because two random values can easily have one in common.
-"""
 
 _ObjectRenders = Sequence[KubeObject | None]
 """An object in the one or two renders of a revision. None if a render lacks it."""
@@ -51,24 +47,33 @@ def find_hidden_change(
 ) -> FieldPath | None:
     """Return the first of an object's random fields that may also contain an edit, or None."""
     if base[0] and is_secret_manifest(base[0]) and is_redacted_by_server(base[0]):
-        return None
+        return None  # Argo CD hides its values, which comparison.py already reports
 
     checked_maps: set[FieldPath] = set()
     for path in sorted(random_paths - {NAME_PATH}, key=format_path):
         values = [get_at(render, path) for render in (*base, *head)]
-        is_text = all(isinstance(value, str) for value in values)
-        may_hide_edit = _may_hide_text_edit if is_text else _may_hide_value_edit
-        if may_hide_edit(path, base, head):
+        if all(isinstance(value, str) for value in values):
+            may_hide_edit = _may_hide_text_edit(path, base, head)
+        else:
+            may_hide_edit = _may_hide_value_edit(path, base, head)
+        if may_hide_edit:
             return path
 
+        # The values under all random keys of a map are compared together, so once is enough.
         parent = path[:-1]
-        if MISSING in values and parent not in checked_maps:
+        is_random_key = MISSING in values
+        if is_random_key and parent not in checked_maps:
             checked_maps.add(parent)
-            if _fixed_items_differ(
-                _list_values_of_random_keys(base, parent), _list_values_of_random_keys(head, parent)
-            ):
+            old = _list_values_of_random_keys(base, parent)
+            new = _list_values_of_random_keys(head, parent)
+            if _fixed_items_differ(old, new):
                 return path
     return None
+
+
+def _is_rendered_twice(renders: Sequence[object]) -> bool:
+    """Only two renders can show that something is fixed. In one, anything may be random."""
+    return len(renders) == 2
 
 
 def _may_hide_text_edit(path: FieldPath, base: _ObjectRenders, head: _ObjectRenders) -> bool:
@@ -92,7 +97,8 @@ def _may_hide_text_edit(path: FieldPath, base: _ObjectRenders, head: _ObjectRend
 def _may_hide_value_edit(path: FieldPath, base: _ObjectRenders, head: _ObjectRenders) -> bool:
     # A value that isn't text is replaced as a whole in both revisions, even if only one of them
     # varies. That would hide an edit from `hostNetwork: false` to a random boolean.
-    if len(base) == len(head) == 2 and _varies_at(base, path) != _varies_at(head, path):
+    has_all_renders = _is_rendered_twice(base) and _is_rendered_twice(head)
+    if has_all_renders and _varies_at(base, path) != _varies_at(head, path):
         return True
     return _fixed_items_differ(
         [get_at(render, path) for render in base], [get_at(render, path) for render in head]
@@ -111,20 +117,34 @@ def _list_values_of_random_keys(renders: _ObjectRenders, path: FieldPath) -> lis
     """Return, for each render, the values in the map at `path` whose keys may be random."""
     values = [get_at(render, path) for render in renders]
     maps = [value if isinstance(value, dict) else {} for value in values]
-    fixed_keys = maps[0].keys() & maps[1].keys() if len(maps) == 2 else set()
+    fixed_keys = maps[0].keys() & maps[1].keys() if _is_rendered_twice(maps) else set()
     return [[entries[key] for key in entries.keys() - fixed_keys] for entries in maps]
 
 
 def _fixed_items_differ(old: Sequence[object], new: Sequence[object]) -> bool:
-    """Return whether a list has content in both renders of one revision and none of the other."""
-    old_contents, new_contents = (
-        [set(_encode_contents(value)) if isinstance(value, list) else set() for value in values]
-        for values in (old, new)
-    )
-    return any(
-        len(contents) == 2 and set.intersection(*contents).difference(*others)
-        for contents, others in ((old_contents, new_contents), (new_contents, old_contents))
-    )
+    """Return whether a list has content in both renders of one revision and none of the other.
+
+    >>> _fixed_items_differ(old=[["k2J"], ["Zp0"]], new=[["9wH", "admin"], ["uE7", "admin"]])
+    True
+    """
+    old_contents = [_read_list_contents(value) for value in old]
+    new_contents = [_read_list_contents(value) for value in new]
+    loses_item = _has_fixed_item(old_contents, missing_from=new_contents)
+    return loses_item or _has_fixed_item(new_contents, missing_from=old_contents)
+
+
+def _has_fixed_item(contents: Sequence[set[str]], *, missing_from: Sequence[set[str]]) -> bool:
+    if not _is_rendered_twice(contents):
+        return False
+    first, second = contents
+    fixed = first & second
+    for other in missing_from:
+        fixed -= other
+    return bool(fixed)
+
+
+def _read_list_contents(value: object) -> set[str]:
+    return set(_encode_contents(value)) if isinstance(value, list) else set()
 
 
 def _encode_contents(value: object, path: str = "") -> Iterator[str]:
@@ -150,7 +170,7 @@ def _has_fixed_text(texts: Sequence[str], *, missing_from: Sequence[str]) -> boo
     To rule out chance matches, the text must span two adjacent tokens. Dates and certificates
     don't count, because two renders share some of their text even if they're generated.
     """
-    if len(texts) < 2:
+    if not _is_rendered_twice(texts):
         return False
 
     def prepare(text: str) -> str:
@@ -175,4 +195,4 @@ def _list_token_pairs(text: str) -> set[str]:
     [' app@db:', '@db:5432 ']
     """
     pairs = pairwise(_TOKEN.finditer(text))
-    return {text[first.start() - 1 : second.end() + 1] for first, second in pairs}
+    return {text[max(first.start() - 1, 0) : second.end() + 1] for first, second in pairs}

@@ -188,4 +188,7 @@ class _NamespaceResolver:
         if kind not in self._cluster_scoped:
             return default
         namespaces = self._mistaken_namespaces.get((kind, name), set())
-        return next(iter(namespaces)) if len(namespaces) == 1 else ""
+        if len(namespaces) != 1:  # no render sets one, or they disagree
+            return ""
+        [namespace] = namespaces
+        return namespace

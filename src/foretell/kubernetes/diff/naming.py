@@ -15,7 +15,7 @@ only one render. Only identities change here: the manifests keep their names.
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence, Set
-from functools import partial
+from functools import cached_property, partial
 
 from foretell.kubernetes.diff.duplicates import number_duplicates
 from foretell.kubernetes.diff.identity import NAMESPACE, RANDOM, Identity, NameScope
@@ -23,7 +23,7 @@ from foretell.kubernetes.diff.manifests import Manifest, ParsedRender
 from foretell.kubernetes.diff.similarity import extract_content, match_by_content
 
 _SEPARATORS = re.compile(r"([^A-Za-z0-9]+)")
-_DATE = re.compile(r"[0-9]{6,}")
+_LONG_NUMBER = re.compile(r"[0-9]{6,}")
 _MAX_COLLISION_LENGTH = 3
 """Random text of up to this length may be the same in two renders by chance."""
 
@@ -62,7 +62,11 @@ class _RandomNames:
             scope: sorted(map(re.compile, texts), key=lambda regex: (-regex.groups, regex.pattern))
             for scope, texts in regexes.items()
         }
-        self._in_all_renders = _find_common_identities([*base, *head]) if regexes else frozenset()
+        self._all_renders = [*base, *head]
+
+    @cached_property
+    def _in_all_renders(self) -> frozenset[Identity]:
+        return _find_common_identities(self._all_renders)
 
     def replace_in(self, renders: Renders) -> Renders:
         """Return one revision's renders with `<random>` in the identities that match a pattern."""
@@ -82,7 +86,8 @@ class _RandomNames:
             # A fixed name such as `test-extra` can match too, but is in both renders. That
             # proves nothing for a short segment: `web-42` can come up twice by chance.
             is_short = all(len(segment) <= _MAX_COLLISION_LENGTH for segment in match.groups())
-            if is_short or identity not in in_both_renders:
+            is_fixed_name = identity in in_both_renders and not is_short
+            if not is_fixed_name:
                 return identity._replace(name=_replace_random_groups(match))
         return identity
 
@@ -167,12 +172,14 @@ def _make_name_pattern(first: str, second: str) -> str | None:
     """
     if _SEPARATORS.findall(first) != _SEPARATORS.findall(second):
         return None
-    return "".join(map(_make_segment_pattern, _SEPARATORS.split(first), _SEPARATORS.split(second)))
+    # The split keeps the separators: `a-b` gives `a`, `-` and `b`.
+    pairs = zip(_SEPARATORS.split(first), _SEPARATORS.split(second), strict=True)
+    return "".join(_make_segment_pattern(in_first, in_second) for in_first, in_second in pairs)
 
 
 def _make_segment_pattern(first: str, second: str) -> str:
     # A date such as 20261201 is equal in two renders on the same day, but still varies.
-    if first == second and not _DATE.fullmatch(first):
+    if first == second and not _LONG_NUMBER.fullmatch(first):
         return re.escape(first)
 
     same_length = f"[A-Za-z0-9]{{{len(first)}}}"

@@ -21,35 +21,25 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Any
 
+from foretell.kubernetes.diff.timestamps import TIMESTAMP_SEGMENT, TIMESTAMP_WORD, WHOLE_TIMESTAMP
 from foretell.secrets.masking import Secrets
 
 RANDOM_PLACEHOLDER = "<differs on each render>"
 _RANDOM_MARKER = "\0"
 """Stands for a random word until adjacent ones are merged into one `RANDOM_PLACEHOLDER`."""
+_DELIMITERS = ",;&\"'"
 _ADJACENT_RANDOM_MARKERS = re.compile(
-    r"(?<![,;&\"'])[,;&\"']*"  # all leading punctuation
-    r"\0(?:[\s,;&\"']*\0)*"  # markers with no word between them
-    r"[,;&\"']*"  # trailing punctuation
+    rf"(?<![{_DELIMITERS}])[{_DELIMITERS}]*"  # all leading punctuation
+    rf"{_RANDOM_MARKER}(?:[\s{_DELIMITERS}]*{_RANDOM_MARKER})*"  # no word between the markers
+    rf"[{_DELIMITERS}]*"  # trailing punctuation
 )
 """A run of markers, with the punctuation around it, which may be part of the random text."""
 
-_WORD = re.compile(r"[^\s,;&\"']+")
+_WORD = re.compile(rf"[^\s{_DELIMITERS}]+")
 _COMMA_LIST = re.compile(rf"{_WORD.pattern}(?>, ?{_WORD.pattern})*+")
 _SEGMENT = re.compile(r"[^:/@.=?_-]+")
 PEM_BLOCK = re.compile(r"-----BEGIN [^-]+-----[^-]+-----END [^-]+-----")
-
-DAY_OR_MONTH = (
-    r"(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec)[a-z]*"
-)
-DATE_OR_TIME = re.compile(
-    r"\b(?:[0-9]{6}"  # the start of 20261226, or of a Unix time
-    r"|[0-9]{4}[-/][0-9]{2}[-/][0-9]{2}"  # 2026-12-26
-    r"|[0-9]{1,2}[-/.][0-9]{1,2}[-/.][0-9]{4}"  # 26.12.2026
-    r"|[0-9]{1,2}:[0-9]{2}\b)"  # 10:00
-)
-_TIMESTAMP = re.compile(rf"{DATE_OR_TIME.pattern}[0-9TZ:./+-]*+")  # 2026-12-26T10:00:01Z
-_TIMESTAMP_SEGMENT = re.compile(rf"[0-9TZ+]+|{DAY_OR_MONTH}")  # 26T10, 01Z, Dec
-_TIMESTAMP_OR_SHORT_WORD = re.compile(rf"[0-9TZ:./+-]+|{DAY_OR_MONTH}|.{{1,2}}")  # 10:00, Thu, PM
+_MAX_SHORT_WORD_LENGTH = 2  # such as `PM`
 _SHORT_SEGMENT = re.compile(r".{1,2}|[0-9a-f]{4}")
 """A segment that two renders can have in common by chance, such as a group of a UUID."""
 
@@ -106,7 +96,7 @@ def _replace_random_words(text: str, other_texts: Sequence[str], stable_segments
     def mark_word(match: re.Match[str]) -> str:
         word = match.group()
         # In `Thu 17 Dec 10:00:01`, only the time differs today, but the rest will tomorrow.
-        if _TIMESTAMP_OR_SHORT_WORD.fullmatch(word):
+        if TIMESTAMP_WORD.fullmatch(word) or len(word) <= _MAX_SHORT_WORD_LENGTH:
             return _RANDOM_MARKER
         return word if word in stable_words else _mark_random_segments(word, stable_segments)
 
@@ -125,13 +115,11 @@ def _mark_random_segments(word: str, stable_segments: set[str]) -> str:
     """
     pieces = []
     position = 0
-    for run_start, run_end in _find_stable_runs(word, stable_segments):
-        # Keep one separator on each side of the run.
-        start = max(run_start - 1, position)
-        end = run_end + 1
+    for run_start, end in _find_stable_runs(word, stable_segments):
+        start = max(run_start, position)
         if start > position:
             pieces.append(_RANDOM_MARKER)
-        pieces.append(_TIMESTAMP.sub(_RANDOM_MARKER, word[start:end]))
+        pieces.append(WHOLE_TIMESTAMP.sub(_RANDOM_MARKER, word[start:end]))
         position = end
 
     if position < len(word):
@@ -140,7 +128,7 @@ def _mark_random_segments(word: str, stable_segments: set[str]) -> str:
 
 
 def _find_stable_runs(word: str, stable_segments: set[str]) -> Iterator[tuple[int, int]]:
-    """Yield the start and end of each run of consecutive stable segments."""
+    """Yield the start and end of each run of stable segments, with its separators."""
     groups = groupby(
         _SEGMENT.finditer(word), lambda segment: _with_separators(segment) in stable_segments
     )
@@ -153,14 +141,14 @@ def _find_stable_runs(word: str, stable_segments: set[str]) -> Iterator[tuple[in
         # `web:2026-12-26T10:00:01Z`, only the seconds differ, but only `web` is fixed.
         starts_word = run[0].start() == 0
         ends_word = run[-1].end() == len(word)
-        while run and not ends_word and _TIMESTAMP_SEGMENT.fullmatch(run[-1].group()):
+        while run and not ends_word and TIMESTAMP_SEGMENT.fullmatch(run[-1].group()):
             run.pop()
-        while run and not starts_word and _TIMESTAMP_SEGMENT.fullmatch(run[0].group()):
+        while run and not starts_word and TIMESTAMP_SEGMENT.fullmatch(run[0].group()):
             run.popleft()
 
         may_be_chance = len(run) == 1 and _SHORT_SEGMENT.fullmatch(run[0].group())
         if run and not may_be_chance:
-            yield run[0].start(), run[-1].end()
+            yield _span_with_separators(run[0], run[-1])
 
 
 def _list_segments(text: str) -> set[str]:
@@ -177,4 +165,9 @@ def _list_segments(text: str) -> set[str]:
 
 
 def _with_separators(segment: re.Match[str]) -> str:
-    return segment.string[max(segment.start() - 1, 0) : segment.end() + 1]
+    start, end = _span_with_separators(segment, segment)
+    return segment.string[start:end]
+
+
+def _span_with_separators(first: re.Match[str], last: re.Match[str]) -> tuple[int, int]:
+    return max(first.start() - 1, 0), last.end() + 1

@@ -6,7 +6,7 @@ so only objects that share a rare line, such as `image: shop/web:1.2`, are score
 Callers identify objects by sortable keys. If two matches are equally good, the lower key wins.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TypeVar
@@ -126,20 +126,19 @@ def match_by_content(
 
     Even dissimilar objects are paired, until `old` or `new` has none left.
     """
-    keys_by_text: dict[str, list[int]] = defaultdict(list)
-    for key in reversed(new):
-        keys_by_text[new[key].text].append(key)
-    matches = {
-        key: keys_by_text[content.text].pop()
-        for key, content in old.items()
-        if keys_by_text[content.text]
-    }
+    unmatched_by_text = defaultdict[str, deque[int]](deque)
+    for key, content in new.items():
+        unmatched_by_text[content.text].append(key)
+    matches = {}
+    for key, content in old.items():
+        if identical := unmatched_by_text.get(content.text):
+            matches[key] = identical.popleft()
 
     # Pair hooks that run in the same phases first, even if a hook of another phase is more similar.
     for phases in dict.fromkeys(content.phases for content in old.values()):
-        old_hooks = {key: content for key, content in old.items() if content.phases == phases}
-        new_hooks = {key: content for key, content in new.items() if content.phases == phases}
-        matches |= _match_remaining(old_hooks, new_hooks, matches)
+        old_group = {key: content for key, content in old.items() if content.phases == phases}
+        new_group = {key: content for key, content in new.items() if content.phases == phases}
+        matches |= _match_remaining(old_group, new_group, matches)
     return matches | _match_remaining(old, new, matches)
 
 
