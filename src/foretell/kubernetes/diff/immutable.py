@@ -4,7 +4,7 @@ Mirrors the `Validate<Kind>Update` functions in pkg/apis/<group>/validation/vali
 (Kubernetes 1.34.3), for common fields. The server compares objects after it has added defaults, so
 adding `protocol: TCP` to a Job's port is no change. Here, both manifests lose their defaults.
 
-Add a field that can never change to `_IMMUTABLE`. A rule with a condition belongs in the `match` of
+List immutable fields in `_IMMUTABLE`. Exceptions and conditional rules belong in the `match` of
 `find_immutable_changes`. The live object isn't available, so rules that depend on its status are
 approximated: for example, every PVC is assumed to be bound. Unlike the server, this flags reordered
 `scopes` of a ResourceQuota, and allows a change to a PersistentVolume's existing `nodeAffinity`.
@@ -12,8 +12,8 @@ approximated: for example, every PVC is assumed to be bound. Unlike the server, 
 
 from typing import Any
 
+from foretell.kubernetes.diff.empty_fields import MAP_FIELDS, remove_empty_fields
 from foretell.kubernetes.diff.identity import GroupKind, KubeObject
-from foretell.kubernetes.diff.minor_changes import MAP_FIELDS, remove_empty_fields
 from foretell.kubernetes.diff.quantities import parse_quantity
 from foretell.text.nested import MISSING, FieldPath, get_dotted, replace_at
 
@@ -84,7 +84,7 @@ _DEFAULTS = {
     "spec.completionMode": "NonIndexed",
     "spec.volumeMode": "Filesystem",
     "spec.completions": 1,
-    "type": "Opaque",
+    "type": "Opaque",  # of a Secret
     "reclaimPolicy": "Delete",
     "volumeBindingMode": "Immediate",
     "preemptionPolicy": "PreemptLowerPriority",
@@ -104,6 +104,10 @@ _NESTED_DEFAULTS: dict[str, object] = {
     "type": "",  # of a hostPath volume
 }
 """Defaults that the server adds inside immutable fields, by field name."""
+_NESTED_DEFAULTS_BY_PARENT: dict[str, dict[str, object]] = {
+    "volumeClaimTemplates": {"apiVersion": "v1", "kind": "PersistentVolumeClaim"},
+    "spec": {"volumeMode": _DEFAULTS["spec.volumeMode"], "securityContext": {}},
+}
 _JOB_SCHEDULING_FIELDS: tuple[FieldPath, ...] = (
     ("metadata",),
     ("spec", "nodeSelector"),
@@ -232,11 +236,7 @@ def remove_defaults(value: Any, parent_key: str = "") -> Any:
     if not isinstance(value, dict) or parent_key in MAP_FIELDS:
         return value
 
-    defaults = dict(_NESTED_DEFAULTS)
-    if parent_key == "volumeClaimTemplates":
-        defaults |= {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
-    if parent_key == "spec":
-        defaults |= {"volumeMode": "Filesystem", "securityContext": {}}
+    defaults = _NESTED_DEFAULTS | _NESTED_DEFAULTS_BY_PARENT.get(parent_key, {})
     if isinstance(image := value.get("image"), str):
         defaults["imagePullPolicy"] = _choose_default_pull_policy(image)
     return {
@@ -251,4 +251,6 @@ def _choose_default_pull_policy(image: str) -> str:
     name_and_tag = image.split("/")[-1].split("@")[0]
     _, _, tag = name_and_tag.partition(":")
     has_digest = "@" in image
-    return "Always" if tag == "latest" or not (tag or has_digest) else "IfNotPresent"
+    if not tag and not has_digest:
+        tag = "latest"
+    return "Always" if tag == "latest" else "IfNotPresent"

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from foretell.kubernetes.diff.identity import KubeObject, Objects, summarize_titles
+from foretell.kubernetes.diff.managed_fields import APPLIED_AS_WHOLE, read_managed_templates
 from foretell.kubernetes.diff.normalize import remove_empty_metadata
 from foretell.kubernetes.diff.secret_values import normalize_secret
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -26,12 +27,6 @@ _SERVER_METADATA = (
     "creationTimestamp", "deletionGracePeriodSeconds", "deletionTimestamp", "generation",
     "managedFields", "resourceVersion", "selfLink", "uid",
 )  # fmt: skip
-_APPLYING_MANAGERS = (
-    "helm", "kubectl", "argocd", "flux", "kustomize", "pulumi", "terraform", "hashicorp",
-)  # fmt: skip
-"""Name prefixes of field managers that apply manifests without server-side apply."""
-_APPLIED_AS_WHOLE = object()
-"""In a template, stands for a map or list that `managedFields` lists without its contents."""
 
 
 def select_applied_objects(live: Objects, desired: Objects) -> Objects:
@@ -52,10 +47,10 @@ def warn_about_untracked_fields(live: Objects, desired: Objects) -> Iterator[str
     for identity in sorted(live.keys() & desired):
         value = live[identity]
         has_last_applied = LAST_APPLIED in get_map(value, "metadata", "annotations")
-        if has_last_applied or _read_managed_templates(value) or _is_config_map_or_secret(value):
+        if has_last_applied or read_managed_templates(value) or _is_config_map_or_secret(value):
             continue
-        has_extra_fields = _select_applied(value, desired[identity]) != _select_applied(value, None)
-        if has_extra_fields:
+        all_fields = remove_empty_metadata(_remove_bookkeeping(value))
+        if _select_applied(value, desired[identity]) != all_fields:
             untracked.append(identity)
 
     if untracked:
@@ -79,29 +74,32 @@ def _is_config_map_or_secret(live: KubeObject) -> bool:
 def _select_applied(live: KubeObject, desired: KubeObject | None) -> KubeObject:
     """Return `live` with only the fields that were applied earlier, or that `desired` sets."""
     cleaned = _remove_bookkeeping(live)
-    recorded = _read_managed_templates(live)
+    recorded = read_managed_templates(live)
     last_applied = _read_last_applied(live)
     if last_applied is not None:
         recorded.append(last_applied)
 
     if recorded:
         templates = recorded if desired is None else [desired, *recorded]
-    elif desired is None:
+        pruned = _prune(cleaned, templates, drop_injected=True)
+    elif desired is not None:
+        # Without a record, a container that `desired` lacks may be one that the change removes.
+        pruned = _prune(cleaned, _guess_templates(live, desired), drop_injected=False)
+    else:
         # Without any template, defaults are indistinguishable from applied fields.
         return remove_empty_metadata(cleaned)
-    elif _is_config_map_or_secret(live):
-        # The server adds no defaults to the data, so all of it was applied.
-        templates = [desired, {key: live[key] for key in ("data", "binaryData") if key in live}]
-    else:
-        templates = [desired]
-
-    # Without a record, a container that `desired` lacks may be one that the change removes.
-    pruned = _prune(cleaned, templates, drop_injected=bool(recorded))
 
     # `managedFields` doesn't list the fields that identify the object, so restore them.
     applied = {"apiVersion": live["apiVersion"], "kind": live["kind"], **pruned}
     applied["metadata"] = {"name": live["metadata"].get("name")} | pruned.get("metadata", {})
     return remove_empty_metadata(applied)
+
+
+def _guess_templates(live: KubeObject, desired: KubeObject) -> list[KubeObject]:
+    if _is_config_map_or_secret(live):
+        # The server adds no defaults to the data, so all of it was applied.
+        return [desired, {key: live[key] for key in ("data", "binaryData") if key in live}]
+    return [desired]
 
 
 def _remove_bookkeeping(live: KubeObject) -> KubeObject:
@@ -136,7 +134,7 @@ def _prune(live: Any, templates: list[Any], *, drop_injected: bool) -> Any:
     >>> _prune({"replicas": 2, "paused": False}, [{"replicas": 3}], drop_injected=False)
     {'replicas': 2}
     """
-    if _APPLIED_AS_WHOLE in templates:
+    if APPLIED_AS_WHOLE in templates:
         drop_injected = False  # every item below this point was applied
 
     if isinstance(live, dict):
@@ -146,7 +144,7 @@ def _prune(live: Any, templates: list[Any], *, drop_injected: bool) -> Any:
         fields = {}
         for key, value in live.items():
             field_templates = [template[key] for template in maps if key in template]
-            if isinstance(value, dict) and _is_fully_applied_map(key, field_templates):
+            if isinstance(value, dict) and _is_atomic_selector(key, field_templates):
                 fields[key] = value
             elif field_templates:
                 fields[key] = _prune(value, field_templates, drop_injected=drop_injected)
@@ -157,12 +155,12 @@ def _prune(live: Any, templates: list[Any], *, drop_injected: bool) -> Any:
     return live
 
 
-def _is_fully_applied_map(key: str, templates: list[Any]) -> bool:
+def _is_atomic_selector(key: str, templates: list[Any]) -> bool:
     """Return whether the map at `key` is an atomic selector, whose keys were all applied.
 
     Other maps may have server defaults: `strategy: {}` looks atomic in `managedFields` too.
     """
-    return _APPLIED_AS_WHOLE in templates and key.lower().endswith("selector")
+    return APPLIED_AS_WHOLE in templates and key.lower().endswith("selector")
 
 
 def _prune_list(live: list[Any], templates: list[Any], *, drop_injected: bool) -> list[Any]:
@@ -174,8 +172,10 @@ def _prune_list(live: list[Any], templates: list[Any], *, drop_injected: bool) -
     for index, item in enumerate(live):
         item_templates = _find_matching_items(item, index, lists)
         is_injected = _has_name(item) and not item_templates
-        if not (is_injected and drop_injected):
+        if item_templates:
             kept.append(_prune(item, item_templates, drop_injected=drop_injected))
+        elif not (is_injected and drop_injected):
+            kept.append(item)
     return kept
 
 
@@ -193,55 +193,3 @@ def _find_matching_items(item: Any, index: int, lists: list[list[Any]]) -> list[
         for other_item in items
         if _has_name(other_item) and other_item["name"] == item["name"]
     ]
-
-
-def _read_managed_templates(live: KubeObject) -> list[Any]:
-    """Return a template for each field manager that applied a manifest."""
-    return [
-        _select_fields(live, entry["fieldsV1"])
-        for entry in get_maps(live, "metadata", "managedFields")
-        if isinstance(entry.get("fieldsV1"), dict) and _is_from_apply(entry)
-    ]
-
-
-def _is_from_apply(entry: dict[str, Any]) -> bool:
-    """Return whether a `managedFields` entry comes from applying a manifest."""
-    if entry.get("subresource"):  # such as `status` or `scale`
-        return False
-    manager = str(entry.get("manager", "")).lower()
-    return entry.get("operation") == "Apply" or manager.startswith(_APPLYING_MANAGERS)
-
-
-def _select_fields(value: Any, fields: dict[str, Any]) -> Any:
-    """Return the fields of `value` that a `fieldsV1` tree of `managedFields` lists.
-
-    In that tree, `f:image` selects a field, `k:{"name":"web"}` a list item by its keys, and `v:"a"`
-    a list item by its value. See `FieldsV1` in pkg/apis/meta/v1/types.go (apimachinery 0.34.3). Its
-    `i:` prefix, which selects by index, isn't supported.
-    """
-    if not fields:
-        return _APPLIED_AS_WHOLE if isinstance(value, dict | list) else value
-    if isinstance(value, dict):
-        return {
-            key: _select_fields(item, fields[f"f:{key}"])
-            for key, item in value.items()
-            if isinstance(fields.get(f"f:{key}"), dict)
-        }
-    if isinstance(value, list):
-        return [selected for item in value for selected in _select_list_item(item, fields)]
-    return value
-
-
-def _select_list_item(item: Any, fields: dict[str, Any]) -> Iterator[Any]:
-    """Yield the managed fields of a list item, if a `k:` or `v:` entry of `fieldsV1` selects it."""
-    for key, subfields in fields.items():
-        prefix, _, selector_json = key.partition(":")
-        if prefix not in ("k", "v") or not isinstance(subfields, dict):
-            continue
-        selector = json.loads(selector_json)
-        if prefix == "v" and selector == item:
-            yield item
-            return
-        if prefix == "k" and isinstance(item, dict) and selector.items() <= item.items():
-            yield _select_fields(item, subfields)
-            return

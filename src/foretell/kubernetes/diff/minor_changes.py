@@ -5,16 +5,14 @@ the old and new object are equal after normalization, the change gets the notes 
 that were needed. For example, `cpu: 0.5` to `cpu: 500m` gets the note `equal quantity`.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from typing import Any
 
+from foretell.kubernetes.diff.empty_fields import remove_empty_fields
 from foretell.kubernetes.diff.identity import GroupKind, KubeObject
 from foretell.kubernetes.diff.quantities import normalize_quantities
-from foretell.text.nested import (
-    is_equal,
-    map_strings,
-)
+from foretell.text.nested import get_map, is_equal, map_strings
 
 
 class MinorChange(Enum):
@@ -76,10 +74,10 @@ def has_no_effect(changes: list[MinorChange]) -> bool:
 def _remove_status(value: KubeObject, kind: GroupKind) -> KubeObject:
     """Remove the status from built-in and `*.k8s.io` kinds. Others may store an applied status."""
     group, _ = kind
-    is_custom = "." in group and not group.endswith(".k8s.io")
-    if is_custom:
+    may_store_status = "." in group and not group.endswith(".k8s.io")
+    if may_store_status:
         return value
-    return {key: item for key, item in value.items() if key != "status"}
+    return _without(value, "status")
 
 
 def _remove_labels(value: KubeObject, kind: GroupKind) -> KubeObject:
@@ -89,11 +87,10 @@ def _remove_labels(value: KubeObject, kind: GroupKind) -> KubeObject:
     """
     if kind in (("", "Namespace"), ("", "Node"), ("", "Pod")):
         return value
-    match value.get("metadata"):
-        case {"labels": _, **metadata}:
-            return value | {"metadata": metadata}
-        case _:
-            return value
+    metadata = get_map(value, "metadata")
+    if "labels" not in metadata:
+        return value
+    return value | {"metadata": _without(metadata, "labels")}
 
 
 def _remove_pod_metadata(value: KubeObject, kind: GroupKind) -> KubeObject:
@@ -101,11 +98,15 @@ def _remove_pod_metadata(value: KubeObject, kind: GroupKind) -> KubeObject:
     group, _ = kind
     if group not in ("apps", "batch"):
         return value
-    match value.get("spec"):
-        case {"template": {"metadata": _, **template}, **spec}:
-            return value | {"spec": {**spec, "template": template}}
-        case _:
-            return value
+    template = get_map(value, "spec", "template")
+    if "metadata" not in template:
+        return value
+    spec = value["spec"] | {"template": _without(template, "metadata")}
+    return value | {"spec": spec}
+
+
+def _without(fields: Mapping[str, Any], removed: str) -> dict[str, Any]:
+    return {key: value for key, value in fields.items() if key != removed}
 
 
 def _remove_white_space(value: Any) -> Any:
@@ -118,71 +119,3 @@ def _sort_lists(value: Any) -> Any:
     if isinstance(value, list):
         return sorted(map(_sort_lists, value), key=lambda item: (type(item).__name__, repr(item)))
     return value
-
-
-# Empty fields
-#
-# The API server stores built-in kinds as Protocol Buffers, which have no null and don't distinguish
-# an empty list or map from a missing one. An empty struct such as `emptyDir: {}` can be
-# significant.
-
-_BUILT_IN_GROUPS = frozenset(
-    f"{name}.k8s.io"
-    for name in [
-        "admissionregistration",
-        "certificates",
-        "coordination",
-        "discovery",
-        "flowcontrol.apiserver",
-        "networking",
-        "node",
-        "rbac.authorization",
-        "resource",
-        "scheduling",
-        "storage",
-    ]
-) | {"", "apps", "autoscaling", "batch", "policy"}
-"""`apiextensions.k8s.io` is left out because a CRD's schema can have null or `[]` as a default."""
-MAP_FIELDS = frozenset(
-    [
-        "annotations",
-        "binaryData",
-        "capacity",
-        "data",
-        "hard",
-        "labels",
-        "limits",
-        "matchLabels",
-        "nodeSelector",
-        "overhead",
-        "parameters",
-        "requests",
-        "stringData",
-    ]
-)
-"""Fields that hold a map with arbitrary keys. In a map, null means an empty string or zero."""
-_ALWAYS_PRESENT = frozenset(("resources", "status", "strategy", "updateStrategy"))
-"""Structs that the server adds if they're missing."""
-
-
-def remove_empty_fields(value: KubeObject, kind: GroupKind) -> KubeObject:
-    """Remove the empty fields that the API server doesn't store. Custom kinds stay as they are."""
-    group, _ = kind
-    result: KubeObject = _strip_empty(value) if group in _BUILT_IN_GROUPS else value
-    return result
-
-
-def _strip_empty(value: Any, parent_key: str | None = None) -> Any:
-    if isinstance(value, list):
-        return [_strip_empty(item) for item in value]
-    if not isinstance(value, dict):
-        return value
-    items = {key: _strip_empty(item, key) for key, item in value.items()}
-    return {key: item for key, item in items.items() if not _is_empty(item, key, parent_key)}
-
-
-def _is_empty(value: object, key: str, parent: str | None) -> bool:
-    """Return whether the API server treats this value of `parent.key` like a missing field."""
-    if value is None:
-        return parent not in MAP_FIELDS
-    return value == [] or (value == {} and (key in MAP_FIELDS or key in _ALWAYS_PRESENT))

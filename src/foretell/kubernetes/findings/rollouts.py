@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import zip_longest
 
+from foretell.kubernetes.diff.empty_fields import remove_empty_fields
 from foretell.kubernetes.diff.immutable import remove_defaults
-from foretell.kubernetes.diff.minor_changes import remove_empty_fields
 from foretell.kubernetes.diff.quantities import normalize_quantities
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.links import Link, LinkVerb, list_links, list_mounts
