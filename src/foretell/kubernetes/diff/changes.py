@@ -68,6 +68,21 @@ class ObjectDiff:
     is_approximate: bool = False
     original: Pair | None = field(default=None, repr=False)
 
+    @property
+    def deployed(self) -> Pair:
+        """Both versions as they are deployed: with secrets and ignored differences."""
+        return self.original or self.unmasked
+
+    @property
+    def is_in_base(self) -> bool:
+        """Whether the base has the object under this identity."""
+        return bool(self.old_yaml)
+
+    @property
+    def is_in_head(self) -> bool:
+        """Whether the head has the object under this identity."""
+        return bool(self.new_yaml)
+
 
 @dataclass(frozen=True, slots=True)
 class _MaskedPair:
@@ -109,14 +124,10 @@ class Differ:
             original=original if filtered.has_ignored_changes else None,
         )
 
-        if masked.old_yaml != masked.new_yaml:
-            action, notes = self._classify_visible_change(unmasked, masked)
-        elif not is_equal(unmasked.before, unmasked.after):
-            action, notes = Action.MODIFY, [_MASKED_NOTE]
-        elif filtered.has_ignored_changes or self._unstable.make_notes(identity):
-            action, notes = Action.NO_OP, []  # the report lists ignored and random differences
-        else:
+        verdict = self._classify(unmasked, masked, has_ignored_changes=filtered.has_ignored_changes)
+        if verdict is None:
             return result
+        action, notes = verdict
 
         change = replace(
             self._make_change(original, action, notes),
@@ -136,12 +147,19 @@ class Differ:
         change = self._make_change(diff.unmasked, Action.NO_OP, notes=[])
         return replace(change, before=diff.old_yaml, after=diff.new_yaml)
 
-    def _classify_visible_change(
-        self, unmasked: Pair, masked: _MaskedPair
-    ) -> tuple[Action, list[str]]:
-        """Return the action and the notes for an object whose masked YAML changes."""
+    def _classify(
+        self, unmasked: Pair, masked: _MaskedPair, *, has_ignored_changes: bool
+    ) -> tuple[Action, list[str]] | None:
+        """Return the object's action and notes, or None if there is nothing to report."""
+        if masked.old_yaml == masked.new_yaml:
+            if not is_equal(unmasked.before, unmasked.after):
+                return Action.MODIFY, [_MASKED_NOTE]
+            if has_ignored_changes or self._unstable.make_notes(unmasked.identity):
+                return Action.NO_OP, []  # the report lists ignored and random differences
+            return None
+
         if masked.old is None or masked.new is None:
-            if unmasked.identity in self._unstable.objects:  # only some renders contain the object
+            if unmasked.identity in self._unstable.intermittent_objects:
                 return Action.NO_OP, []
             return (Action.DELETE if masked.new is None else Action.ADD), []
         if unmasked.renamed_from is not None:
@@ -197,17 +215,7 @@ class Differ:
                 locate_fields(shown.old), locate_fields(shown.new), list_immutable_paths(change)
             )
 
-        old_title = self._secrets.mask_title((pair.renamed_from or pair.identity).title)
-        new_title = self._secrets.mask_title(pair.identity.title)
-        has_context = pair.identity.title not in self._options.without_context
-        diff = diff_texts(
-            "" if pair.renamed_to else shown.old_yaml,  # a rename is shown under the new name
-            shown.new_yaml,
-            names=(f"{old_title} (current)", f"{new_title} (proposed)"),
-            context=self._options.context if has_context else 0,
-            fields=fields,
-        )
-
+        diff = self._diff_yaml(pair, shown, fields)
         change = replace(
             change,
             before=masked.old_yaml,
@@ -219,6 +227,20 @@ class Differ:
             deletions=0 if change.action is Action.NO_OP else diff.deletions,
         )
         return change, diff
+
+    def _diff_yaml(
+        self, pair: Pair, shown: _MaskedPair, fields: tuple[FieldChange, ...]
+    ) -> TextDiff:
+        old_title = self._secrets.mask_title((pair.renamed_from or pair.identity).title)
+        new_title = self._secrets.mask_title(pair.identity.title)
+        has_context = pair.identity.title not in self._options.without_context
+        return diff_texts(
+            "" if pair.renamed_to else shown.old_yaml,  # a rename is shown under the new name
+            shown.new_yaml,
+            names=(f"{old_title} (current)", f"{new_title} (proposed)"),
+            context=self._options.context if has_context else 0,
+            fields=fields,
+        )
 
     def _mask(self, pair: Pair) -> tuple[KubeObject | None, KubeObject | None]:
         """Return the masked old and new version. The new one marks each secret that changed."""

@@ -58,11 +58,12 @@ def assess_chart_updates(
     """
     old_releases = {release.deployer: release for release in current}
     updates = []
+    has_unassessed_changes = False
     for head in proposed:
         base = old_releases.get(head.deployer, head)  # a new release has no update to assess
         has_earlier_edits = DeployerChange(base, head).releases_earlier_edits
         if has_earlier_edits or len(base.charts) != len(head.charts):
-            updates.append(ChartUpdates(is_fully_shown=False))
+            has_unassessed_changes = True
 
         release_changes = [
             change
@@ -74,8 +75,9 @@ def assess_chart_updates(
                 _assess_chart(old, new, head, release_changes, lacks_values=lacks_values)
             )
 
+    are_all_shown = all(update.is_fully_shown for update in updates)
     return ChartUpdates(
-        is_fully_shown=all(update.is_fully_shown for update in updates),
+        is_fully_shown=are_all_shown and not has_unassessed_changes,
         diagnostics=tuple(diagnostic for update in updates for diagnostic in update.diagnostics),
         has_unused_values=any(update.has_unused_values for update in updates),
     )
@@ -99,15 +101,13 @@ def _assess_chart(
         return ChartUpdates(is_fully_shown=_has_only_minor_updates(old, new))
 
     if not changes:
-        if diagnostic := _diagnose_empty_diff(
-            old, new, release.deployer, lacks_values=lacks_values
-        ):
+        if diagnostic := _diagnose_empty_diff(old, new, release, lacks_values=lacks_values):
             return ChartUpdates(is_fully_shown=False, diagnostics=(diagnostic,))
         if _changes_values(old, new):
             return ChartUpdates(is_fully_shown=False, has_unused_values=True)
 
-    shows_versions = _shows_new_versions(old, new, changes)
-    return ChartUpdates(is_fully_shown=shows_versions and _has_only_minor_updates(old, new))
+    is_minor = _has_only_minor_updates(old, new)
+    return ChartUpdates(is_fully_shown=is_minor and _shows_new_versions(old, new, changes))
 
 
 def _diagnose_ci_values(
@@ -116,13 +116,13 @@ def _diagnose_ci_values(
     """Report each template whose change may only show with the values that CI sets."""
     old_dependencies = {use.template: use for use in old.ci_dependencies}
     new_dependencies = {use.template: use for use in new.ci_dependencies}
-    has_unused_values = _changes_values(old, new) and not changes
+    only_values_change = _changes_values(old, new) and not changes
 
     for template, dependency in sorted((old_dependencies | new_dependencies).items()):
         is_edited = old_dependencies.get(template) != new_dependencies.get(template)
         if is_edited and old.code_digest != new.code_digest:
             subject = f"the templates of the chart {new.name} change"
-        elif has_unused_values and dependency.is_conditional:
+        elif only_values_change and dependency.is_conditional:
             subject = f"the values of the chart {new.name} change"
         else:
             continue
@@ -138,11 +138,11 @@ def _diagnose_ci_values(
 
 
 def _diagnose_empty_diff(
-    old: ChartVersion, new: ChartVersion, deployer: str, *, lacks_values: bool
+    old: ChartVersion, new: ChartVersion, release: ReleaseObjects, *, lacks_values: bool
 ) -> Diagnostic | None:
     """Return why the real deployment may change, although no rendered object does."""
     # A HelmRelease or Application has its values in git, so only other releases can lack them.
-    if lacks_values and not deployer and old.code_digest != new.code_digest:
+    if lacks_values and release.is_direct and old.code_digest != new.code_digest:
         detail = (
             f"the templates of the chart {new.name} change, and no object does. But the "
             "plan knows only its default values, and yours may turn those templates on"
@@ -162,7 +162,7 @@ def _diagnose_empty_diff(
     elif "APIs" in new.cluster_reads:
         reason = "it asks which APIs the cluster has. To tell it, set `apiVersions`"
         suggestion = APIS_SUGGESTION
-    elif new.cluster_reads:
+    elif "version" in new.cluster_reads:
         reason = "it asks for the version of Kubernetes. To tell it, set `kubeVersion`"
         suggestion = KUBE_VERSION_SUGGESTION
     elif new.is_random and _changes_values(old, new):
@@ -171,7 +171,7 @@ def _diagnose_empty_diff(
         return None
 
     detail = f"{subject}, and no object does. But {reason}"
-    return Diagnostic(Reason.UNSEEN_CHANGE, detail, deployer, suggestion=suggestion)
+    return Diagnostic(Reason.UNSEEN_CHANGE, detail, release.deployer, suggestion=suggestion)
 
 
 def _changes_values(old: ChartVersion, new: ChartVersion) -> bool:

@@ -1,12 +1,16 @@
 """Summaries of a rendered Helm chart and its values, for comparing two revisions.
 
-`describe_chart` in helm/render_inputs.py creates them. chart_updates.py and findings/values.py use
+`describe_chart` in helm/chart_version.py creates them. chart_updates.py and findings/values.py use
 them to detect problems that no rendered object shows, such as a misspelled value.
 """
 
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from typing import Literal
+
+ClusterRead = Literal["lookup", "APIs", "version"]
+"""A template's use of `lookup`, `.Capabilities.APIVersions` or `.Capabilities.KubeVersion`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +77,7 @@ class ChartVersion:
             git, this includes its own values.yaml.
         templates_digest: Covers the templates and the files that they may read.
         code_digest: Like `templates_digest`, but ignores comments and NOTES.txt.
-        cluster_reads: Cluster data that the templates use and the plan lacks: "lookup", "APIs"
-            (`.Capabilities.APIVersions`) or "version" (`.Capabilities.KubeVersion`).
+        cluster_reads: Cluster data that the templates use and the plan lacks.
         cluster_queries: A digest of each use of `lookup` or `.Capabilities` in the chart.
         value_queries: The same for the release's values, which `tpl` can evaluate.
         asked_apis: The APIs whose presence it checks, or None if it may check any.
@@ -101,7 +104,7 @@ class ChartVersion:
     # Templates, and their use of the cluster:
     templates_digest: str = field(default="", compare=False)
     code_digest: str = field(default="", compare=False)
-    cluster_reads: tuple[str, ...] = field(default=(), compare=False)
+    cluster_reads: tuple[ClusterRead, ...] = field(default=(), compare=False)
     cluster_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
     value_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
     asked_apis: tuple[str, ...] | None = field(default=None, repr=False, compare=False)

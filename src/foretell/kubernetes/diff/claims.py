@@ -80,23 +80,24 @@ class _DeployerIndex:
     ) -> None:
         self._releases = releases
         self._rendered_identities = rendered_identities
-        # A single deployer has all objects, so its YAML needn't be parsed.
-        self._default = list(releases) if len(releases) == 1 else [_UNKNOWN_DEPLOYER]
         self._deployers = defaultdict[Identity, list[DeployerChange]](list)
-        if len(releases) > 1:
-            # The last claim takes precedence. The configured path has no title, and goes first.
-            for deployer in sorted(releases, key=lambda deployer: bool(deployer.title)):
+        # A single deployer has all objects, so its YAML needn't be parsed.
+        self._has_single_deployer = len(releases) == 1
+        if not self._has_single_deployer:
+            direct = [deployer for deployer in releases if deployer.is_direct]
+            controllers = [deployer for deployer in releases if not deployer.is_direct]
+            for deployer in direct + controllers:  # the last claim takes precedence
                 for identity in _list_members(releases[deployer]):
                     self._deployers[identity].append(deployer)
 
     def find(self, identity: Identity) -> list[DeployerChange]:
+        if self._has_single_deployer:
+            return list(self._releases)
         rendered = self._rendered_identities.get(identity, identity)
-        return (
-            self._deployers.get(rendered)
-            # A cluster-scoped object gets a namespace if the other revision sets one by mistake.
-            or self._deployers.get(rendered._replace(namespace=""))
-            or self._default
-        )
+        if rendered in self._deployers:
+            return self._deployers[rendered]
+        # A cluster-scoped object gets a namespace if the other revision sets one by mistake.
+        return self._deployers.get(rendered._replace(namespace=""), [_UNKNOWN_DEPLOYER])
 
     def select_unmanaged(self, crds: Collection[ObjectKey]) -> _UnmanagedCrds:
         return {

@@ -168,16 +168,15 @@ def _collect_changes(
     for diff in diffs:
         if diff.change is None:
             continue
-        values = _make_change_values(diff.unmasked, diff.change)
+        reported = _make_change_values(diff.unmasked, diff.change)
         # A mask can cover a field's name, so the real fields may have a higher impact.
-        changes.append(raise_impact(diff.change, values.fields))
-        if diff.original:
-            values = _make_change_values(diff.original, diff.change)
-        change_values.append(values)
+        changes.append(raise_impact(diff.change, reported.fields))
+        deployed = _make_change_values(diff.original, diff.change) if diff.original else reported
+        change_values.append(deployed)
 
     unmasked = Unmasked(
-        current=[(diff.original or diff.unmasked).before for diff in diffs if diff.old_yaml],
-        proposed=[(diff.original or diff.unmasked).after for diff in diffs if diff.new_yaml],
+        current=[diff.deployed.before for diff in diffs if diff.is_in_base],
+        proposed=[diff.deployed.after for diff in diffs if diff.is_in_head],
         changes=tuple(change_values),
         secrets=sides.secrets.list_values(),
         variants=tuple(

@@ -45,9 +45,14 @@ class DeletedScope:
             return cls(kind=next(iter(kinds)), is_recreated=is_recreated)
         return None
 
+    @property
+    def is_crd(self) -> bool:
+        """Whether this is a CRD, and not a Namespace."""
+        return self.kind is not None
+
     def contains(self, identity: Identity) -> bool:
         """Return whether the object is deleted with the scope."""
-        if self.kind:
+        if self.is_crd:
             return identity.group_kind == self.kind
         # A cluster-scoped object may have a namespace by mistake.
         is_namespaced = bool(identity.namespace) and identity.group_kind not in CLUSTER_SCOPED

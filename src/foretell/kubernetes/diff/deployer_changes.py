@@ -8,7 +8,7 @@ another `storageNamespace`, Flux uninstalls the release and installs it again.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
+from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects, ReleaseSetting
 from foretell.model.change import Effect
 
 
@@ -33,8 +33,13 @@ class DeployerChange:
 
     @property
     def title(self) -> str:
-        """Such as `HelmRelease/shop/web`, or "" for a path that the user deploys directly."""
+        """Such as `HelmRelease/shop/web`."""
         return self.latest.deployer
+
+    @property
+    def is_direct(self) -> bool:
+        """Whether the user deploys the path, without a Flux or Argo CD object."""
+        return self.latest.is_direct
 
     @property
     def rules(self) -> DeployerRules:
@@ -53,13 +58,19 @@ class DeployerChange:
         return self.rules
 
     @property
-    def suspension(self) -> str:
+    def blocker(self) -> str:
         """Why none of its changes are applied, or ""."""
-        if self.earliest_rules.suspension and self.rules.suspension:
+        stays_suspended = self.earliest_rules.suspension and self.rules.suspension
+        if stays_suspended:
             return self.rules.suspension
         if self.latest.hold:
             return self.latest.hold
         return self.rules.no_emptying if self.latest.is_empty else ""
+
+    @property
+    def is_suspended_too_late(self) -> bool:
+        """Whether this change suspends it, but the new files may reach it first."""
+        return bool(self.rules.suspension) and not self.blocker
 
     @property
     def is_resumed(self) -> bool:
@@ -69,7 +80,8 @@ class DeployerChange:
         old = self.current.deployer_rules
         new = self.proposed.deployer_rules
         was_suspended = bool(old.suspension or old.source_suspension)
-        return was_suspended and not (new.suspension or new.source_suspension or self.suspension)
+        is_suspended = bool(new.suspension or new.source_suspension)
+        return was_suspended and not is_suspended and not self.blocker
 
     @property
     def delay(self) -> str:
@@ -97,24 +109,29 @@ class DeployerChange:
         return has_new_version and self.current.deployer_rules.needs_new_chart_version
 
     @property
-    def changed_identity_key(self) -> str | None:
+    def changed_release_setting(self) -> ReleaseSetting | None:
         """The first changed setting that makes it a different Helm release, such as "name".
 
         Mirrors `ReleaseTargetChanged` in internal/action/verify.go (helm-controller 1.7.3).
         """
-        old = (self.current or self.latest).identity
-        new = self.latest.identity
-        for key in ("namespace", "name", *self.rules.reinstalls_for):
-            are_both_known = old[key] and new[key]
-            if are_both_known and old[key] != new[key]:
-                return key
+        if not (self.current and self.proposed):
+            return None
+        old = self.current.release_settings
+        new = self.proposed.release_settings
+        settings: list[ReleaseSetting] = ["namespace", "name", *self.rules.reinstalls_for]
+        for setting in settings:
+            are_both_known = old[setting] and new[setting]
+            if are_both_known and old[setting] != new[setting]:
+                return setting
         return None
 
     @property
     def is_reinstalled(self) -> bool:
         """Whether Flux uninstalls the Helm release, because the release gets a new identity."""
-        is_suspended = self.rules.suspension or self.suspension
-        return self.changed_identity_key in self.rules.reinstalls_for and not is_suspended
+        if self.rules.suspension or self.blocker:
+            return False
+        setting = self.changed_release_setting
+        return setting is not None and setting in self.rules.reinstalls_for
 
     @property
     def is_deleted(self) -> bool:
@@ -122,16 +139,20 @@ class DeployerChange:
         return self.proposed is None or self.proposed.is_recreated
 
     @property
-    def deletion(self) -> Effect:
-        """For a deployer that `is_deleted`: RECREATED if it comes back, and otherwise DELETED."""
-        return Effect.RECREATED if self.proposed and not self.proposed.hold else Effect.DELETED
+    def own_effect(self) -> Effect:
+        """Whether the deployer itself is DELETED for good, RECREATED, or neither (NONE)."""
+        if not self.is_deleted:
+            return Effect.NONE
+        comes_back = self.proposed is not None and not self.proposed.hold
+        return Effect.RECREATED if comes_back else Effect.DELETED
 
     @property
     def is_install(self) -> bool:
         """Whether Helm installs a release, instead of upgrading one."""
-        if self.current is None or self.changed_identity_key:
+        if self.current is None or self.changed_release_setting:
             return True
-        return self.is_deleted and not self.current.deployer_rules.no_cascade
+        uninstalls_when_deleted = not self.current.deployer_rules.no_cascade
+        return self.is_deleted and uninstalls_when_deleted
 
 
 def pair_deployers(
@@ -144,16 +165,18 @@ def pair_deployers(
     """
     unpaired = {release.deployer: release for release in current}
     new_titles = {release.deployer for release in proposed}
-    abandoned = {
-        (release.name, release.storage_namespace): release.deployer
-        for release in current
-        if release.name and release.deployer_rules.no_cascade and release.deployer not in new_titles
-    }
+    abandoned = {}
+    for release in current:
+        is_removed = release.deployer not in new_titles
+        stays_installed = release.name and release.deployer_rules.no_cascade
+        if is_removed and stays_installed:
+            abandoned[release.name, release.storage_namespace] = release.deployer
 
     deployers = []
     for release in proposed:
         title = release.deployer
         if title not in unpaired:
             title = abandoned.get((release.name, release.storage_namespace), title)
-        deployers.append(DeployerChange(unpaired.pop(title, None), release))
+        base = unpaired.pop(title, None)
+        deployers.append(DeployerChange(base, release))
     return [*deployers, *(DeployerChange(release, None) for release in unpaired.values())]

@@ -12,7 +12,7 @@ from foretell.kubernetes.diff.changes import ObjectDiff
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction
 from foretell.kubernetes.diff.identity import Identity, read_hook_phases, summarize_titles
-from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, ReleaseSetting
 from foretell.model.change import Impact
 from foretell.text.wording import join_names
 
@@ -34,10 +34,10 @@ def list_deployer_warnings(deployer: DeployerChange) -> Iterator[str]:
         return
 
     title = deployer.title
-    if deployer.changed_identity_key:
-        yield _describe_new_identity(old, new, deployer.changed_identity_key)
+    if deployer.changed_release_setting:
+        yield _describe_new_identity(old, new, deployer.changed_release_setting)
     if new.is_recreated and not old.deployer_rules.no_cascade:
-        yield f"{title} is {deployer.deletion}, which also deletes the objects that it deploys"
+        yield f"{title} is {deployer.own_effect}, which also deletes the objects that it deploys"
     if deployer.releases_earlier_edits:
         yield (
             f"{title} gets a new version of its chart, which also releases all earlier edits of "
@@ -46,7 +46,7 @@ def list_deployer_warnings(deployer: DeployerChange) -> Iterator[str]:
 
     if deployer.is_resumed:
         yield describe_resumption(title)
-    elif new.deployer_rules.suspension and not deployer.suspension:
+    elif deployer.is_suspended_too_late:
         yield f"{title} may apply this change before it's suspended: suspend it first"
 
     is_argo = new.deployer_rules.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
@@ -59,16 +59,16 @@ def describe_resumption(title: str) -> str:
     return f"{title} is resumed, and also applies all changes since it was suspended"
 
 
-def _describe_new_identity(old: ReleaseObjects, new: ReleaseObjects, key: str) -> str:
+def _describe_new_identity(old: ReleaseObjects, new: ReleaseObjects, key: ReleaseSetting) -> str:
     if old.name != new.name:
         change = f"the release changes from {old.name} to {new.name}"
     else:
         change = (
             f"the {key} of release {new.name} changes "
-            f"from {old.identity[key]} to {new.identity[key]}"
+            f"from {old.release_settings[key]} to {new.release_settings[key]}"
         )
 
-    if new.deployer_rules.reinstalls_for:
+    if new.deployer_rules.uninstalls_old_release:
         return f"{change}: Flux uninstalls the old release, which deletes all its objects"
     return (
         f"{change}: Helm installs a second release, and refuses objects that the old one owns. "
@@ -76,27 +76,30 @@ def _describe_new_identity(old: ReleaseObjects, new: ReleaseObjects, key: str) -
     )
 
 
-def list_object_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
-    """Yield warnings about delays, and then about objects that move or have several deployers."""
+def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
+    """Yield a warning for each object whose deployer applies it later."""
     for obj in objects:
         reason = obj.prediction.reason
         has_deployer = obj.case.new_claims or obj.case.old_claims
         if has_deployer and reason and reason == obj.case.deployer.delay:
             yield f"the {obj.case.deployer.latest.kind} applies its changes {reason}"
 
+
+def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
+    """Yield warnings about objects that move or have several deployers, merging equal ones."""
     # A move that loses data is reported as a finding, so don't also warn about its deployer.
-    reported_deployers = {
-        obj.prediction.old_deployer
+    reported_moves = {
+        obj.prediction.move
         for obj in objects
         if obj.diff.change and obj.diff.change.impact is Impact.DATA_LOSS
     }
     identities_by_warning = defaultdict[str, list[Identity]](list)
     for obj in objects:
-        old_deployer = obj.prediction.old_deployer
-        if old_deployer is not None and old_deployer not in reported_deployers:
+        move = obj.prediction.move
+        if move and move not in reported_moves:
             new_deployers = join_names(_list_titles(obj.case.new_claims))
             warning = (
-                f"{old_deployer or 'the old deployer'} can delete this before "
+                f"{move.old_title or 'the old deployer'} can delete this before "
                 f"{new_deployers or 'the new deployer'} adopts it. Protect it from deletion in "
                 "an earlier commit"
             )

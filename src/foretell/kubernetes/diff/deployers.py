@@ -21,8 +21,9 @@ from foretell.kubernetes.diff.deployer_changes import DeployerChange, pair_deplo
 from foretell.kubernetes.diff.deployer_warnings import (
     PredictedObject,
     describe_resumption,
+    list_delay_warnings,
     list_deployer_warnings,
-    list_object_warnings,
+    list_ownership_warnings,
 )
 from foretell.kubernetes.diff.effects import ObjectCase, Prediction, decide_effect
 from foretell.kubernetes.diff.helm_objects import ObjectKey
@@ -32,9 +33,10 @@ from foretell.kubernetes.diff.ignored_fields import (
     remove_ignored_fields,
     respects_ignored_fields,
 )
-from foretell.kubernetes.diff.releases import ReleaseObjects, find_release_moves
+from foretell.kubernetes.diff.pairing import Pair
+from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects, find_release_moves
 from foretell.kubernetes.diff.sides import Sides
-from foretell.kubernetes.diff.upgrades import find_moves
+from foretell.kubernetes.diff.upgrades import MoveOutcome, find_moves
 from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
@@ -43,22 +45,34 @@ from foretell.text.nested import FieldPath, find_differences, format_path, get_d
 from foretell.text.wording import join_names
 
 _ACTIONS = {Effect.DELETED: Action.DELETE, Effect.RECREATED: Action.REPLACE}
+_MOVE_EFFECTS = {
+    MoveOutcome.DELETED: Effect.DELETED,
+    MoveOutcome.REPLACED_BY_HOOK: Effect.RECREATED,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class _Update:
+    """The rest of an object's update after its deployer's ignore rules.
+
+    Attributes:
+        immutable_fields: The changed immutable fields, except for skipped ones.
+        skipped_paths: Changed fields that the deployer ignores while it updates other fields.
+        is_ignored: The deployer ignores all changed fields.
+    """
+
+    immutable_fields: tuple[str, ...]
+    skipped_paths: Sequence[FieldPath] = ()
+    is_ignored: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class _ComparedObject:
-    """An object's diff, with its input for `decide_effect`.
-
-    Attributes:
-        case: Its `scope` and `is_synced` depend on other objects, so only `_decide` sets them.
-        skipped_paths: Changed fields that the deployer ignores while it updates other fields.
-        immutable_fields: The changed immutable fields, except for skipped ones.
-    """
+    """An object's diff and case. `_decide` adds the facts that depend on other objects."""
 
     diff: ObjectDiff
     case: ObjectCase
-    skipped_paths: Sequence[FieldPath] = ()
-    immutable_fields: tuple[str, ...] = ()
+    update: _Update | None = None
 
 
 class Deployers:
@@ -90,10 +104,16 @@ class Deployers:
 
         all_moves = self._moves.values()
         self.entering = {key for moves in all_moves for key in moves.entering_release}
-        self.leaving = {key for moves in all_moves for key in moves.leaving_release}
+        self.leaving = {
+            key
+            for moves in all_moves
+            for key in moves.select(MoveOutcome.KEPT, MoveOutcome.DELETED)
+        }
         self._move_effects = {
-            **{key: Effect.DELETED for moves in all_moves for key in moves.deleted},
-            **{key: Effect.RECREATED for moves in all_moves for key in moves.replaced},
+            key: effect
+            for outcome, effect in _MOVE_EFFECTS.items()
+            for moves in all_moves
+            for key in moves.select(outcome)
         }
 
     def predict(
@@ -116,7 +136,7 @@ class Deployers:
     def changes_a_release(self) -> bool:
         """Whether a Helm release changes, even if all rendered objects stay the same."""
         for deployer in self._deployers:
-            if deployer.changed_identity_key or deployer.releases_earlier_edits:
+            if deployer.changed_release_setting or deployer.releases_earlier_edits:
                 return True
         base = [deployer.current for deployer in self._deployers if deployer.current]
         head = [deployer.proposed for deployer in self._deployers if deployer.proposed]
@@ -145,34 +165,18 @@ class Deployers:
             is_changed=is_changed,
             helm_move=self._move_effects.get(ObjectKey.from_identity(diff.identity)),
         )
-        if change and is_changed and old and new:
-            return self._make_updated_object(diff, case, change.immutable_fields)
-        return _ComparedObject(diff, case)
+        if not (change and is_changed and old and new):
+            return _ComparedObject(diff, case)
 
-    def _make_updated_object(
-        self, diff: ObjectDiff, case: ObjectCase, immutable_fields: tuple[str, ...]
-    ) -> _ComparedObject:
-        """Evaluate the deployer's ignore rules, which may cover all changed fields or only some."""
-        rules = case.deployer.rules
-        original = diff.unmasked
-        filtered = remove_ignored_fields(original, rules, self._jq_filters)
-
-        skipped_paths = []
-        if filtered is not original:
-            remaining = set(find_differences(filtered.before, filtered.after))
-            if not remaining:
-                case = replace(case, is_ignored=True)
-            elif respects_ignored_fields(rules):
-                paths = find_differences(original.before, original.after)
-                skipped_paths = [path for path in paths if not _overlaps(path, remaining)]
-                immutable_fields = tuple(
-                    path
-                    for path in immutable_fields
-                    if get_dotted(filtered.before, path) != get_dotted(filtered.after, path)
-                )
-
-        case = replace(case, changes_immutable_field=bool(immutable_fields))
-        return _ComparedObject(diff, case, skipped_paths, immutable_fields)
+        update = _apply_ignore_rules(
+            diff.unmasked, change.immutable_fields, case.deployer.rules, self._jq_filters
+        )
+        case = replace(
+            case,
+            is_ignored=update.is_ignored,
+            changes_immutable_field=bool(update.immutable_fields),
+        )
+        return _ComparedObject(diff, case, update)
 
     def _find_synced_deployers(self, objects: Sequence[_ComparedObject]) -> set[DeployerChange]:
         """Return the deployers that sync, because they gain, lose or change an object.
@@ -182,8 +186,9 @@ class Deployers:
         synced = {deployer for deployer in self._deployers if deployer.latest.has_other_changes}
         for obj in objects:
             case = obj.case
-            manifests = filter(None, (case.before, case.after))
-            if case.is_ignored or all(map(read_hook_phases, manifests)):
+            manifests = [manifest for manifest in (case.before, case.after) if manifest]
+            is_regular_object = any(not read_hook_phases(manifest) for manifest in manifests)
+            if case.is_ignored or not is_regular_object:
                 continue  # neither ignored fields nor hooks put an Application out of sync
 
             old = {claim.deployer for claim in case.old_claims}
@@ -212,9 +217,10 @@ class Deployers:
         for deployer in self._deployers:
             warnings += list_deployer_warnings(deployer)
         for deployer, moves in self._moves.items():
-            if not deployer.suspension:
+            if not deployer.blocker:
                 warnings += moves.make_warnings(deployer.rules)
-        warnings += list_object_warnings(objects)
+        warnings += list_delay_warnings(objects)
+        warnings += list_ownership_warnings(objects)
         return list(dict.fromkeys(warnings))
 
 
@@ -223,8 +229,32 @@ def _may_move_helm_objects(deployer: DeployerChange) -> bool:
     ran_helm = deployer.current is not None and deployer.current.deployer_rules.runs_helm
     if not (ran_helm and deployer.rules.runs_helm):
         return False
-    # Only Flux sets `reinstalls_for`. The helm CLI leaves the old release installed.
-    return not (deployer.is_install and deployer.rules.reinstalls_for)
+    return not (deployer.is_install and deployer.rules.uninstalls_old_release)
+
+
+def _apply_ignore_rules(
+    pair: Pair, immutable_fields: tuple[str, ...], rules: DeployerRules, jq_filters: JqFilters
+) -> _Update:
+    applied = remove_ignored_fields(pair, rules, jq_filters)
+    ignores_nothing = applied is pair
+    if ignores_nothing:
+        return _Update(immutable_fields)
+
+    applied_paths = set(find_differences(applied.before, applied.after))
+    if not applied_paths:
+        return _Update(immutable_fields, is_ignored=True)
+    if not respects_ignored_fields(rules):
+        return _Update(immutable_fields)
+
+    changed_paths = find_differences(pair.before, pair.after)
+    return _Update(
+        skipped_paths=[path for path in changed_paths if not _overlaps(path, applied_paths)],
+        immutable_fields=tuple(
+            dotted
+            for dotted in immutable_fields
+            if get_dotted(applied.before, dotted) != get_dotted(applied.after, dotted)
+        ),
+    )
 
 
 def _overlaps(path: FieldPath, others: Collection[FieldPath]) -> bool:
@@ -260,9 +290,10 @@ def _apply_prediction(
     )
 
     # The impact depends on the action and the immutable fields, so assess those changes again.
-    if obj.skipped_paths and effect is Effect.UPDATED:
-        paths = [mask(format_path(path)) for path in obj.skipped_paths]
-        change = assess_change(_mark_skipped_fields(change, paths, obj.immutable_fields))
+    update = obj.update
+    if update and update.skipped_paths and effect is Effect.UPDATED:
+        paths = [mask(format_path(path)) for path in update.skipped_paths]
+        change = assess_change(_mark_skipped_fields(change, paths, update.immutable_fields))
     elif change.action in (Action.DELETE, Action.REPLACE):
         change = assess_change(change)
     return replace(obj.diff, change=change)

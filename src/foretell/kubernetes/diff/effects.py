@@ -23,8 +23,13 @@ from foretell.model.change import Effect
 _HOOK_REASON = "it becomes a hook"
 _SELECTIVE_SYNC = "ApplyOutOfSyncOnly=true"
 """Makes a sync skip unchanged objects. See `filterOutOfSyncTasks` (Argo CD 3.5.13)."""
-_REMOVAL_PRECEDENCE = (Effect.DELETED, Effect.NOT_APPLIED, Effect.KEPT)
-"""If several deployers stop deploying an object, the first of these effects wins."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeployerMove:
+    """An object leaves the deployer with this title for another one."""
+
+    old_title: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,13 +38,12 @@ class Prediction:
 
     Attributes:
         reason: Why or when it happens, such as "after confirmation", or "" if that is obvious.
-        old_deployer: If the object is recreated because it moves, the title of the deployer that
-            it leaves. That title can be "".
+        move: The move that causes the effect, if any.
     """
 
     effect: Effect
     reason: str = ""
-    old_deployer: str | None = None
+    move: DeployerMove | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,9 +71,8 @@ class ObjectCase:
 
     Attributes:
         before, after: The manifest at the base and at the head, or None if it's not rendered.
-        old_claims, new_claims: At least one for each revision that renders the object. The path
-            that the user configured has a claim without a title. It comes first, because a Flux
-            or Argo CD deployer of the same object overrides it.
+        old_claims, new_claims: At least one for each revision that renders the object. A direct
+            deployment comes first, because a Flux or Argo CD deployer overrides it.
         is_ignored: The deployer ignores all fields that change.
         is_synced: Some change in this plan starts a sync of its Argo CD Application.
         helm_move: DELETED or RECREATED, if Helm does that because the object becomes a hook or
@@ -100,18 +103,15 @@ def decide_effect(case: ObjectCase) -> Prediction:
     if case.after is None:
         return removal
 
-    is_deleted = removal.effect is Effect.DELETED
-    exists = case.before is not None and not is_deleted
-    # The object is applied unless all of its deployers skip it.
-    skip_reasons = [_explain_skip(case, claim, exists=exists) for claim in case.new_claims]
-    skip_reason = skip_reasons[-1] if all(skip_reasons) else ""
-
     # Deletion and replacement come first, because they also affect unchanged objects.
-    if is_deleted:
-        if skip_reason or not _can_be_created_again(case):
+    if removal.effect is Effect.DELETED:
+        if _find_skip_by_all(case, exists=False) or not _can_be_created_again(case):
             return Prediction(Effect.DELETED, removal.reason)
-        return Prediction(Effect.RECREATED, removal.reason, removal.old_deployer)
-    if exists and not skip_reason and (reason := _explain_replacement(case)):
+        return Prediction(Effect.RECREATED, removal.reason, removal.move)
+
+    exists = case.before is not None
+    skip_reason = _find_skip_by_all(case, exists=exists)
+    if exists and not skip_reason and (reason := _find_replacement_reason(case)):
         return Prediction(Effect.RECREATED, reason)
 
     if not case.is_changed:
@@ -127,40 +127,46 @@ def _decide_removal(case: ObjectCase, live: KubeObject) -> Prediction:
     Tools read annotations such as `Prune=false` from the deployed object, so `live` is the manifest
     of the base revision. An annotation that the same commit adds comes too late.
     """
-    new_deployers = [claim.deployer for claim in case.new_claims]
-    # If a Flux or Argo CD object deploys the configured path (no title), only its rules count.
-    titled_claims = [claim for claim in case.old_claims if claim.deployer.title]
-
-    removals = []
-    for claim in titled_claims or case.old_claims:
-        deployer = claim.deployer
-        if deployer in new_deployers and not (deployer.is_deleted or deployer.is_reinstalled):
-            continue
-
-        base = deployer.current
-        assert base is not None
-        if deployer.is_deleted:
-            removal = _decide_cascade(claim, base, live)
-        elif deployer.is_reinstalled:
-            removal = _decide_uninstall(claim, live)
-        else:
-            removal = _decide_prune(claim, live, case.helm_move)
-
-        is_moved = new_deployers and deployer not in new_deployers
-        if is_moved and removal.effect is Effect.DELETED:
-            # A finding quotes this text, so rewording it voids signed overrides.
-            reason = f"its old owner {base.deployer}".rstrip() + " can delete it first"
-            removal = Prediction(Effect.DELETED, reason, old_deployer=base.deployer)
-        removals.append(removal)
-
+    # If Flux or Argo CD also deploys a directly deployed path, only its rules count.
+    controller_claims = [claim for claim in case.old_claims if not claim.deployer.is_direct]
+    removals = [
+        _decide_removal_by(claim, case, live) for claim in controller_claims or case.old_claims
+    ]
     if scope := case.scope:
-        subject = "its CRD" if scope.kind else "its Namespace"
+        subject = "its CRD" if scope.is_crd else "its Namespace"
         verb = "recreated" if scope.is_recreated else "deleted"
         removals.append(Prediction(Effect.DELETED, f"{subject} is {verb}"))
 
-    if not removals:
+    # The worst effect wins, with the first reason for it.
+    for effect in (Effect.DELETED, Effect.NOT_APPLIED, Effect.KEPT):
+        for removal in removals:
+            if removal.effect is effect:
+                return removal
+    return Prediction(Effect.NONE)
+
+
+def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Prediction:
+    """Return the effect that one of its old deployers has on the existing object."""
+    deployer = claim.deployer
+    new_deployers = [new_claim.deployer for new_claim in case.new_claims]
+    if deployer in new_deployers and not (deployer.is_deleted or deployer.is_reinstalled):
         return Prediction(Effect.NONE)
-    return min(removals, key=lambda removal: _REMOVAL_PRECEDENCE.index(removal.effect))
+
+    base = deployer.current
+    assert base is not None
+    if deployer.is_deleted:
+        removal = _decide_cascade(claim, base, live)
+    elif deployer.is_reinstalled:
+        removal = _decide_uninstall(claim, live)
+    else:
+        removal = _decide_prune(claim, live, case.helm_move)
+
+    is_moved = new_deployers and deployer not in new_deployers
+    if is_moved and removal.effect is Effect.DELETED:
+        # A finding quotes this text, so rewording it voids signed overrides.
+        reason = f"its old owner {base.deployer}".rstrip() + " can delete it first"
+        return Prediction(Effect.DELETED, reason, DeployerMove(base.deployer))
+    return removal
 
 
 def _decide_cascade(claim: Claim, base: ReleaseObjects, live: KubeObject) -> Prediction:
@@ -170,7 +176,7 @@ def _decide_cascade(claim: Claim, base: ReleaseObjects, live: KubeObject) -> Pre
         return Prediction(Effect.KEPT, rules.no_cascade)
     if base.hold:
         return Prediction(Effect.NOT_APPLIED, base.hold)
-    cause = f"its {base.kind} is {claim.deployer.deletion}" if base.deployer else ""
+    cause = "" if base.is_direct else f"its {base.kind} is {claim.deployer.own_effect}"
     return Prediction(Effect.DELETED, rules.cascade_delay or cause)
 
 
@@ -180,43 +186,49 @@ def _decide_uninstall(claim: Claim, live: KubeObject) -> Prediction:
     rules = claim.read_rules(deployer.rules, live)
     if rules.no_cascade:
         return Prediction(Effect.KEPT, rules.no_cascade)
-    return Prediction(Effect.DELETED, f"the release's {deployer.changed_identity_key} changes")
+    return Prediction(Effect.DELETED, f"the release's {deployer.changed_release_setting} changes")
 
 
 def _decide_prune(claim: Claim, live: KubeObject, helm_move: Effect | None) -> Prediction:
     """Return the effect on an object that its deployer no longer renders."""
     deployer = claim.deployer
     # The deployer may prune before its new settings arrive, so both must protect the object.
-    old = claim.read_rules(deployer.earliest_rules, live)
-    new = claim.read_rules(deployer.rules, live)
-    if old.no_prune and new.no_prune and helm_move is not Effect.DELETED:
-        return Prediction(Effect.KEPT, new.no_prune)
-    if deployer.suspension:
-        return Prediction(Effect.NOT_APPLIED, deployer.suspension)
-    if new.no_prune and not old.no_prune:
+    earliest = claim.read_rules(deployer.earliest_rules, live)
+    latest = claim.read_rules(deployer.rules, live)
+    if earliest.no_prune and latest.no_prune and helm_move is not Effect.DELETED:
+        return Prediction(Effect.KEPT, latest.no_prune)
+    if deployer.blocker:
+        return Prediction(Effect.NOT_APPLIED, deployer.blocker)
+    if latest.no_prune and not earliest.no_prune:
         return Prediction(Effect.DELETED, "pruning may be turned off too late")
-    return Prediction(Effect.DELETED, new.prune_delay or deployer.delay)
+    return Prediction(Effect.DELETED, latest.prune_delay or deployer.delay)
 
 
 def _can_be_created_again(case: ObjectCase) -> bool:
     """Return whether the object's Namespace and CRD exist after the change."""
     if case.scope is None or case.scope.is_recreated:
         return True
-    if case.scope.kind:  # its CRD is gone
+    if case.scope.is_crd:
         return False
     return any(claim.deployer.rules.creates_namespace for claim in case.new_claims)
 
 
-def _explain_skip(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
+def _find_skip_by_all(case: ObjectCase, *, exists: bool) -> str:
+    """Return the last deployer's reason to skip the object, or "" if any deployer applies it."""
+    reasons = [_find_skip_reason(case, claim, exists=exists) for claim in case.new_claims]
+    return reasons[-1] if all(reasons) else ""
+
+
+def _find_skip_reason(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
     """Return why one deployer doesn't apply the new manifest, or "" if it does."""
     assert case.after is not None
     deployer = claim.deployer
-    if not deployer.title and len(case.new_claims) > 1:
+    if deployer.is_direct and len(case.new_claims) > 1:
         return "another deployer deploys the configured path"
 
     # Flux also skips a live object that has `reconcile: disabled`, which isn't predicted.
     rules = claim.read_rules(deployer.rules, case.after)
-    if reason := deployer.suspension or rules.no_apply:
+    if reason := deployer.blocker or rules.no_apply:
         return reason
     if exists and rules.no_update:
         return rules.no_update
@@ -235,7 +247,7 @@ def _explain_skip(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
     return ""
 
 
-def _explain_replacement(case: ObjectCase) -> str:
+def _find_replacement_reason(case: ObjectCase) -> str:
     """Return why the deployer deletes the object in order to apply it, or "" if it doesn't."""
     assert case.before is not None
     assert case.after is not None
@@ -244,16 +256,18 @@ def _explain_replacement(case: ObjectCase) -> str:
 
     claim = case.new_claims[-1]
     deployer_rules = claim.deployer.rules
-    old = claim.read_rules(deployer_rules, case.before)
-    new = claim.read_rules(deployer_rules, case.after)
-    if new.is_sync_hook and not old.is_sync_hook:
+    live = claim.read_rules(deployer_rules, case.before)
+    desired = claim.read_rules(deployer_rules, case.after)
+    if desired.is_sync_hook and not live.is_sync_hook:
         return _HOOK_REASON
 
     # Each option counts if either the live or the new object has it, as in `applyObject`
     # (Argo CD 3.5.13) and `shouldForceApply` (fluxcd/pkg/ssa 0.76.2).
-    has_force = old.has_force_option or new.has_force_option
-    has_replace = old.has_replace_option or new.has_replace_option
+    has_force = live.has_force_option or desired.has_force_option
+    has_replace = live.has_replace_option or desired.has_replace_option
     applies_unchanged = case.is_synced and _SELECTIVE_SYNC not in deployer_rules.sync_options
     if has_force and has_replace and (case.is_changed or applies_unchanged):
         return "Force=true and Replace=true"
-    return (new.force or old.force) if case.changes_immutable_field else ""
+    if case.changes_immutable_field:
+        return desired.force or live.force
+    return ""

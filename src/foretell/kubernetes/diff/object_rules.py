@@ -140,7 +140,7 @@ def _read_flux_rules(manifest: KubeObject) -> ObjectRules:
     Mirrors `apply` and `deleteObjects` in internal/controller/kustomization_controller.go
     (kustomize-controller 1.9.6).
     """
-    find_marker = partial(_find_marker, manifest, DeployTool.FLUX)
+    find_marker = partial(_find_marker, manifest, "kustomize.toolkit.fluxcd.io")
     no_apply = find_marker("reconcile", "disabled") or find_marker("ssa", "Ignore")
     no_delete = find_marker("prune", "disabled") or no_apply
     return ObjectRules(
@@ -157,7 +157,7 @@ def _read_resource_set_rules(manifest: KubeObject) -> ObjectRules:
 
     Mirrors `apply` and `uninstall` in resourceset_controller.go (Flux Operator 0.59.0).
     """
-    find_marker = partial(_find_marker, manifest, DeployTool.FLUX_OPERATOR)
+    find_marker = partial(_find_marker, manifest, "fluxcd.controlplane.io")
     no_delete = find_marker("prune", "disabled")
     return ObjectRules(
         # Only a label or another letter case matches here. The exact annotation removes the
@@ -169,10 +169,10 @@ def _read_resource_set_rules(manifest: KubeObject) -> ObjectRules:
     )
 
 
-def _find_marker(manifest: KubeObject, tool: DeployTool, key: str, value: str) -> str:
+def _find_marker(manifest: KubeObject, prefix: str, key: str, value: str) -> str:
     """Return `key: value` if it's set, or "". Mirrors `AnyInMetadata` (fluxcd/pkg/ssa 0.76.2)."""
     for section in ("labels", "annotations"):
-        actual = get_map(manifest, "metadata", section).get(f"{tool}/{key}")
+        actual = get_map(manifest, "metadata", section).get(f"{prefix}/{key}")
         if str(actual).lower() == value.lower():
             return f"{key}: {value}"
     return ""
@@ -184,6 +184,19 @@ class _SyncOptions:
 
     of_object: Sequence[str]
     of_application: Sequence[str]
+
+    @property
+    def has_force(self) -> bool:
+        return "Force=true" in self.of_object  # the Application's options can't force
+
+    @property
+    def has_replace(self) -> bool:
+        return "Replace=true" in self.of_object or "Replace=true" in self.of_application
+
+    @property
+    def forces_apply(self) -> bool:
+        is_client_side_apply = not (self.has_replace or self.find("ServerSideApply", "true"))
+        return self.has_force and is_client_side_apply
 
     def find(self, name: str, value: str) -> str:
         """Return an explanation if the option has this value, or "". The object's value wins."""
@@ -223,18 +236,15 @@ def _read_argo_rules(deployer_rules: DeployerRules, manifest: KubeObject) -> Obj
     elif "IgnoreExtraneous" in _split_annotation(manifest, "argocd.argoproj.io/compare-options"):
         prune_delay = "at the next sync"  # the leftover object doesn't start a sync itself
 
-    has_force = "Force=true" in options.of_object  # the Application's options can't force
-    has_replace = "Replace=true" in (*options.of_object, *options.of_application)
-    is_client_side_apply = not (has_replace or options.find("ServerSideApply", "true"))
     return ObjectRules(
         no_prune=no_prune,
         no_cascade=no_cascade,
         prune_delay=prune_delay,
         cascade_delay="after confirmation" if options.find("Delete", "confirm") else "",
-        force="Force=true" if has_force and is_client_side_apply else "",
-        has_force_option=has_force,
+        force="Force=true" if options.forces_apply else "",
+        has_force_option=options.has_force,
         # CRDs and Namespaces are updated in place, as deleting one deletes its objects.
-        has_replace_option=has_replace and kind not in (CRD, NAMESPACE) and not is_hook,
+        has_replace_option=options.has_replace and kind not in (CRD, NAMESPACE) and not is_hook,
         is_sync_hook=is_hook,
     )
 

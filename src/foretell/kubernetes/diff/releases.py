@@ -17,11 +17,15 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import Literal
 
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.identity import Identity
 
 _NO_CHART = ChartVersion()
+
+ReleaseSetting = Literal["namespace", "name", "storage namespace", "chart"]
+"""A setting that identifies a Helm release, as messages name it."""
 
 
 class DeployTool(StrEnum):
@@ -31,7 +35,6 @@ class DeployTool(StrEnum):
     APPLY = "apply"
     """Any tool that applies plain manifests and prunes them."""
     HELM = "helm"
-    # These two values are also the prefixes of the controllers' annotations.
     FLUX = "kustomize.toolkit.fluxcd.io"
     FLUX_OPERATOR = "fluxcd.controlplane.io"
     ARGO_CD = "argo-cd"
@@ -84,8 +87,7 @@ class DeployerRules:
         takes_ownership: Existing objects are adopted, as with Helm's `--take-ownership`.
         ownership_hint: Instructions for turning on `takes_ownership`.
         runs_after: The names of the releases that are upgraded first.
-        reinstalls_for: Keys of `ReleaseObjects.identity`. If one changes, the old release is
-            uninstalled. Empty for the helm CLI, which installs a second release instead.
+        reinstalls_for: If one of these settings changes, the old release is uninstalled.
         needs_new_chart_version: Chart edits are only deployed when Chart.yaml gets a new version.
         is_server_side: The tool is known to be Helm 4, which uses server-side apply.
     """
@@ -111,7 +113,7 @@ class DeployerRules:
     takes_ownership: bool = False
     ownership_hint: str = "run the upgrade with --take-ownership"
     runs_after: tuple[str, ...] = ()
-    reinstalls_for: tuple[str, ...] = ()
+    reinstalls_for: tuple[ReleaseSetting, ...] = ()
     needs_new_chart_version: bool = False
     is_server_side: bool = False
 
@@ -119,6 +121,11 @@ class DeployerRules:
     def runs_helm(self) -> bool:
         """Whether Helm installs the objects. Other tools apply the output of `helm template`."""
         return self.tool is DeployTool.HELM
+
+    @property
+    def uninstalls_old_release(self) -> bool:
+        """Whether a renamed release is uninstalled. Flux does that, and the helm CLI doesn't."""
+        return bool(self.reinstalls_for)
 
 
 HELM = DeployerRules()
@@ -135,8 +142,7 @@ class ReleaseObjects:
         crds_directory: The YAML of `crds/`, unless `# Source:` comments mark it in `text`.
         namespace: The default for objects that set none.
         name: `NAMESPACE/NAME` of the Helm release, or "" if there is none or it's unknown.
-        deployer: A title such as `HelmRelease/shop/web`, by which the revisions are paired. It's
-            "" for the directory or chart that the user deploys directly.
+        deployer: A title such as `HelmRelease/shop/web`, by which the revisions are paired.
         members: The identities of the objects, which saves parsing `text`.
         chart: The chart that Helm installs. Empty for other tools.
         charts: All rendered charts, including those that Argo CD or Kustomize render.
@@ -168,6 +174,11 @@ class ReleaseObjects:
     has_other_changes: bool = False
 
     @property
+    def is_direct(self) -> bool:
+        """Whether the user deploys this directory or chart, without a Flux or Argo CD object."""
+        return not self.deployer
+
+    @property
     def kind(self) -> str:
         """The deployer's kind, for messages."""
         kind, separator, _ = self.deployer.partition("/")
@@ -176,8 +187,8 @@ class ReleaseObjects:
         return "release" if self.deployer_rules.runs_helm else "deployment"
 
     @property
-    def identity(self) -> dict[str, str]:
-        """The settings that identify a Helm release, with "" if unknown. Messages show the keys."""
+    def release_settings(self) -> dict[ReleaseSetting, str]:
+        """The settings that identify a Helm release, with "" if unknown."""
         namespace, _, name = self.name.rpartition("/")
         return {
             "namespace": namespace,
@@ -192,14 +203,19 @@ def find_release_moves(
 ) -> Iterator[tuple[Identity, ReleaseObjects, ReleaseObjects]]:
     """Yield (object, old release, new release) for each object that switches Helm releases."""
     old_releases = defaultdict[Identity, dict[str, ReleaseObjects]](dict)
-    for release in current:
-        if release.deployer_rules.runs_helm:
-            for identity in release.members or ():
-                old_releases[identity][release.name] = release
+    for identity, release in _list_known_helm_members(current):
+        old_releases[identity][release.name] = release
 
-    for release in proposed:
-        if release.deployer_rules.runs_helm:
-            for identity in release.members or ():
-                previous = old_releases.get(identity)
-                if previous and release.name not in previous:
-                    yield identity, next(iter(previous.values())), release
+    for identity, release in _list_known_helm_members(proposed):
+        previous = old_releases.get(identity)
+        if previous and release.name not in previous:
+            yield identity, next(iter(previous.values())), release
+
+
+def _list_known_helm_members(
+    releases: Sequence[ReleaseObjects],
+) -> Iterator[tuple[Identity, ReleaseObjects]]:
+    for release in releases:
+        if release.deployer_rules.runs_helm and release.members is not None:
+            for identity in release.members:
+                yield identity, release

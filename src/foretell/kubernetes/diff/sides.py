@@ -95,7 +95,7 @@ def read_sides(
     variants = _read_new_variants(base, head, options)
     secrets.collect([manifest for _, manifest in variants])
     # A placeholder would hide values from policy rules, so add each render of a changed object.
-    for identity in sorted(unstable.objects.union(unstable.fields)):
+    for identity in sorted(unstable.intermittent_objects.union(unstable.random_paths)):
         if identity in uncertain or not is_equal(old.get(identity), new.get(identity)):
             variants += head.list_definitions(identity)
 
@@ -117,15 +117,16 @@ def _read_revisions(
 ) -> tuple[_RenderedRevision, _RenderedRevision]:
     """Parse and normalize all renders, and return the base and the head."""
     raw_base, raw_head = _make_raw_renders(current, proposed, options)
-    base_again = _make_second_render(raw_base, options.current_second_render)
-    head_again = _make_second_render(raw_head, options.proposed_second_render)
+    base_again = _list_rerenders(raw_base, options.current_second_render)
+    head_again = _list_rerenders(raw_head, options.proposed_second_render)
 
     # One parse and one normalizer serve all renders, so an unchanged object stays one shared dict.
-    inputs = [raw for raw in (raw_base, raw_head, base_again, head_again) if raw is not None]
-    base, head, *second_renders = parse_renders(inputs, options.parsed)
+    inputs = [raw_base, raw_head, *base_again, *head_again]
+    base, head, *rerenders = parse_renders(inputs, options.parsed)
+    base_rerenders = rerenders[: len(base_again)]
+    head_rerenders = rerenders[len(base_again) :]
     stable_base, stable_head = stabilize_identities(
-        base=[base] if base_again is None else [base, second_renders[0]],
-        head=[head] if head_again is None else [head, second_renders[-1]],
+        [base, *base_rerenders], [head, *head_rerenders]
     )
     normalizer = Normalizer()
 
@@ -153,10 +154,10 @@ def _make_raw_renders(
     )
 
 
-def _make_second_render(first: RawRender, second: ManifestInput | None) -> RawRender | None:
+def _list_rerenders(first: RawRender, second: ManifestInput | None) -> list[RawRender]:
     if second is None:
-        return None
-    return RawRender(second, f"{first.source}, rendered again", first.default_namespace)
+        return []
+    return [RawRender(second, f"{first.source}, rendered again", first.default_namespace)]
 
 
 def _collect_secrets(base: _RenderedRevision, head: _RenderedRevision, secrets: Secrets) -> None:
@@ -189,7 +190,9 @@ def _find_uncertain_objects(
 ) -> dict[Identity, str]:
     """Return the objects that may or may not change, each with the last reason that applies."""
     added_or_removed = old.keys() ^ new.keys()
-    reasons = dict.fromkeys(unstable.objects & added_or_removed, "is missing from some renders")
+    reasons = dict.fromkeys(
+        unstable.intermittent_objects & added_or_removed, "is missing from some renders"
+    )
 
     old_conflicts = _group_conflicting_definitions(base.overridden, old)
     new_conflicts = _group_conflicting_definitions(head.overridden, new)
@@ -198,9 +201,8 @@ def _find_uncertain_objects(
         if looks_equal and not is_equal(old_conflicts.get(identity), new_conflicts.get(identity)):
             reasons[identity] = "is defined several times, and an overridden definition changes"
 
-    for identity, random_paths in unstable.fields.items():
-        looks_equal = identity in old and is_equal(old[identity], new.get(identity))
-        if not looks_equal:
+    for identity, random_paths in unstable.random_paths.items():
+        if identity not in old or not is_equal(old[identity], new.get(identity)):
             continue
         path = find_hidden_change(
             random_paths,

@@ -54,25 +54,29 @@ class UnstableValues:
     """The differences between two renders of the same revision.
 
     Attributes:
-        fields: For each object, the paths that differ.
-        objects: The objects that exist in only one of the two renders.
-        keys: The paths in `fields` that exist in only one of the two renders, such as a random key.
+        random_paths: For each object, the paths that differ.
+        intermittent_objects: The objects that exist in only one of the two renders.
+        random_keys: The `random_paths` that exist in only one of the two renders.
     """
 
-    fields: Mapping[Identity, Set[FieldPath]]
-    objects: frozenset[Identity]
-    keys: Mapping[Identity, Set[FieldPath]]
+    random_paths: Mapping[Identity, Set[FieldPath]]
+    intermittent_objects: frozenset[Identity]
+    random_keys: Mapping[Identity, Set[FieldPath]]
 
     def merge_renders(
         self, renders: Sequence[Objects], other_revision: Sequence[Objects], secrets: Secrets
     ) -> Objects:
         """Merge a revision's one or two renders, with a placeholder for each unstable value."""
-        merged = renders[-1] | renders[0]  # the second render only adds missing objects
-        # Without a second render, the other revision has to reveal which text is random.
-        reference_renders = renders[1:] or other_revision
+        if len(renders) == 1:
+            merged = dict(renders[0])
+            reference_renders = other_revision  # only these can reveal which text is random
+        else:
+            first, second = renders
+            merged = second | first  # the second render only adds missing objects
+            reference_renders = [second]
         all_renders = [*renders, *other_revision]
 
-        for identity, paths in self.fields.items():
+        for identity, paths in self.random_paths.items():
             manifest = merged.get(identity)
             if manifest is None:
                 continue
@@ -89,31 +93,33 @@ class UnstableValues:
                     replacements[path] = RANDOM_PLACEHOLDER
                 elif is_secret_manifest(manifest):
                     replacements[path] = replace_random_base64(value, references)
-                else:
+                elif path in privilege_paths:
                     # Copies of secrets stay readable in images, roles and the like. Otherwise,
                     # an author could hide `cluster-admin` by also putting it in a Secret (ADR 31).
-                    secrets_to_hide = Secrets() if path in privilege_paths else secrets
-                    replacements[path] = replace_random_text(value, references, secrets_to_hide)
+                    no_secrets = Secrets()
+                    replacements[path] = replace_random_text(value, references, no_secrets)
+                else:
+                    replacements[path] = replace_random_text(value, references, secrets)
 
             manifest = replace_at(manifest, replacements)
-            merged[identity] = _merge_random_keys(manifest, self.keys.get(identity, ()))
+            merged[identity] = _merge_random_keys(manifest, self.random_keys.get(identity, ()))
         return merged
 
     def make_notes(self, identity: Identity) -> list[str]:
         """Return a note for each field that varies between renders, or one for the whole object."""
-        if identity in self.objects:
+        if identity in self.intermittent_objects:
             return [_UNSTABLE_NOTE]
-        fields = sorted(map(format_path, self.fields.get(identity, ())))
+        fields = sorted(map(format_path, self.random_paths.get(identity, ())))
         return [f"{_UNSTABLE_NOTE}: {name}" for name in fields]
 
     def make_warnings(self) -> list[str]:
         """Warn about fields that vary between renders, and the workloads that they restart."""
-        count = sum(len(paths) for paths in self.fields.values())
+        count = sum(len(paths) for paths in self.random_paths.values())
         if not count:
             return []
         workloads = sorted(
             identity.title
-            for identity, paths in self.fields.items()
+            for identity, paths in self.random_paths.items()
             if identity.group_kind in _KINDS_WITH_POD_TEMPLATE
             and any(path[:2] == ("spec", "template") for path in paths)
         )
@@ -137,7 +143,9 @@ def find_unstable_values(*revisions: Sequence[Objects]) -> UnstableValues:
                 fields[identity].add(path)
                 if MISSING in _list_values([first, second], identity, path):
                     keys[identity].add(path)
-    return UnstableValues(fields=dict(fields), objects=frozenset(objects), keys=dict(keys))
+    return UnstableValues(
+        random_paths=dict(fields), intermittent_objects=frozenset(objects), random_keys=dict(keys)
+    )
 
 
 def _find_differing_fields(first: Objects, second: Objects) -> Iterator[tuple[Identity, FieldPath]]:

@@ -15,8 +15,9 @@ Mirrors `releasingUpgrade`, `execHook` and `deleteHookByPolicy` in pkg/action, a
 pkg/kube/client.go (Helm 3.19.0). Hooks use server-side apply in pkg/action/hooks.go of Helm 4.2.0.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 
 from foretell.kubernetes.diff.helm_objects import (
     CRD_KIND,
@@ -30,15 +31,21 @@ from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
 from foretell.model.change import format_object_title
 
 
+class MoveOutcome(Enum):
+    """The result of an upgrade for a managed object that becomes unmanaged."""
+
+    KEPT = auto()
+    DELETED = auto()
+    REPLACED_BY_HOOK = auto()
+    UPDATED_BY_HOOK = auto()
+
+
 @dataclass(frozen=True, slots=True)
 class ReleaseMoves:
     """The objects that an upgrade turns from managed into unmanaged, or the reverse.
 
     Attributes:
-        leaving_release: Newly unmanaged objects to show as removed. This excludes hooks that the
-            upgrade creates and leaves in the cluster.
-        deleted: The `leaving_release` objects that the upgrade deletes. The others are kept.
-        replaced: Objects that the upgrade deletes, and then creates again as hooks.
+        outcomes: The result for each newly unmanaged object.
         conflicting: Objects that still exist when Helm creates them as hooks. Helm 3 fails, and
             Helm 4's server-side apply updates them.
         entering_release: Newly managed objects, to show as added.
@@ -46,18 +53,20 @@ class ReleaseMoves:
             Helm refuses to adopt them without its ownership metadata (`existingResourceConflict`).
     """
 
-    leaving_release: frozenset[ObjectKey]
-    deleted: frozenset[ObjectKey]
-    replaced: frozenset[ObjectKey]
+    outcomes: Mapping[ObjectKey, MoveOutcome]
     conflicting: frozenset[ObjectKey]
     entering_release: frozenset[ObjectKey]
     may_block_upgrade: frozenset[ObjectKey]
 
+    def select(self, *outcomes: MoveOutcome) -> list[ObjectKey]:
+        """Return the newly unmanaged objects that have one of the outcomes."""
+        return [key for key, outcome in self.outcomes.items() if outcome in outcomes]
+
     def make_warnings(self, deployer_rules: DeployerRules) -> Iterator[str]:
         """Yield warnings about objects that move between the release, its hooks and `crds/`."""
-        if self.deleted:
+        if deleted := self.select(MoveOutcome.DELETED):
             yield (
-                f"the upgrade deletes {_join_titles(self.deleted)}, although the chart "
+                f"the upgrade deletes {_join_titles(deleted)}, although the chart "
                 "still has it: Helm deletes an object that becomes a hook or moves to crds/"
             )
         if self.conflicting:
@@ -77,17 +86,7 @@ def _join_titles(keys: Collection[ObjectKey]) -> str:
 
 
 def find_moves(base: ReleaseObjects, head: ReleaseObjects) -> ReleaseMoves:
-    """Return the objects that an upgrade moves between the release, `crds/` and the hooks.
-
-    For a managed object that becomes unmanaged, the first matching row applies:
-
-        New form                            Result
-        in `crds/`, or no upgrade hook      deleted, unless the old object has `keep`
-        delete policy `hook-succeeded`      deleted
-        `post-upgrade` hook                 replaced (exceptions: `_is_replaced_by_hook`)
-        `pre-upgrade` hook with `keep`      replaced (same exceptions)
-        `pre-upgrade` hook                  deleted in step 2
-    """
+    """Return the objects that an upgrade moves between the release, `crds/` and the hooks."""
     old_documents = split_release(base)
     new_documents = split_release(head)
     candidates = _select_move_candidates(old_documents, new_documents)
@@ -104,27 +103,16 @@ def find_moves(base: ReleaseObjects, head: ReleaseObjects) -> ReleaseMoves:
         old_documents, new_unmanaged.keys() - unmoved, not_in=new_documents
     )
 
-    leaving = set()
-    deleted = set()
-    replaced = set()
+    outcomes = {}
     conflicting = set()
     for key, old in formerly_managed.items():
         new = replace(new_unmanaged[key], is_disabled=not head.deployer_rules.runs_upgrade_hooks)
         if _conflicts_with_hook(old, new):
             conflicting.add(key)
-
-        if not _hook_survives_upgrade(new):
-            leaving.add(key)
-            # The old object's policy no longer protects it once a hook has taken its place.
-            if new.upgrade_phases or not old.has_keep_policy:
-                deleted.add(key)
-        elif _is_replaced_by_hook(old, new):
-            replaced.add(key)
+        outcomes[key] = _decide_outcome(old, new)
 
     return ReleaseMoves(
-        leaving_release=frozenset(leaving),
-        deleted=frozenset(deleted),
-        replaced=frozenset(replaced),
+        outcomes=outcomes,
         conflicting=frozenset(conflicting),
         entering_release=frozenset(newly_managed),
         may_block_upgrade=frozenset(
@@ -140,26 +128,26 @@ def _conflicts_with_hook(existing: HelmObject, hook: HelmObject) -> bool:
     return "pre-upgrade" in hook.upgrade_phases or existing.has_keep_policy
 
 
-def _hook_survives_upgrade(hook: HelmObject) -> bool:
-    """Return whether the upgrade creates this formerly managed object as a hook, and leaves it."""
-    if not hook.upgrade_phases or hook.is_deleted_on_success:
-        return False
+def _decide_outcome(old: HelmObject, new: HelmObject) -> MoveOutcome:
+    if not new.upgrade_phases:  # it's in `crds/`, or a hook that the upgrade doesn't run
+        return MoveOutcome.KEPT if old.has_keep_policy else MoveOutcome.DELETED
+    if new.is_deleted_on_success:
+        return MoveOutcome.DELETED
     # Step 2 of the upgrade deletes a `pre-upgrade` hook, unless the hook itself has the policy.
-    return "post-upgrade" in hook.upgrade_phases or hook.has_keep_policy
+    if "post-upgrade" not in new.upgrade_phases and not new.has_keep_policy:
+        return MoveOutcome.DELETED
 
-
-def _is_replaced_by_hook(existing: HelmObject, hook: HelmObject) -> bool:
-    """Return whether to show a hook that survives the upgrade as recreated, instead of updated."""
     # Helm 4 applies a conflicting hook to the existing object. If that removes the keep policy
     # in step 1, step 2 still deletes the object.
-    is_protected = hook.has_keep_policy or hook.upgrade_phases == {"post-upgrade"}
-    if _conflicts_with_hook(existing, hook) and is_protected:
-        return False
+    survives_step_2 = new.has_keep_policy or new.upgrade_phases == {"post-upgrade"}
+    if _conflicts_with_hook(old, new) and survives_step_2:
+        return MoveOutcome.UPDATED_BY_HOOK
 
     # Helm ignores the keep policy when it makes room for a hook. A kept ConfigMap still counts as
     # updated, because its manifest restores its content. Other kinds may lose data or dependents.
-    is_kept = existing.has_keep_policy and hook.has_keep_policy
-    return not (is_kept and hook.key.kind == "ConfigMap")
+    if old.has_keep_policy and new.has_keep_policy and new.key.kind == "ConfigMap":
+        return MoveOutcome.UPDATED_BY_HOOK
+    return MoveOutcome.REPLACED_BY_HOOK
 
 
 def _select_move_candidates(old: list[HelmDocument], new: list[HelmDocument]) -> set[HelmDocument]:
@@ -175,10 +163,14 @@ def _select_move_candidates(old: list[HelmDocument], new: list[HelmDocument]) ->
 def _read_unmanaged(documents: Iterable[HelmDocument]) -> dict[ObjectKey, HelmObject]:
     objects = [obj for document in documents for obj in document.parse() if not obj.is_managed]
     # If several hooks have the same key, the one that an upgrade creates last wins.
-    objects.sort(
-        key=lambda hook: ("post-upgrade" in hook.upgrade_phases, bool(hook.upgrade_phases))
-    )
-    return {obj.key: obj for obj in objects}
+    return {obj.key: obj for obj in sorted(objects, key=_find_last_creation_step)}
+
+
+def _find_last_creation_step(hook: HelmObject) -> int:
+    """Return the last step of an upgrade that creates the hook, or 0 if none does."""
+    if "post-upgrade" in hook.upgrade_phases:
+        return 3
+    return 1 if hook.upgrade_phases else 0
 
 
 def _find_managed_only_in(

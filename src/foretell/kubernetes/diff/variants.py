@@ -30,7 +30,7 @@ def select_new_definitions(
     """
     if not candidates:
         return
-    random_fields = find_unstable_values(base_renders).fields
+    random_fields = find_unstable_values(base_renders).random_paths
     seen = defaultdict[Identity, list[KubeObject]](list)
 
     def clear_random_fields(identity: Identity, value: KubeObject) -> KubeObject:

@@ -145,7 +145,7 @@ def _is_given_up_first(
     """Return whether the old release deletes the object in an upgrade that comes first."""
     upgraded = next((release for release in application.releases if release.name == old.name), None)
     is_dropped = upgraded is not None and identity not in (upgraded.members or ())
-    return is_dropped and old.identity["name"] in new.deployer_rules.runs_after
+    return is_dropped and old.release_settings["name"] in new.deployer_rules.runs_after
 
 
 def _is_uninstalled(release: ReleaseObjects, application: ComparedApplication) -> bool:

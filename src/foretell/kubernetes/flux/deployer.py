@@ -18,6 +18,7 @@ from foretell.kubernetes.diff.releases import (
     DeployTool,
     IgnoredFields,
     ReleaseObjects,
+    ReleaseSetting,
 )
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
@@ -110,7 +111,7 @@ def read_helm_release_rules(
 
     # Changing one of these uninstalls the old release. Mirrors `ReleaseTargetChanged`, and for
     # `InPlaceUpdate` its caller in helmrelease_controller.go (helm-controller 1.7.3).
-    identity = ["namespace", "name", "storage namespace"]
+    identity: list[ReleaseSetting] = ["namespace", "name", "storage namespace"]
     if upgrade.get("chartNameChangeStrategy") != "InPlaceUpdate":
         identity.append("chart")
 

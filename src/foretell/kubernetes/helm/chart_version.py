@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from foretell.kubernetes.diff.chart_versions import ChartVersion
+from foretell.kubernetes.diff.chart_versions import ChartVersion, ClusterRead
 from foretell.kubernetes.helm.cluster_queries import find_value_queries
 from foretell.kubernetes.helm.fingerprint import fingerprint_values
 from foretell.kubernetes.helm.render_inputs import HelmInputs
@@ -19,7 +19,7 @@ def describe_chart(inputs: HelmInputs) -> ChartVersion:
         has_default.update(_match_defaults(inputs.computed_values.get(name), defaults, (name,)))
 
     # The templates read these from the cluster, and the configuration doesn't supply them.
-    cluster_reads = {
+    cluster_reads: dict[ClusterRead, bool] = {
         "lookup": info.uses_lookup,
         "APIs": info.uses_capabilities and not inputs.api_versions,
         "version": TemplateFeature.KUBE_VERSION in info.features and not inputs.kube_version,
