@@ -41,10 +41,10 @@ def test_an_address_has_a_repository_a_directory_and_a_revision(
 )
 def test_each_spelling_of_a_url_is_the_same_repository(url: str, alias: str) -> None:
     config = DirectoryConfig.model_validate({"path": ".", "repoAliases": [alias]})
-    assert choose_repository(GitPath(".", url), config, unlisted=False, root=Path()) is None
+    assert choose_repository(GitPath(".", url), config, allows_unlisted=False, root=Path()) is None
 
 
 def test_git_gets_a_url_that_it_does_not_take_for_a_directory() -> None:
     location = GitPath(".", "git@git.test/a/b", "v1.0.0")
-    url = choose_repository(location, DirectoryConfig(path="."), unlisted=True, root=Path())
+    url = choose_repository(location, DirectoryConfig(path="."), allows_unlisted=True, root=Path())
     assert url == "ssh://git@git.test/a/b"

@@ -6,12 +6,12 @@ at its internal network (ADR 14). The agent's config therefore lists the permitt
     repoAliases: [https://git.example.com/shop/deploy]  # other URLs of the planned repository
     allowedSources: [https://charts.example.com]        # everything else, with any credentials
 
-The `unlisted` argument also permits some URLs that aren't listed. By default, it's true only for
-local plans. A refused URL raises NotRenderable.
+`allows_unlisted` also permits some other URLs. By default, it's true only for local plans. A
+refused URL raises NotRenderable.
 """
 
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from foretell.errors import NotRenderable
@@ -34,8 +34,16 @@ from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_synt
 _NAME = r"\w[\w.-]*"
 
 
+@dataclass(frozen=True, slots=True)
+class AllowedChart:
+    """A chart that may be pulled. If it `is_listed`, this machine's credentials may be used."""
+
+    reference: ChartReference
+    is_listed: bool
+
+
 def choose_repository(
-    location: GitPath, config: DirectoryConfig, *, unlisted: bool, root: Path
+    location: GitPath, config: DirectoryConfig, *, allows_unlisted: bool, root: Path
 ) -> str | None:
     """Return the URL to fetch, or None if `location` is in `root`, the planned checkout.
 
@@ -52,8 +60,20 @@ def choose_repository(
     if any(is_same_repository(url, candidate) for candidate in planned_repo_urls):
         if not is_other_revision(location, config):
             return None
-        if find_pin(location):
-            return to_git_syntax(planned_repo_urls[0])
+        _require_pin(location)
+        return to_git_syntax(planned_repo_urls[0])  # `repoURL`, or else the first alias
+
+    for candidate in config.allowed_sources:
+        if is_same_repository(url, candidate):
+            return to_git_syntax(candidate)
+
+    _check_unlisted(location, url, config, allows_unlisted=allows_unlisted, root=root)
+    return to_git_syntax(location.url)
+
+
+def _require_pin(location: GitPath) -> None:
+    """Refuse another branch of the planned repository. A commit or tag is allowed."""
+    if not find_pin(location):
         raise NotRenderable(
             f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
             "agent's config to its name",
@@ -61,15 +81,16 @@ def choose_repository(
             suggestion=make_suggestion(branch=location.revision.removeprefix("refs/heads/")),
         )
 
-    for candidate in config.allowed_sources:
-        if is_same_repository(url, candidate):
-            return to_git_syntax(candidate)
 
-    # An unlisted URL may be a mirror of the planned repository, with the same risk. So fetch it
-    # only at a commit or tag, or if there is evidence that it's another repository.
-    is_other = url.scheme in HTTP_SCHEMES and _is_other_repository(location, config, root)
-    if unlisted and (find_pin(location) or is_other):
-        return to_git_syntax(location.url)
+def _check_unlisted(
+    location: GitPath, url: Url, config: DirectoryConfig, *, allows_unlisted: bool, root: Path
+) -> None:
+    """Raise NotRenderable unless a repository may be fetched without being listed."""
+    # It may be a mirror of the planned repository, whose branch lacks the pull request's changes.
+    # So fetch it only at a commit or tag, or if there is evidence that it's another repository.
+    is_other_over_http = url.scheme in HTTP_SCHEMES and _is_other_repository(location, config, root)
+    if allows_unlisted and (find_pin(location) or is_other_over_http):
+        return
 
     key = "allowedSources" if _is_other_repository(location, config, root) else "repoAliases"
     raise NotRenderable(
@@ -93,9 +114,9 @@ def _is_other_repository(location: GitPath, config: DirectoryConfig, root: Path)
     return bool(path and is_literal and not path.exists())
 
 
-def authorize_file(file: RemoteFile, config: DirectoryConfig, *, unlisted: bool) -> Url:
+def authorize_file(file: RemoteFile, config: DirectoryConfig, *, allows_unlisted: bool) -> Url:
     """Return the URL to download. An unlisted one must contain a commit or tag."""
-    if file.url not in config.allowed_sources and not (unlisted and find_pin(file)):
+    if file.url not in config.allowed_sources and not (allows_unlisted and find_pin(file)):
         raise NotRenderable(
             f"it uses {file.url}. To download that, add it to allowedSources",
             Reason.NOT_ALLOWED,
@@ -105,11 +126,11 @@ def authorize_file(file: RemoteFile, config: DirectoryConfig, *, unlisted: bool)
 
 
 def authorize_chart(
-    chart: ChartReference, config: DirectoryConfig, *, unlisted: bool
-) -> ChartReference | None:
-    """Return the chart with the URL and credentials from `allowedSources`, or None if unlisted.
+    chart: ChartReference, config: DirectoryConfig, *, allows_unlisted: bool
+) -> AllowedChart:
+    """Return the chart with the URL and credentials from `allowedSources`, if it's listed.
 
-    Raises NotRenderable if its repository isn't listed there, unless `unlisted` allows that.
+    Otherwise, raises NotRenderable unless `allows_unlisted` is true.
     """
     # `allowedSources` lists repositories, but an OCI URL ends with the chart's name:
     # oci://ghcr.io/shop/charts/web is the chart `web` in oci://ghcr.io/shop/charts.
@@ -124,10 +145,12 @@ def authorize_chart(
     # `str` omits the credentials of a URL.
     for allowed in map(parse_url_or_path, config.allowed_sources):
         if isinstance(allowed, Url) and str(allowed).rstrip("/") == str(url).rstrip("/"):
-            return replace(chart, url=allowed if chart.chart else allowed.add_path(name))
-    if not unlisted:
+            is_named_in_url = not chart.chart
+            listed_url = allowed.add_path(name) if is_named_in_url else allowed
+            return AllowedChart(replace(chart, url=listed_url), is_listed=True)
+    if not allows_unlisted:
         raise NotRenderable(
             f"a Foretell server pulls chart {name} only if you add {url} to allowedSources",
             Reason.NOT_ALLOWED,
         )
-    return None
+    return AllowedChart(chart, is_listed=False)

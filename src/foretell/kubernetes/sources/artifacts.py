@@ -28,9 +28,15 @@ from foretell.text.patterns import matches_glob
 IGNORE_FILE = ".sourceignore"
 _GIT_FILES = re.compile(r"/\.git(?:ignore|modules|attributes)?/")
 _DEFAULT_EXCLUSIONS = re.compile(
-    r"(?:\.(?:jpe?g|gif|png|wmv|flv|tar\.gz|zip)|/\.(?:github|circleci|(?:sops|flux)\.yaml)"
-    r"|/(?:\.travis|\.gitlab-ci|\.drone|\.goreleaser|appveyor|codeship-s(?:ervice|tep)s)\.yml"
-    r"|/cloudbuild\.yaml)/"
+    r"""
+    (?: \.(?: jpg | jpeg | gif | png | wmv | flv | tar\.gz | zip )
+      | /\.(?: github | circleci | sops\.yaml | flux\.yaml )
+      | /\.(?: travis | gitlab-ci | drone | goreleaser )\.yml
+      | /(?: appveyor | codeship-services | codeship-steps )\.yml
+      | /cloudbuild\.yaml
+    )/
+    """,
+    re.VERBOSE,
 )
 """Flux applies these only if neither `spec.ignore` nor any `.sourceignore` has a pattern."""
 
@@ -72,7 +78,8 @@ class ArtifactFiles:
         if is_directory:
             for file in self._reads.list_files(path):
                 if file != path and self.has(file):
-                    return bool(self._reads.add(file))  # the result depends on this file
+                    recorded_path = self._reads.add(file)  # the result depends on this file
+                    return bool(recorded_path)
         return False
 
     def is_checked_out(self, path: str) -> bool:

@@ -70,14 +70,31 @@ class DirectoryConfig(BaseModel):
     model_config = STRICT
 
     source_fields: ClassVar[tuple[str, ...]] = (
-        *("path", "namespace", "exclude", "images", "kustomization", "substitute", "helm"),
-        *("clusters", "cluster_secrets"),
+        "path",
+        "namespace",
+        "exclude",
+        "images",
+        "kustomization",
+        "substitute",
+        "helm",
+        "clusters",
+        "cluster_secrets",
     )
     version_keys: ClassVar[tuple[str, ...]] = ("revision", "images")
     protected_fields: ClassVar[tuple[str, ...]] = (
-        *("allowedSources", "namespace", "path", "repoAliases", "repoURL"),
-        *("kustomization.components", "kustomization.namespace", "kustomization.resources"),
-        *("helm.releaseName", "helm.valuesFiles", "clusters", "clusterSecrets", "plugins"),
+        "allowedSources",
+        "namespace",
+        "path",
+        "repoAliases",
+        "repoURL",
+        "kustomization.components",
+        "kustomization.namespace",
+        "kustomization.resources",
+        "helm.releaseName",
+        "helm.valuesFiles",
+        "clusters",
+        "clusterSecrets",
+        "plugins",
     )
 
     path: OneLine

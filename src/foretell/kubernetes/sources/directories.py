@@ -48,20 +48,20 @@ class RepositoryReader:
     _validated_names: set[str] = field(default_factory=set, init=False)
 
     def relative_path(self, path: Path) -> str:
-        """Return the path from the top of the repository."""
+        """Return the path from the top of the repository. `path` must be inside `root`."""
         # `Path.relative_to` is slow, and this runs for every file of a repository.
         return str(path)[len(str(self.root)) :].lstrip("/") or "."
 
     def find(self, name: str) -> Path:
-        """Return the real path for a name relative to `root`. The path doesn't have to exist.
+        """Record a name relative to `root` as an input, and return its real path, even if missing.
 
         Raises AgentRejected if it's outside the checkout.
         """
         if (path := self._real_paths.get(name)) is None:
-            if reads := self._get_reads():
+            if reads := self._get_local_reads():
+                recorded = reads.add(name)  # None if it's outside, which `safe_join` rejects
                 # The caller may list a directory next, so a file that is added there matters too.
-                # `add` returns None for a path outside the checkout, which is rejected below.
-                reads.searched.add(reads.add(name) or "")
+                reads.searched.add(recorded or "")
             path = join_without_links(self.root, name) or safe_join(self.root, name)
             self._real_paths[name] = self._real_paths[self.relative_path(path)] = path
         return path
@@ -118,7 +118,7 @@ class RepositoryReader:
     def find_kustomization(self, directory: Path) -> Path | None:
         """Return the kustomization file of a directory. Raises AgentRejected if it has several."""
         names = [name for name in KUSTOMIZATION_FILES if os.path.lexists(directory / name)]
-        names = [name for name in names if not self.artifact or self.exists(directory, name)]
+        names = [name for name in names if not self.is_flux or self.exists(directory, name)]
         if len(names) > 1:
             raise AgentRejected(
                 f"directory {directory.name} has several kustomization files: keep one"
@@ -165,29 +165,34 @@ class RepositoryReader:
         self.problems.append(add_hidden_deployers(problem, content.decode(errors="replace")))
         self.record_possible_inputs(path)
 
-    def record_problem(self, problem: RenderProblem, source: Path) -> None:
-        """Record why some objects are missing. `source` is the path that they come from."""
+    def record_build_problem(self, problem: RenderProblem, source: Path) -> None:
+        """Record why the objects of the path `source` are missing, with the scope `BUILD`."""
         self.problems.append(replace(problem, scope=ProblemScope.BUILD))
         self.record_possible_inputs(source)
 
     def record_submodule(self, directory: Path) -> None:
         """Record a problem for an empty directory, which a checkout has in place of a submodule."""
         message = f"{self.relative_path(directory)} is empty: submodules aren't read"
-        self.record_problem(RenderProblem(message, Reason.MISSING_SOURCE), directory)
+        self.record_build_problem(RenderProblem(message, Reason.MISSING_SOURCE), directory)
 
     def record_exclusion(self, path: Path) -> None:
         """Record that a setting, such as `exclude`, leaves a path out on purpose."""
-        if reads := self._get_reads():
+        if reads := self._get_local_reads():
             reads.excluded.add(self.relative_path(path))
 
     def record_possible_inputs(self, path: Path) -> None:
         """Record all files below `path` as inputs, and those that they refer to as `../…`."""
-        if reads := self._get_reads():
+        if reads := self._get_local_reads():
             reads.add_possible_inputs(self.relative_path(path))
 
-    def _get_reads(self) -> Reads | None:
+    def _get_local_reads(self) -> Reads | None:
         """Return `reads`, unless this reader is a copy for another checkout: a remote base."""
         return self.reads if self.reads and self.reads.root == self.root else None
+
+    @property
+    def is_flux(self) -> bool:
+        """Whether Flux deploys the files."""
+        return self.artifact is not None
 
     @property
     def deploys_submodules(self) -> bool:

@@ -21,6 +21,7 @@ from foretell.kubernetes.helm.cache import unpack_artifact
 from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
 from foretell.kubernetes.sources.allowed_sources import (
+    AllowedChart,
     authorize_chart,
     authorize_file,
     choose_repository,
@@ -50,11 +51,8 @@ F = TypeVar("F", Path, bytes, PulledChart)
 
 
 @dataclass(frozen=True, slots=True)
-class _AllowedChart:
-    """A chart that may be pulled. If it `is_listed`, this machine's credentials may be used."""
-
-    reference: ChartReference
-    is_listed: bool
+class _FailedFetch:
+    message: str
 
 
 @dataclass(slots=True)
@@ -143,8 +141,10 @@ class SourceFetcher:
         """Return the URL to fetch, or None if `location` is read from `root`."""
         if self.assumes_sources and is_other_revision(location, self.config):
             return None
-        unlisted = self.tools.settings.allows_unlisted_sources
-        return choose_repository(location, self.config, unlisted=unlisted, root=self.root)
+        allows_unlisted = self.tools.settings.allows_unlisted_sources
+        return choose_repository(
+            location, self.config, allows_unlisted=allows_unlisted, root=self.root
+        )
 
     async def pull(self, reference: ChartReference) -> Path:
         """Return a packed chart. Raises NotRenderable if it can't be fetched."""
@@ -160,19 +160,19 @@ class SourceFetcher:
         """Put a chart into the cache. Raises AgentRejected or AgentUnavailable if that fails."""
         await self._pull(self._authorize_chart(reference))
 
-    def _authorize_chart(self, reference: ChartReference) -> _AllowedChart:
+    def _authorize_chart(self, reference: ChartReference) -> AllowedChart:
         """Add the config's credentials to a chart. Raises NotRenderable if it isn't allowed."""
         configured = self.own_chart
         if configured and (configured.name, configured.chart) == (reference.name, reference.chart):
             # A pull request can point the config at any private chart, so that doesn't count as
             # listing it. `pull_chart` still uses credentials if a file of the base names the URL.
-            return _AllowedChart(configured, is_listed=not self.base)
+            is_pull_request = bool(self.base)
+            return AllowedChart(configured, is_listed=not is_pull_request)
 
-        unlisted = self.tools.settings.allows_unlisted_sources
-        listed = authorize_chart(reference, self.config, unlisted=unlisted)
-        return _AllowedChart(listed or reference, is_listed=bool(listed))
+        allows_unlisted = self.tools.settings.allows_unlisted_sources
+        return authorize_chart(reference, self.config, allows_unlisted=allows_unlisted)
 
-    async def _pull(self, chart: _AllowedChart) -> PulledChart:
+    async def _pull(self, chart: AllowedChart) -> PulledChart:
         from foretell.kubernetes.helm.pull.puller import pull_chart  # slow to import
 
         return await pull_chart(
@@ -188,7 +188,7 @@ class SourceFetcher:
         from foretell.system.download import Downloader  # slow to import
 
         url = authorize_file(
-            file, self.config, unlisted=self.tools.settings.allows_unlisted_sources
+            file, self.config, allows_unlisted=self.tools.settings.allows_unlisted_sources
         )
         downloader = Downloader(Network.from_settings(self.tools.settings), MAX_OUTPUT_BYTES)
         name = f"files from {url.server}"
@@ -205,15 +205,15 @@ class SourceFetcher:
         includes an outage that outlasts the retries, but not VersionNotFound or MachineFailure.
         """
 
-        async def try_fetch() -> F | str:
+        async def try_fetch() -> F | _FailedFetch:
             try:
                 return await fetch()
             except AgentError as error:
-                return describe_fetch_error(error, name)
+                return _FailedFetch(describe_fetch_error(error, name))
 
         fetched = await self.shared_state.fetches.get_or_create(
             digest("fetch", self.plan_id, key), try_fetch
         )
-        if isinstance(fetched, str):
-            raise NotRenderable(fetched, Reason.NOT_FETCHED)
+        if isinstance(fetched, _FailedFetch):
+            raise NotRenderable(fetched.message, Reason.NOT_FETCHED)
         return fetched

@@ -89,7 +89,7 @@ class SourceInspector:
             return is_subpath and not is_immutable
         try:
             return self.context.is_in_planned_revision(location)
-        except NotRenderable:
+        except NotRenderable:  # the config doesn't list its URL or branch
             return is_subpath
 
 

@@ -18,6 +18,9 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import RemoteVersion
 from foretell.text.yaml import dump
 
+START_PATH = ""
+"""The first entry of each chain of `deployers`: the path in the agent's config."""
+
 
 @dataclass(frozen=True, slots=True)
 class YamlDocument:
@@ -80,8 +83,7 @@ class RenderedObject:
         text: The canonical YAML of `value`, which is faster to compare.
         value: The parsed object. Never change it in place, as `text` would no longer match.
         deployers: The chain of Flux and Argo CD objects that deploy it, such as
-            `("", "Kustomization/flux-system/apps", "HelmRelease/shop/web")`. The first entry, "",
-            stands for the path in the agent's config.
+            `(START_PATH, "Kustomization/flux-system/apps", "HelmRelease/shop/web")`.
         name_affixes: The prefixes and suffixes that kustomize may have added to the name.
         placeholders: The texts in it that stand for unreadable or secret values.
     """
@@ -128,5 +130,6 @@ def join_documents(documents: Iterable[YamlDocument | RenderedObject]) -> str:
 
 def parse_objects(text: str, source: str) -> list[dict[str, Any]]:
     """Parse a YAML stream. Raises InvalidRequest if a document isn't a Kubernetes object."""
-    (render,) = parse_renders([RawRender(text, source, "")])
+    (render,) = parse_renders([RawRender(text, source, default_namespace="")])
+    # `overridden` has the earlier definitions of repeated objects, so the last one stays last.
     return [manifest.value for manifest in (*render.overridden, *render.manifests)]

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.identity import (
     CLUSTER_SCOPED,
+    GroupKind,
     Identity,
     is_namespaced,
     read_crd_scopes,
@@ -82,12 +83,9 @@ def read_objects(documents: Sequence[YamlDocument], deploy_spec: DeploySpec) -> 
         for manifest in (*render.overridden, *render.manifests):
             identities.append(manifest.identity)
             if deploy_spec.is_applied_by_flux:
-                manifest, refusals = _prepare_for_flux(
-                    manifest,
-                    is_cluster_scoped=scopes.get(manifest.identity.group_kind),
-                    decrypts=deploy_spec.decrypts,
-                )
-                result.refusals += refusals
+                manifest, namespace_refusals = _apply_flux_namespace(manifest, scopes)
+                manifest, sops_refusals = _apply_flux_decryption(manifest, deploy_spec)
+                result.refusals += namespace_refusals + sops_refusals
             result.objects.append(_make_object(manifest, entry, deploy_spec))
 
     if deploy_spec.is_applied_by_flux:
@@ -138,33 +136,43 @@ def _substitute(document: YamlDocument, substitution: Substitution) -> _Substitu
     return _Substituted(document, expansion.placeholders, refusal)
 
 
-def _prepare_for_flux(
-    manifest: Manifest, *, is_cluster_scoped: bool | None, decrypts: bool
+def _apply_flux_namespace(
+    manifest: Manifest, crd_is_cluster_scoped: Mapping[GroupKind, bool]
 ) -> tuple[Manifest, list[RenderProblem]]:
-    """Return the object as Flux applies it, and the reasons why Flux would refuse it.
-
-    `is_cluster_scoped` comes from the object's CRD, and is None if the source has no such CRD.
-    The SOPS check mirrors `apply` in kustomization_controller.go (kustomize-controller 1.9.6).
-    """
-    refusals = []
+    """Return the object in the namespace that Flux applies it to, and any refusal."""
     identity = manifest.identity
-    if is_cluster_scoped or identity.group_kind in CLUSTER_SCOPED:
-        identity = identity._replace(namespace="")  # kustomize sets one for any custom kind
-    elif not identity.namespace and (
-        is_cluster_scoped is False or is_namespaced(identity.group_kind)
-    ):
-        reason = "namespace not specified. Set metadata.namespace or spec.targetNamespace"
-        refusals.append(_make_refusal(FluxCheck.NAMESPACE, f"{identity.title} {reason}"))
-        identity = identity._replace(namespace="default")
+    kind = identity.group_kind
+    if crd_is_cluster_scoped.get(kind) or kind in CLUSTER_SCOPED:
+        # Kustomize sets a namespace for any custom kind.
+        return replace(manifest, identity=identity._replace(namespace="")), []
 
+    has_namespaced_crd = kind in crd_is_cluster_scoped
+    if not identity.namespace and (has_namespaced_crd or is_namespaced(kind)):
+        reason = "namespace not specified. Set metadata.namespace or spec.targetNamespace"
+        refusal = _make_refusal(FluxCheck.NAMESPACE, f"{identity.title} {reason}")
+        return replace(manifest, identity=identity._replace(namespace="default")), [refusal]
+    return manifest, []
+
+
+def _apply_flux_decryption(
+    manifest: Manifest, deploy_spec: DeploySpec
+) -> tuple[Manifest, list[RenderProblem]]:
+    """Return the object after Flux's SOPS step, and any refusal.
+
+    Mirrors `apply` in kustomization_controller.go (kustomize-controller 1.9.6).
+    """
     value = manifest.value
-    if "sops" in value and get_map(value, "metadata", "annotations").get(_DECRYPT) != "disabled":
-        if decrypts:  # decryption removes the `sops` block, although a plan keeps the ciphertext
-            value = {key: content for key, content in value.items() if key != "sops"}
-        elif identity.group_kind == ("", "Secret"):
-            reason = "is SOPS encrypted, configuring decryption is required: set spec.decryption"
-            refusals.append(_make_refusal(FluxCheck.DECRYPTION, f"{identity.title} {reason}"))
-    return replace(manifest, identity=identity, value=value), refusals
+    if "sops" not in value or get_map(value, "metadata", "annotations").get(_DECRYPT) == "disabled":
+        return manifest, []
+    if deploy_spec.decrypts:  # that removes the `sops` block, although a plan keeps the ciphertext
+        value = {key: content for key, content in value.items() if key != "sops"}
+        return replace(manifest, value=value), []
+
+    identity = manifest.identity
+    if identity.group_kind == ("", "Secret"):
+        reason = "is SOPS encrypted, configuring decryption is required: set spec.decryption"
+        return manifest, [_make_refusal(FluxCheck.DECRYPTION, f"{identity.title} {reason}")]
+    return manifest, []
 
 
 def _make_object(
@@ -176,9 +184,8 @@ def _make_object(
     metadata = merge_config(manifest.value["metadata"], deploy_spec.metadata, namespace)
     value = {**manifest.value, "metadata": metadata}
 
-    is_unedited = manifest.value is document.value and is_equal(
-        metadata, manifest.value["metadata"]
-    )
+    has_original_value = manifest.value is document.value  # the parser reuses `already_parsed`
+    is_unedited = has_original_value and is_equal(metadata, manifest.value["metadata"])
     text = document.text if is_unedited else dump(value)
     placeholders = entry.placeholders.union(find_placeholders(deploy_spec.placeholders, text))
     return RenderedObject(

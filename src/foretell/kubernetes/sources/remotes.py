@@ -53,7 +53,8 @@ def parse_remote(reference: str) -> Remote | None:
     raw_url, _, query = reference.removeprefix("git::").partition("?")
     pairs = parse_qsl(query, keep_blank_values=True)
     parameters = dict(pairs)
-    if "#" in reference or len(parameters) < len(pairs) or _INVALID_IN_QUERY.search(query):
+    repeats_parameter = len(parameters) < len(pairs)
+    if "#" in reference or repeats_parameter or _INVALID_IN_QUERY.search(query):
         # Kustomize parses such URLs differently, and could deploy another revision or file.
         raise NotRenderable(
             "a URL has a `#`, or a repeated or invalid parameter. Remove that part of the URL"
@@ -72,12 +73,16 @@ def parse_remote(reference: str) -> Remote | None:
 
 def _find_directory_in_url(path: str) -> str:
     """Return the subdirectory in the path of a git URL: after `//`, `.git` or `OWNER/NAME`."""
-    if "_git/" in path:  # Azure DevOps
-        return path.partition("_git/")[2].partition("/")[2].lstrip("/")
-    if "//" in path:
-        return path.partition("//")[2]
-    if ".git" in path:  # even within a name: `shop/deploy.gitapps` is `apps` in `shop/deploy.git`
-        return path.partition(".git")[2].removeprefix("/")
+    if "_git/" in path:  # Azure DevOps: `shop/project/_git/deploy/apps`
+        _project, _, rest = path.partition("_git/")
+        _repository, _, directory = rest.partition("/")
+        return directory.lstrip("/")
+    if "//" in path:  # `shop/deploy//apps`
+        _repository, _, directory = path.partition("//")
+        return directory
+    if ".git" in path:  # `shop/deploy.git/apps`, and even `shop/deploy.gitapps`
+        _repository, _, directory = path.partition(".git")
+        return directory.removeprefix("/")
     return "/".join(path.split("/")[2:])
 
 
@@ -199,8 +204,10 @@ def _normalize_repository(url: Url) -> Url:
 def to_chart_reference(chart: RemoteChart) -> ChartReference:
     """Return the chart with a parsed URL."""
     url = require_url(chart.url)
-    if url.scheme == "oci":
-        return ChartReference(url.add_path(chart.name), "", chart.version, chart.choice)
+    if url.scheme == "oci":  # the name is part of the URL
+        return ChartReference(
+            url.add_path(chart.name), chart="", version=chart.version, choice=chart.choice
+        )
     return ChartReference(url, chart.name, chart.version)
 
 

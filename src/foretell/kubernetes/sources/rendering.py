@@ -66,7 +66,7 @@ class RenderContext(SourceFetcher):
     tracks_origins: bool = False
     crd_apis: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     cluster_apis: tuple[str, ...] | None = ()
-    _source_numbers: Iterator[int] = field(default_factory=count)
+    _shared_source_counter: Iterator[int] = field(default_factory=count)
 
     @property
     def settings_key(self) -> str:
@@ -75,14 +75,14 @@ class RenderContext(SourceFetcher):
 
     def reset_limit(self) -> "RenderContext":
         """Return a copy with a new budget of `_MAX_SOURCES`. Other copies share one budget."""
-        return replace(self, _source_numbers=count())
+        return replace(self, _shared_source_counter=count())
 
     async def render(self, source: SourceSpec) -> RenderResult:
         """Return the objects of a source, or only a `RenderProblem` if it can't be fetched.
 
         Raises NotRenderable if it's unsupported, or another ForetellError if it's invalid.
         """
-        if next(self._source_numbers) >= _MAX_SOURCES:
+        if next(self._shared_source_counter) >= _MAX_SOURCES:
             raise AgentRejected(
                 f"cannot render more than {_MAX_SOURCES:,} directories and charts: "
                 "plan a smaller directory"
@@ -121,6 +121,7 @@ class RenderContext(SourceFetcher):
         if isinstance(source, Directory | Release) and (location := find_includes(source)):
             output = await self._render_with_includes(source, location)
         else:
+            # Only check that it can be fetched. The renderer gets the files from the cache.
             fetched = await self.fetch_checkout(source.location)
             if isinstance(fetched, RenderProblem):
                 return RenderResult(problems=(fetched,))

@@ -1,13 +1,13 @@
 """Find the manifests in a directory that has no kustomization.
 
-The rules depend on the tool. Flux (the reader has an `artifact`) reads only YAML, and fails on a
-file without objects. For `kubectl apply`, JSON counts too, and files without objects are skipped.
+The rules depend on the tool. Flux reads only YAML, and fails on a file without objects. For
+`kubectl apply`, JSON counts too, and files without objects are skipped.
 
 For Flux, this mirrors `scanManifests` in kustomize_generator.go (fluxcd/pkg/kustomize 1.35.7).
 """
 
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -40,87 +40,120 @@ class ManifestScan:
 
 def scan_manifests(reader: RepositoryReader, path: Path, source: Directory) -> ManifestScan:
     """Search a directory recursively, or accept a single file. Adds to `reader.problems`."""
+    if not path.is_dir():
+        return ManifestScan([path], needs_kustomize=False)
     scanner = _Scanner(reader, source)
-    resources = list(scanner.search(path, Path())) if path.is_dir() else [path]
-    return ManifestScan(resources, scanner.needs_kustomize)
+    scanner.add_directory(path, Path())
+    return ManifestScan(scanner.resources, scanner.needs_kustomize)
+
+
+class _EntryType(Enum):
+    FILE = auto()
+    KUSTOMIZATION = auto()
+    DIRECTORY = auto()
+    SEPARATE_SOURCE = auto()
+    INVISIBLE = auto()
 
 
 @dataclass(slots=True)
 class _Scanner:
+    """Collects a `ManifestScan`. Each `name` is the `path` relative to the scanned directory."""
+
     reader: RepositoryReader
     source: Directory
+    resources: list[Path] = field(default_factory=list)
     needs_kustomize: bool = False
 
-    def search(self, base: Path, subdirectory: Path) -> Iterator[Path]:
-        is_flux = self.reader.artifact is not None
-        paths = sorted((base / subdirectory).iterdir())
+    def add_directory(self, directory: Path, directory_name: Path) -> None:
+        is_flux = self.reader.is_flux
+        paths = sorted(directory.iterdir())
         if not paths and self.reader.deploys_submodules:
-            self.reader.record_submodule(base / subdirectory)
+            self.reader.record_submodule(directory)
 
         for path in paths:
-            name = subdirectory / path.name
+            name = directory_name / path.name
             if path.name == ".git" or _matches_any(name, self.source.exclude):
                 self.reader.record_exclusion(path)
                 continue
-            if path.is_symlink():
-                if is_flux:  # Flux's artifact has no links
-                    continue
-                self.reader.resolve(
-                    path.parent, path.name
-                )  # raises if it's broken or leads outside
 
-            if not path.is_dir():
-                has_objects = self._scan_flux_file(path) if is_flux else self._scan_file(path)
-                if has_objects:
-                    yield path
-            elif self.reader.find_kustomization(path):
-                yield path
-            elif not is_flux and (path.is_symlink() or is_chart(path)):
-                reason = (
-                    f"{self.reader.relative_path(path)} is a chart or a link: plan it separately"
-                )
-                self.reader.record_problem(RenderProblem(reason), path)
-            else:
-                yield from self.search(base, name)
+            match self._classify_for_flux(path) if is_flux else self._classify_for_kubectl(path):
+                case _EntryType.INVISIBLE:
+                    pass
+                case _EntryType.FILE if is_flux:
+                    self._add_flux_file(path)
+                case _EntryType.FILE:
+                    self._add_kubectl_file(path)
+                case _EntryType.KUSTOMIZATION:
+                    self.resources.append(path)
+                case _EntryType.DIRECTORY:
+                    self.add_directory(path, name)
+                case _EntryType.SEPARATE_SOURCE:
+                    shown = self.reader.relative_path(path)
+                    problem = RenderProblem(f"{shown} is a chart or a link: plan it separately")
+                    self.reader.record_build_problem(problem, path)
 
-    def _scan_file(self, path: Path) -> bool:
-        """Return whether a file has objects for `kubectl apply`.
+    def _classify_for_flux(self, path: Path) -> _EntryType:
+        if path.is_symlink():  # Flux's artifact has no links
+            return _EntryType.INVISIBLE
+        if not path.is_dir():
+            return _EntryType.FILE
+        if self.reader.find_kustomization(path):
+            return _EntryType.KUSTOMIZATION
+        return _EntryType.DIRECTORY
+
+    def _classify_for_kubectl(self, path: Path) -> _EntryType:
+        """Raises AgentRejected for a link that is broken, or that leaves the checkout."""
+        if path.is_symlink():
+            self.reader.resolve(path.parent, path.name)
+        if not path.is_dir():
+            return _EntryType.FILE
+        if self.reader.find_kustomization(path):
+            return _EntryType.KUSTOMIZATION
+        if path.is_symlink() or is_chart(path):
+            return _EntryType.SEPARATE_SOURCE
+        return _EntryType.DIRECTORY
+
+    def _add_kubectl_file(self, path: Path) -> None:
+        """Add a file if it has objects for `kubectl apply`.
 
         A file that is unreadable or needs another renderer is recorded as a problem. It doesn't
         raise an error, because kubectl still applies the other files.
         """
         file_format = find_file_format(path.name)
         if file_format and path.suffix == file_format.suffix:
-            self.reader.record_problem(
+            self.reader.record_build_problem(
                 RenderProblem(f"{self.reader.relative_path(path)} needs {file_format.name}"),
                 path.parent,
             )
         if not path.name.endswith((".yaml", ".yml", ".json")):
-            return False
+            return
 
         # Don't record the file as an input of the render: it's one only if it has manifests.
         content = replace(self.reader, reads=None).read(path)
         name = self.reader.relative_path(path)
-        try:
-            if not content.startswith(GIT_CRYPT_HEADER):
-                return any(map(_is_object, self._parse(path, content)))
+        is_standalone = not self.source.overrides
+        if content.startswith(GIT_CRYPT_HEADER):
             problem = RenderProblem(f"{name} is encrypted with git-crypt", Reason.ENCRYPTED)
+            self.reader.skip_file(problem, path, content, is_standalone=is_standalone)
+            return
+
+        try:
+            if any(map(_is_object, self._parse(path, content))):
+                self.resources.append(path)
         except AmbiguousYaml as error:
             problem = RenderProblem.from_error(error)
+            self.reader.skip_file(problem, path, content, is_standalone=is_standalone)
         except InvalidRequest as error:
             problem = RenderProblem(error.message, is_error=True)
+            self.reader.skip_file(problem, path, content, is_standalone=False)
 
-        is_standalone = not problem.is_error and not self.source.overrides
-        self.reader.skip_file(problem, path, content, is_standalone=is_standalone)
-        return False
-
-    def _scan_flux_file(self, path: Path) -> bool:
-        """Return whether Flux finds objects in the file. Records a problem if Flux refuses it."""
+    def _add_flux_file(self, path: Path) -> None:
+        """Add a file if Flux finds objects in it, or record a problem if Flux refuses it."""
         if not path.name.endswith((".yaml", ".yml")):
-            return False
+            return
         if not self.reader.exists(path.parent, path.name):
             self.reader.record_exclusion(path)
-            return False
+            return
 
         content = self.reader.read(path)
         try:
@@ -129,11 +162,12 @@ class _Scanner:
             self.reader.skip_file(
                 RenderProblem.from_error(error), path, content, is_standalone=True
             )
-            return False
+            return
 
         self.needs_kustomize |= any(map(may_change_in_kustomize, documents))
-        has_objects = any(map(_is_object, documents))
-        if documents and not has_objects:  # for example, a Helm values file
+        if any(map(_is_object, documents)):
+            self.resources.append(path)
+        elif documents:  # for example, a Helm values file
             name = self.reader.relative_path(path)
             reason = (
                 f"failed to decode Kubernetes YAML from {name}: missing kind. "
@@ -143,7 +177,6 @@ class _Scanner:
                 reason, is_error=True, lacks_objects=False, cause=FluxCheck.FILES
             )
             self.reader.problems.append(problem)
-        return has_objects
 
     def _parse(self, path: Path, content: bytes) -> list[LoadedDocument]:
         documents = load_plain_documents(content, source=self.reader.relative_path(path))

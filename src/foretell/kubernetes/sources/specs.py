@@ -21,6 +21,9 @@ from foretell.kubernetes.sources.problems import RenderProblem
 
 PLACEHOLDER_PREFIX = "placeholder-"
 """The start of a made-up value, which replaces one that isn't available to a plan."""
+PLANNED_REPOSITORY = ""
+"""The `url` of a path in the repository being planned."""
+_EVERY_PATH = ("",)
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,14 +70,13 @@ class GitPath:
     """A path in a git repository, or in an OCI artifact that is used in place of one.
 
     Attributes:
-        url: The repository, or "" for the one being planned.
         revision: A branch, tag or commit, or "" for the default.
         artifact: The settings that filter the files, if Flux reads them.
         archive: The OCI artifact with the files, if they don't come from git.
     """
 
     path: str
-    url: str = field(default="", repr=False)
+    url: str = field(default=PLANNED_REPOSITORY, repr=False)
     revision: str = ""
     artifact: Artifact | None = None
     archive: RemoteChart | None = None
@@ -191,7 +193,7 @@ class ArgoSource:
         prefix: The path of those fields in error messages, such as `spec.source.`.
         namespace: The Application's `spec.destination.namespace`.
         refs: The Application's other sources, by the `$NAME` that values files refer to.
-        watched_paths: Argo CD renders again if a commit changes one of these. "" is every path.
+        watched_paths: Argo CD renders again if a commit changes one of these.
         plugins: For each plug-in's name, the `options` that Foretell renders in its place.
         plugin_variables: Extra environment variables for plug-ins, such as `KUBE_VERSION`.
     """
@@ -204,7 +206,7 @@ class ArgoSource:
     project: str
     namespace: str
     refs: Mapping[str, GitPath | RemoteChart] = field(default_factory=dict)
-    watched_paths: tuple[str, ...] = ("",)
+    watched_paths: tuple[str, ...] = _EVERY_PATH
     plugins: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
     plugin_variables: Mapping[str, str] = field(default_factory=dict)
 
@@ -233,7 +235,7 @@ class ArgoCluster:
 class ApplicationSet:
     """The `spec` of an ApplicationSet, which renders Applications.
 
-    `clusters` is None if it's unknown which clusters its Argo CD has, or if it doesn't use them.
+    `clusters` are those of its Argo CD. They're set only if it `uses_clusters` and they're known.
     """
 
     spec: Mapping[str, Any] = field(repr=False)

@@ -25,17 +25,36 @@ _MAX_ADDED_BYTES = 2 * 1024**2
 """For all objects of a source. Parsing the result as YAML can take 50 times as much memory."""
 _MAX_STEPS = 20_000_000
 """The number of characters that operators may process, for all objects of a source."""
+_READABLE_VALUE = Placeholder("", source="")
+"""The placeholder for a value that no object hides. `_hide` fills in its text and version."""
 
 _START = re.compile(r"\$[${]")  # an expression, or the escape `$$`
 _NAME = re.compile(r"#\w++(?=\})|\w++")  # `APP`, or `#APP` for its length
-_OPERATOR = re.compile(r":[-=?+]|[:=]|[,^]{1,2}|/[/#%]?|##?|%%?|(?=\})")  # `:-`, `^^`, or none
+_OPERATOR = re.compile(
+    r"""
+    :[-=?+] | =      # a default: ${A:-web}
+    | :              # a substring: ${A:0:7}
+    | [,^]{1,2}      # lowercase or uppercase: ${A^^}
+    | /[/\#%]?       # a replacement: ${A//old/new}
+    | \#\#? | %%?    # without a prefix or suffix: ${A%.com}
+    | (?=\})         # none: ${A}
+    """,
+    re.VERBOSE,
+)
 _DEFAULT_OPERATORS = ("=", ":=", ":-", ":?", ":+")
 
-# The literal text of an argument. Each pattern stops at its delimiter, or at a nested `${`.
-_WORD = re.compile(r"(?>[^}$]|\$(?!\{))++")
-_OFFSET = re.compile(r"(?>[^}:$]|\$(?!\{))++")
-_SEARCHED = re.compile(r"(?>\$\$|\\[/\\]|[^/$]|\$(?!\{))++")  # `old` in `${A/old/new}`
-_REPLACEMENT = re.compile(r"(?>\$\$|\\[/\\]|[^}$]|\$(?!\{))++")
+
+def _compile_argument(*, ends_at: str, has_escapes: bool = False) -> re.Pattern[str]:
+    """Match an argument's literal text, up to one of the characters `ends_at` or a nested `${`."""
+    escapes = r"\$\$|\\[/\\]|" if has_escapes else ""
+    plain_dollar = r"\$(?!\{)"
+    return re.compile(f"(?>{escapes}[^{ends_at}$]|{plain_dollar})++")
+
+
+_WORD = _compile_argument(ends_at="}")
+_OFFSET = _compile_argument(ends_at="}:")
+_SEARCHED = _compile_argument(ends_at="/", has_escapes=True)  # `old` in `${A/old/new}`
+_REPLACEMENT = _compile_argument(ends_at="}", has_escapes=True)
 
 _ESCAPE = re.compile(r"\$(\$)|\\([/\\])")  # `$$`, `\/` or `\\`
 _COLONS = re.compile(":++")
@@ -67,6 +86,10 @@ class _Expression:
     @property
     def has_default(self) -> bool:
         return self.operator in _DEFAULT_OPERATORS
+
+    @property
+    def is_transformation(self) -> bool:
+        return bool(self.operator) and not self.has_default
 
 
 class Substitution:
@@ -111,39 +134,48 @@ class Substitution:
         return _join([*pieces, Expansion(text[position:])])
 
     def _expand_expression(self, expression: _Expression) -> Expansion:
-        result = self._evaluate(expression)
+        if self._is_left_alone(expression):
+            result = Expansion(expression.text)
+        else:
+            placeholders = self._find_placeholders(expression)
+            if not self.sources.get(expression.name):
+                titles = (placeholder.source for placeholder in placeholders)
+                self.sources[expression.name] = ", ".join(titles)
+            result = self._evaluate(expression, placeholders)
+
         self._consume(size_bytes=len(result.text))
         # Flux evaluates even an unused default, so `${APP:-${X}}` fails if X isn't set.
         unset = result.unset.union(*(argument.unset for argument in expression.arguments))
         return replace(result, unset=unset)
 
-    def _evaluate(self, expression: _Expression) -> Expansion:
-        variables = self._variables
-        name = expression.name
-        is_set = name in variables.values
+    def _is_left_alone(self, expression: _Expression) -> bool:
+        if expression.name in self._variables.values:
+            return False
         # The config's `substitute` leaves other variables alone. A parent's placeholder stays too.
-        if not is_set and (not variables.is_flux or expression.text in self._inherited):
-            return Expansion(expression.text)
+        return not self._variables.is_flux or expression.text in self._inherited
 
-        text = variables.values.get(name, "")
-        placeholders = self._find_placeholders(expression)
-        if not self.sources.get(name):
-            self.sources[name] = ", ".join(placeholder.source for placeholder in placeholders)
+    def _evaluate(
+        self, expression: _Expression, placeholders: tuple[Placeholder, ...]
+    ) -> Expansion:
+        name = expression.name
+        is_set = name in self._variables.values
+        text = self._variables.values.get(name, "")
+        if name in self._variables.hidden:
+            return self._hide(expression, text, placeholders or (_READABLE_VALUE,))
 
-        if name in variables.hidden:
-            # A readable value has no placeholder yet, so pass a blank one to carry its digest.
-            return self._hide(expression, text, placeholders or (Placeholder("", source=""),))
-        if placeholders and not is_set:  # it may be set in the cluster, so a default may not apply
-            return self._hide(expression, text, placeholders)
-
+        may_be_set_in_cluster = bool(placeholders) and not is_set
         # A value with placeholders, such as `web.${DOMAIN}`, can be inserted but not transformed.
-        value = Expansion(text, frozenset(placeholders), unset=frozenset(() if is_set else (name,)))
-        if expression.has_default:
-            return value if text else _join(expression.arguments)
-        if not expression.operator:
-            return value
-        if placeholders or any(argument.placeholders for argument in expression.arguments):
+        transforms_placeholder = expression.is_transformation and (
+            placeholders or any(argument.placeholders for argument in expression.arguments)
+        )
+        if may_be_set_in_cluster or transforms_placeholder:
             return self._hide(expression, text, placeholders)
+
+        if expression.has_default and not text:
+            return _join(expression.arguments)
+        value = Expansion(text, frozenset(placeholders), unset=frozenset(() if is_set else (name,)))
+        if not expression.is_transformation:
+            return value
 
         arguments = [argument.text for argument in expression.arguments]
         self._consume(steps=estimate_cost(text, expression.operator, arguments))
