@@ -15,12 +15,12 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.flux.references import SECRET_KINDS
 from foretell.kubernetes.flux.resolver import ReferenceResolver
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.objects import START_PATH, RenderedObject
 from foretell.kubernetes.sources.specs import Placeholder, find_placeholders
 from foretell.model.digest import digest
 
-ENCRYPTED = "ENC[AES256_GCM,"
-"""The start of a value that SOPS has encrypted. Other unreadable values get this prefix too."""
+UNREADABLE_PREFIX = "ENC[AES256_GCM,"
+"""Marks an encrypted, binary or external value. SOPS's own values already start with it."""
 _ENCRYPTED_VALUE = re.compile(r"ENC\[AES256_GCM,[\w:,+/=]*+\]")
 _VARIABLE = re.compile(r"\$\{[^{}\n]{1,200}+\}")
 _COPY_ANNOTATION = "fluxcd.controlplane.io/copyFrom"
@@ -33,8 +33,7 @@ class ObjectData:
 
     Attributes:
         source: The object that defines them, as `KIND/NAMESPACE/NAME`.
-        entries: The decoded values. One that starts with `ENCRYPTED` isn't the real value, and
-            only serves to detect changes.
+        entries: The decoded values. One with `UNREADABLE_PREFIX` only serves to detect changes.
         is_complete: The cluster has no keys besides those in `entries`.
         version: For an incomplete object in git, a digest of its manifest.
         placeholders: Those that an earlier variable substitution has left in the values.
@@ -53,9 +52,17 @@ class ObjectData:
         inherited = [inner.version for inner in find_placeholders(self.placeholders, str(value))]
         return Placeholder(text, self.source, digest("value", value, inherited), is_defined=True)
 
-    def hide_other(self, text: str = "") -> Placeholder:
+    def hide_unknown_entry(self, text: str) -> Placeholder:
         """Return the placeholder `text` for an entry that only the cluster may have."""
         return Placeholder(text, self.source, self.version)
+
+    def mark_incomplete(self) -> Placeholder:
+        """Return a placeholder without text, for all entries that only the cluster may have."""
+        return Placeholder("", self.source, self.version)
+
+    def mark_omitted(self) -> Placeholder:
+        """Return a placeholder without text, for a render that lacks all values of the object."""
+        return Placeholder("", self.source, is_defined=True)
 
     def describe_absence(self) -> str:
         """Return the note for an optional object that isn't in git."""
@@ -74,8 +81,7 @@ def list_own_placeholders(deployer: RenderedObject) -> Iterator[Placeholder]:
         yield Placeholder(text, deployer.title, is_defined=True)
 
     # A Kustomization outside the plan may substitute `${NAME}` in the directory where it starts.
-    is_in_start_directory = deployer.deployers == ("",)
-    if is_in_start_directory:
+    if deployer.deployers == (START_PATH,):
         for text in sorted(set(_VARIABLE.findall(deployer.text))):
             yield Placeholder(text, "the Kustomization that applies this path", is_defined=True)
 
@@ -137,7 +143,7 @@ def _decode(text: str) -> str:
     try:
         return b64decode(text.replace("\n", ""), validate=True).decode()
     except ValueError:  # encrypted, or binary
-        return ENCRYPTED + text
+        return UNREADABLE_PREFIX + text
 
 
 def _read_sealed_secret(spec: Fields) -> _Entries:
@@ -146,7 +152,9 @@ def _read_sealed_secret(spec: Fields) -> _Entries:
     entries = spec.get_str_map("encryptedData")
     # A template can use any encrypted value, so its result may change with the whole spec.
     entries |= dict.fromkeys(templates, digest("sealed", spec.value))
-    return _Entries({key: ENCRYPTED + text for key, text in entries.items()}, is_complete=True)
+    return _Entries(
+        {key: UNREADABLE_PREFIX + text for key, text in entries.items()}, is_complete=True
+    )
 
 
 def _read_external_secret(spec: Fields) -> _Entries:
@@ -162,4 +170,4 @@ def _read_external_secret(spec: Fields) -> _Entries:
         is_complete = is_complete and not spec.pick("dataFrom")
 
     version = digest("external", spec.pick("data", "dataFrom", "secretStoreRef"), template.value)
-    return _Entries(dict.fromkeys(keys, ENCRYPTED + version), is_complete)
+    return _Entries(dict.fromkeys(keys, UNREADABLE_PREFIX + version), is_complete)

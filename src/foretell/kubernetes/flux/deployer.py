@@ -25,6 +25,7 @@ from foretell.text.nested import find_strings, get_field, get_map, get_maps
 
 _MAX_RELEASE_NAME = 53
 _NAME_HASH_LENGTH = 12
+_MAX_SOURCE_HOPS = 2  # HelmRelease -> HelmChart -> repository
 _SELECTOR_FIELDS = ("group", "version", "kind", "namespace", "name")
 
 Spec = Mapping[str, Any]
@@ -36,26 +37,26 @@ def read_kustomization_rules(
     """Return the rules of a Kustomization. `objects` are those that it may refer to."""
     spec = get_map(deployer.value, "spec")
     suspension = "its Kustomization is suspended" if spec.get("suspend") is True else ""
-    no_prune = "its Kustomization has prune: false" if spec.get("prune") is False else ""
+    no_prune_reason = "its Kustomization has prune: false" if spec.get("prune") is False else ""
 
     # Do the objects outlive the Kustomization?
     # Mirrors `finalizerShouldDeleteResources` (kustomize-controller 1.9.6).
     policy = spec.get("deletionPolicy")
     if suspension:
-        no_cascade = suspension
+        orphan_reason = suspension
     elif policy == "Orphan":
-        no_cascade = "its Kustomization has deletionPolicy: Orphan"
+        orphan_reason = "its Kustomization has deletionPolicy: Orphan"
     elif policy in ("Delete", "WaitForTermination"):
-        no_cascade = ""
+        orphan_reason = ""
     else:  # MirrorPrune, the default
-        no_cascade = no_prune
+        orphan_reason = no_prune_reason
 
     deployer_rules = DeployerRules(
         DeployTool.FLUX,
         suspension=suspension,
         source_suspension=_find_suspended_source(spec, deployer.namespace, objects),
-        no_prune=no_prune,
-        no_cascade=no_cascade,
+        no_prune=no_prune_reason,
+        no_cascade=orphan_reason,
         force="its Kustomization has force: true" if spec.get("force") is True else "",
         ignored=tuple(map(_read_ignore_rule, get_maps(spec, "ignore"))),
     )
@@ -111,9 +112,9 @@ def read_helm_release_rules(
 
     # Changing one of these uninstalls the old release. Mirrors `ReleaseTargetChanged`, and for
     # `InPlaceUpdate` its caller in helmrelease_controller.go (helm-controller 1.7.3).
-    identity: list[ReleaseSetting] = ["namespace", "name", "storage namespace"]
+    reinstalls_for: list[ReleaseSetting] = ["namespace", "name", "storage namespace"]
     if upgrade.get("chartNameChangeStrategy") != "InPlaceUpdate":
-        identity.append("chart")
+        reinstalls_for.append("chart")
 
     deployer_rules = replace(
         read_crd_policies(spec),
@@ -124,7 +125,7 @@ def read_helm_release_rules(
         runs_upgrade_hooks=upgrade.get("disableHooks") is not True,
         takes_ownership=upgrade.get("disableTakeOwnership") is not True,
         ownership_hint="remove spec.upgrade.disableTakeOwnership",
-        reinstalls_for=tuple(identity),
+        reinstalls_for=tuple(reinstalls_for),
         needs_new_chart_version=is_from_git and chart.get("reconcileStrategy") != "Revision",
     )
     namespace = spec.get("targetNamespace") or deployer.namespace
@@ -185,9 +186,11 @@ def _find_source(spec: Spec, namespace: str, objects: Sequence[RenderedObject]) 
 
 def _find_suspended_source(spec: Spec, namespace: str, objects: Sequence[RenderedObject]) -> str:
     """Return a reason such as "its GitRepository is suspended", or ""."""
-    for _ in range(2):  # the longest chain is HelmRelease -> HelmChart -> repository
+    for _ in range(_MAX_SOURCE_HOPS):
         reference = _get_source_reference(spec)
         spec = _find_source(spec, namespace, objects)
+        if not spec:
+            break
         # Flux reads an OCI registry without reconciling its HelmRepository.
         if spec.get("suspend") is True and spec.get("type") != "oci":
             return f"its {reference['kind']} is suspended"

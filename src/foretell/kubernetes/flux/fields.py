@@ -20,9 +20,11 @@ _KUBECONFIG = AllowList(configMapRef=_NAME, secretRef=AllowList("name", irreleva
 _IMAGE = AllowList("digest name newName newTag")
 _TARGET = AllowList("annotationSelector group kind labelSelector name namespace version")
 _PATCH = AllowList("patch", target=_TARGET)
-_WAITING = "disableWait disableWaitForJobs timeout"
 _INSTALL_OR_UPGRADE = "crds disableHooks disableSchemaValidation disableTakeOwnership"
-_RELEASE_HANDLING = f"disableOpenAPIValidation remediation serverSideApply strategy {_WAITING}"
+_IRRELEVANT_HELM_OPTIONS = (
+    "disableOpenAPIValidation remediation serverSideApply strategy disableWait disableWaitForJobs "
+    "timeout"
+)
 _CONNECTION = "interval provider secretRef timeout"
 
 _KUSTOMIZATION = AllowList(
@@ -53,7 +55,8 @@ _HELM_RELEASE = AllowList(
     chartRef=_REFERENCE,
     commonMetadata=_COMMON_METADATA,
     install=AllowList(
-        f"{_INSTALL_OR_UPGRADE} skipCRDs", irrelevant=f"{_RELEASE_HANDLING} createNamespace replace"
+        f"{_INSTALL_OR_UPGRADE} skipCRDs",
+        irrelevant=f"{_IRRELEVANT_HELM_OPTIONS} createNamespace replace",
     ),
     kubeConfig=_KUBECONFIG,
     postRenderers=AllowList(kustomize=AllowList(images=_IMAGE, patches=_PATCH)),
@@ -63,7 +66,7 @@ _HELM_RELEASE = AllowList(
     ),
     upgrade=AllowList(
         f"{_INSTALL_OR_UPGRADE} chartNameChangeStrategy force",
-        irrelevant=f"{_RELEASE_HANDLING} cleanupOnFail",
+        irrelevant=f"{_IRRELEVANT_HELM_OPTIONS} cleanupOnFail",
         unsupported="preserveValues",
     ),
     valuesFrom=AllowList("kind literal name optional targetPath valuesKey"),
@@ -141,7 +144,7 @@ def read_spec(flux_object: RenderedObject, prefix: str = "") -> Fields:
 
     # Predict a failure only if it's certain. An older API version may have the field, and if
     # Argo CD or Helm 3 applies this object, the field is only dropped.
-    applied_by = flux_object.deployers[-1]
+    applied_by = flux_object.deployers[-1]  # a title, such as `HelmRelease/shop/web`
     is_applied_strictly = not applied_by.startswith(("Application", "HelmRelease"))
     if is_current and is_applied_strictly:
         raise UndeclaredField(

@@ -19,7 +19,7 @@ from foretell.kubernetes.flux.resolver import (
     normalize_path,
 )
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.objects import START_PATH, RenderedObject
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.text.nested import find_maps, find_strings, get_field, get_map, get_maps
 
@@ -30,8 +30,14 @@ _INPUT_PROVIDER = "ResourceSetInputProvider"
 _ANY_NAME = ""
 """Stands for the objects that a label selector matches."""
 _FIELDS_WITHOUT_REFERENCES = ("values", "patches", "postRenderers", "healthChecks", "dependsOn")
-_PATH_IN_TEMPLATE = re.compile(r"\b(?:path|chart): [\"']?+([\w./-]*+)([<$]?)")
-"""Captures a path up to its first `<<` or `${`, and the character that starts that variable."""
+_PATH_IN_TEMPLATE = re.compile(
+    r"""
+    \b(?:path|chart):[ ]["']?+
+    (?P<path>[\w./-]*+)    # `./apps/` in `path: ./apps/<< inputs.name >>`
+    (?P<variable>[<$]?)    # the start of `<<` or `${`
+    """,
+    re.VERBOSE,
+)
 
 
 def can_be_referenced(candidate: RenderedObject) -> bool:
@@ -83,7 +89,7 @@ def make_own_source(reference: FluxReference) -> RenderedObject:
         text=f"{reference.namespace}/{reference.name}",
         value={"apiVersion": f"{group}/v1", "kind": "GitRepository", "spec": {}},
         cluster=reference.cluster,
-        deployers=("",),  # as if it were in the directory at which the plan starts
+        deployers=(START_PATH,),
     )
 
 
@@ -106,15 +112,17 @@ def _list_direct_references(deployer: RenderedObject) -> Iterator[FluxReference]
 
     # Any map with a suitable kind and a name counts, such as `sourceRef` or a `valuesFrom` entry.
     for entry in find_maps(deployer.value.get("spec"), _FIELDS_WITHOUT_REFERENCES):
-        kind = str(entry.get("kind"))
-        name = str(entry.get("name"))
+        if "url" in entry:  # a FluxInstance's `sync` defines a source instead of referring to one
+            continue
         if included := get_field(entry, "repository", "name"):  # a GitRepository's `include`
-            kind = "GitRepository"
-            name = str(included)
+            kind, name = "GitRepository", str(included)
+        elif entry.get("kind") and entry.get("name"):
+            kind, name = str(entry["kind"]), str(entry["name"])
+        else:
+            continue
+
         is_bootstrap = (kind, name) == ("GitRepository", BOOTSTRAP_REPOSITORY)
-        # A FluxInstance's `sync` has a kind too, but defines that source and needs no name.
-        is_reference = bool(included or entry.get("name")) and "url" not in entry
-        if is_reference and kind.endswith(_REFERENCED_KIND_SUFFIXES) and not is_bootstrap:
+        if kind.endswith(_REFERENCED_KIND_SUFFIXES) and not is_bootstrap:
             namespace = str(entry.get("namespace") or deployer.namespace)
             yield FluxReference(deployer.cluster, kind, namespace, name)
 
@@ -133,8 +141,7 @@ def list_paths(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> l
             if path
         ]
 
-    spec = get_map(deployer.value, "spec")
-    spec = get_map(spec, "chart", "spec") or spec
+    spec = get_map(deployer.value, "spec", "chart", "spec") or get_map(deployer.value, "spec")
     source = get_map(spec, "sourceRef")
     if source.get("kind") not in ("GitRepository", "ExternalArtifact"):
         return []

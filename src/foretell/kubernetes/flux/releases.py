@@ -74,10 +74,11 @@ def read_helm_release(deployer: RenderedObject, objects: Sequence[RenderedObject
 def _read_chart(
     deployer: RenderedObject, spec: Fields, resolver: ReferenceResolver
 ) -> _ChartSource:
-    if ("chart" in spec) == ("chartRef" in spec):
+    chart_fields = [key for key in ("chart", "chartRef") if key in spec]
+    if len(chart_fields) != 1:
         raise AgentRejected("either spec.chart or spec.chartRef must be set")
     if "chart" in spec:
-        return _read_helm_chart(deployer, spec.get_map("chart").get_map("spec"), resolver)
+        return _read_chart_spec(deployer, spec.get_map("chart").get_map("spec"), resolver)
 
     reference = spec.get_map("chartRef")
     kind = reference.get_choice("kind", "OCIRepository", "HelmChart", "ExternalArtifact")
@@ -87,10 +88,10 @@ def _read_chart(
     source_spec = resolver.read_source(reference)
     if kind == "OCIRepository":
         return _ChartSource(read_oci_repository(source_spec), source_spec)
-    return _read_helm_chart(deployer, source_spec, resolver.enter(reference))
+    return _read_chart_spec(deployer, source_spec, resolver.enter(reference))
 
 
-def _read_helm_chart(
+def _read_chart_spec(
     deployer: RenderedObject, spec: Fields, resolver: ReferenceResolver
 ) -> _ChartSource:
     """Read the spec of a HelmChart, which has the same fields as `spec.chart.spec`."""

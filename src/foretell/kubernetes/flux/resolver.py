@@ -22,6 +22,8 @@ from foretell.reasons import Reason
 
 BOOTSTRAP_REPOSITORY = "flux-system"
 """The name of the GitRepository that `flux bootstrap` creates for the repository itself."""
+_PLANNED_REPOSITORY_SPEC = Fields({})
+"""A GitRepository without a URL stands for the planned repository."""
 _MAX_INCLUDES = 20
 
 
@@ -52,8 +54,7 @@ class ReferenceResolver:
         if source := resolver.find(kind, name):
             return read_spec(source, f"{source.title}: ")
         if (kind, name) == ("GitRepository", BOOTSTRAP_REPOSITORY):
-            # `flux bootstrap` creates this source. Without a URL, it means the planned repository.
-            return Fields({})
+            return _PLANNED_REPOSITORY_SPEC
         raise NotRenderable(
             f"it needs {kind}/{resolver.namespace}/{name}, and none of the planned files "
             "defines it",
@@ -65,7 +66,7 @@ class ReferenceResolver:
         if reference.get_str("kind") != "GitRepository":
             return self.resolve_path(reference, ".")
         source = self.enter(reference).find("GitRepository", reference.get_str("name"))
-        spec = source.fields.get_map("spec") if source else Fields({})
+        spec = source.fields.get_map("spec") if source else _PLANNED_REPOSITORY_SPEC
         return GitPath(".", spec.get_str("url"), _read_revision(spec.get_map("ref")))
 
     def resolve_path(self, reference: Fields, path: str) -> GitPath:
@@ -122,12 +123,11 @@ class ReferenceResolver:
             sources = {f"@{source.get_str('alias')}": source for source in spec.get_maps("sources")}
             for artifact in spec.get_maps("artifacts"):
                 origin = _find_copied_directory(artifact, path)
-                if origin is None:
+                if origin is None or artifact.get_str("name") != name:
                     continue
-                alias, _, directory = origin.partition("/")
-                source = sources.get(alias, Fields({}))
-                if artifact.get_str("name") == name and source.get_str("kind") == "GitRepository":
-                    return self.resolve_path(source, directory + path)
+                alias, _, path_prefix = origin.partition("/")  # `@repo` and `apps/`
+                if alias in sources and sources[alias].get_str("kind") == "GitRepository":
+                    return self.resolve_path(sources[alias], path_prefix + path)
         raise NotRenderable(
             f"ExternalArtifact {name} isn't a plain copy of directories in git",
             Reason.MISSING_SOURCE,
@@ -144,13 +144,19 @@ def read_oci_repository(spec: Fields) -> RemoteChart:
     url, _, name = spec.get_str("url").rpartition("/")
 
     ref = spec.get_map("ref")
-    key = next(filter(ref.get_str, ("digest", "semver")), "tag")
+    if ref.get_str("digest"):
+        key = "digest"
+    elif ref.get_str("semver"):
+        key = "semver"
+    else:
+        key = "tag"
     if "@" in ref.get_str(key):
         raise AgentRejected(f"{ref.prefix}{key}: Flux refuses `@`. Set the digest in its own field")
 
     media_type = spec.get_map("layerSelector").get_str("mediaType")
+    is_range = key == "semver"
     choice = OciChoice(
-        is_tag=key != "semver", tag_filter=ref.get_str("semverFilter"), media_type=media_type
+        is_tag=not is_range, tag_filter=ref.get_str("semverFilter"), media_type=media_type
     )
     return RemoteChart(url, name, ref.get_str(key) or "latest", choice)
 
@@ -185,7 +191,9 @@ def _find_copied_directory(artifact: Fields, path: str) -> str | None:
     for copy in artifact.get_maps("copy"):
         origin = copy.get_str("from")
         target = copy.get_str("to").removeprefix("@artifact/")
-        if copy.pick("exclude", "strategy") or not origin.endswith(f"/{target}**"):
+        is_plain_copy = not copy.pick("exclude", "strategy")
+        keeps_relative_paths = origin.endswith(f"/{target}**")
+        if not (is_plain_copy and keeps_relative_paths):
             return None
         directories.add(origin.removesuffix(f"{target}**"))
         has_path = has_path or f"{path}/".startswith(target)

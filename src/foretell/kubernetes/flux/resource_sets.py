@@ -50,9 +50,9 @@ _BRACE_OR_ACTION = re.compile(
 )
 _STRING_OR_NAME = re.compile(
     rf"""
-    {_STRING}
+    (?P<string>{_STRING})
     | (?<![\w$.)])              # not the rest of a longer expression
-      (?P<name>\$?\w*+)         # inputs, $item, or nothing
+      (?P<name>\$?\w*+)         # inputs, $item, or nothing for the dot
       (?P<keys>(?>\.\w++)*+)    # .app.name
     """,
     re.VERBOSE,
@@ -71,14 +71,17 @@ def read_resource_set(deployer: RenderedObject, objects: Sequence[RenderedObject
     """Return what a ResourceSet with inline inputs deploys."""
     spec = read_spec(deployer)
     templates = []
-    for step in (spec, *spec.get_maps("steps")):
-        templates += [dump(resource.value) for resource in step.get_maps("resources")]
-        templates += filter(None, [step.get_str("resourcesTemplate")])
+    for section in (spec, *spec.get_maps("steps")):
+        templates += [dump(resource.value) for resource in section.get_maps("resources")]
+        if template := section.get_str("resourcesTemplate"):
+            templates.append(template)
 
     inputs = _read_inputs(deployer, spec)
     if len(templates) * len(inputs) > _MAX_RENDERS:
         raise NotRenderable(f"it has more than {_MAX_RENDERS:,} resources. Split it", Reason.LIMIT)
-    source = ResourceSet(tuple(templates), tuple(inputs or [{}]))
+    if not inputs:  # each template is still rendered once
+        inputs = [{}]
+    source = ResourceSet(tuple(templates), tuple(inputs))
     return replace(make_deploy_spec(source, spec, namespace=""), is_applied_by_flux=True)
 
 
@@ -121,19 +124,20 @@ def _translate_name(match: re.Match[str]) -> str:
     >>> _STRING_OR_NAME.sub(_translate_name, "inputs.a.b")
     '(and (include "require" (list $inputs "a" "b")) $inputs.a.b)'
     """
-    if match["name"] is None:  # a string
+    if match["string"]:
         return match[0]
 
     name = _HELM_EQUIVALENTS.get(match["name"], match["name"])
     keys = match["keys"]
-    is_variable_or_dot = not name or name.startswith("$")
+    receiver = name or "."
+    is_variable_or_dot = receiver.startswith(("$", "."))
     is_number = keys[1:2].isdigit()  # such as `.5`
     if not keys or is_number or not is_variable_or_dot:
         return name + keys
 
     # The chart's `require` fails if a key is missing. Otherwise, `and` returns its last argument.
     path = " ".join(map(json.dumps, keys[1:].split(".")))
-    return f'(and (include "require" (list {name or "."} {path})) {name}{keys})'
+    return f'(and (include "require" (list {receiver} {path})) {name}{keys})'
 
 
 def translate_error(message: str) -> AgentRejected:

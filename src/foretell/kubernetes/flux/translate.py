@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.flux.data import (
-    ENCRYPTED,
+    UNREADABLE_PREFIX,
     ObjectData,
     list_own_placeholders,
     read_data,
@@ -43,18 +43,18 @@ def read_kustomization(deployer: RenderedObject, objects: Sequence[RenderedObjec
 
     post_build = spec.get_map("postBuild")
     sources = []
-    absent = []
+    optional_missing = []
     for reference in post_build.get_maps("substituteFrom"):
         data = read_data(reference, resolver)
         sources.append(data)
         if reference.get_bool("optional") and not data.is_in_git:
-            absent.append(data)
+            optional_missing.append(data)
 
     return replace(
         make_deploy_spec(directory, spec, spec.get_str("targetNamespace")),
-        variables=_read_variables(deployer, post_build, sources, absent),
+        variables=_read_variables(deployer, post_build, sources, optional_missing),
         lacks_references=not all(data.is_in_git for data in sources),
-        notes=tuple(data.describe_absence() for data in absent),
+        notes=tuple(data.describe_absence() for data in optional_missing),
         is_applied_by_flux=True,
         decrypts=bool(spec.get_map("decryption").get_choice("provider", "sops")),
     )
@@ -95,51 +95,59 @@ def _read_variables(
     deployer: RenderedObject,
     post_build: Fields,
     sources: Sequence[ObjectData],
-    absent: Sequence[ObjectData],
+    optional_missing: Sequence[ObjectData],
 ) -> Variables | None:
     """Return the variables of a `postBuild`, or None if Flux substitutes nothing.
 
     Args:
         sources: The objects of `substituteFrom`. Later ones win, and `substitute` wins over all.
-        absent: Those of them that are optional and aren't in git.
+        optional_missing: Those of them that are optional and aren't in git.
     """
     entries = post_build.get_str_map("substitute")
     inline = ObjectData(
         deployer.title, entries, placeholders=tuple(list_own_placeholders(deployer))
     )
-    values: dict[str, str] = {}
-    placeholders: dict[str, tuple[Placeholder, ...]] = {}
-    for data in (*sources, inline):
-        for name, text in data.entries.items():
-            if not _VARIABLE_NAME.fullmatch(name):
-                raise AgentRejected(
-                    f"'{name}' var name in {data.source} is invalid: use letters, digits and _"
-                )
-            if text and (data.is_secret or text.startswith(ENCRYPTED)):
-                values[name] = f"${{{name}}}"
-                placeholders[name] = (data.hide(values[name], text),)
-            else:
-                values[name] = text.replace("\n", "")
-                placeholders[name] = find_placeholders(data.placeholders, text)
+    known = _merge_variables([*sources, inline])
 
     strategy = post_build.get_choice("substituteStrategy", "WithVariables", "Always")
-    unreadable = [data for data in sources if not data.is_complete]
-    if values or strategy == "Always":
-        assumed_missing = absent
-    elif unreadable:
+    incomplete = [data for data in sources if not data.is_complete]
+    if known.values or strategy == "Always":
+        assumed_missing = optional_missing
+    elif incomplete:
         # Without any variable, Flux leaves even `${NAME:=default}` as it is. Whether it substitutes
         # at all now depends on the cluster, so don't assume that an optional object is missing.
         assumed_missing = ()
     else:
         return None
 
-    return Variables(
-        values,
-        is_flux=True,
-        placeholders={name: items for name, items in placeholders.items() if items},
-        unreadable=tuple(data.hide_other() for data in unreadable if data not in assumed_missing),
-        optional=tuple(data.hide_other() for data in assumed_missing),
+    return replace(
+        known,
+        unreadable=tuple(
+            data.mark_incomplete() for data in incomplete if data not in assumed_missing
+        ),
+        optional=tuple(data.mark_incomplete() for data in assumed_missing),
     )
+
+
+def _merge_variables(sources: Sequence[ObjectData]) -> Variables:
+    """Return the variables that git defines, with placeholders for the secret ones."""
+    values: dict[str, str] = {}
+    placeholders: dict[str, tuple[Placeholder, ...]] = {}
+    for data in sources:
+        for name, text in data.entries.items():
+            if not _VARIABLE_NAME.fullmatch(name):
+                raise AgentRejected(
+                    f"'{name}' var name in {data.source} is invalid: use letters, digits and _"
+                )
+            if text and (data.is_secret or text.startswith(UNREADABLE_PREFIX)):
+                values[name] = f"${{{name}}}"
+                placeholders[name] = (data.hide(values[name], text),)
+            else:
+                values[name] = text.replace("\n", "")
+                placeholders[name] = find_placeholders(data.placeholders, text)
+
+    placeholders = {name: items for name, items in placeholders.items() if items}
+    return Variables(values, is_flux=True, placeholders=placeholders)
 
 
 def make_deploy_spec(source: SourceSpec, spec: Fields, namespace: str) -> DeploySpec:

@@ -11,16 +11,17 @@ applies `targetPath` last: follow it once a controller pins that version.
 import re
 from copy import deepcopy
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.kubernetes.flux.data import ENCRYPTED, ObjectData, read_data
+from foretell.kubernetes.flux.data import UNREADABLE_PREFIX, ObjectData, read_data
 from foretell.kubernetes.flux.resolver import ReferenceResolver
 from foretell.kubernetes.helm.values import check_value_count, merge_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.set_values import escape_value, set_values
-from foretell.kubernetes.sources.specs import Placeholder, find_placeholders
+from foretell.kubernetes.sources.specs import Assignment, Placeholder, find_placeholders
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 
@@ -41,63 +42,99 @@ class ReleaseValues:
     notes: list[str] = field(default_factory=list)
 
 
+class _EntryType(Enum):
+    OPTIONAL_OBJECT_MISSING = auto()
+    OPTIONAL_KEY_MISSING = auto()
+    REQUIRED_KEY_MISSING = auto()
+    SINGLE_VALUE = auto()
+    UNREADABLE_FILE = auto()
+    VALUES_FILE = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class _Entry:
+    """An entry of `valuesFrom`, with the ConfigMap or Secret that it names."""
+
+    reference: Fields
+    data: ObjectData
+    key: str
+    target_path: str
+    is_optional: bool
+
+    def classify(self) -> _EntryType:
+        text = self.data.entries.get(self.key)
+        if self.is_optional and not self.data.is_in_git:
+            return _EntryType.OPTIONAL_OBJECT_MISSING
+        if text is None and self.data.is_complete:
+            if self.is_optional:
+                return _EntryType.OPTIONAL_KEY_MISSING
+            return _EntryType.REQUIRED_KEY_MISSING
+        if self.target_path:
+            return _EntryType.SINGLE_VALUE
+        if text is None or text.startswith(UNREADABLE_PREFIX):
+            return _EntryType.UNREADABLE_FILE
+        return _EntryType.VALUES_FILE
+
+
 def read_values(spec: Fields, resolver: ReferenceResolver) -> ReleaseValues:
     """Merge the entries of `valuesFrom` in order, and then the inline `values`."""
     result = ReleaseValues()
     inline = deepcopy(dict(spec.get_map("values").value))  # a `targetPath` can edit it
     for reference in spec.get_maps("valuesFrom"):
-        _add_reference(result, reference, read_data(reference, resolver), inline)
+        entry = _read_entry(reference, resolver)
+        data = entry.data
+        if not data.is_in_git:
+            result.lacks_references = True
+
+        match entry.classify():
+            case _EntryType.OPTIONAL_OBJECT_MISSING:
+                result.notes.append(data.describe_absence())
+                result.placeholders.append(data.mark_omitted())
+            case _EntryType.OPTIONAL_KEY_MISSING:
+                pass
+            case _EntryType.REQUIRED_KEY_MISSING:
+                raise AgentRejected(
+                    f"could not resolve chart values reference {data.source} with key "
+                    f"'{entry.key}': key not found"
+                )
+            case _EntryType.SINGLE_VALUE:
+                assignment, placeholders = _make_assignment(entry)
+                result.values = _assign_through_inline(result.values, inline, assignment)
+                result.placeholders += placeholders
+            case _EntryType.UNREADABLE_FILE:
+                problem = _describe_unreadable(data, entry.key)
+                if reference.get_str("kind") != "Secret":  # a ConfigMap may hold all the settings
+                    raise NotRenderable(problem.message, problem.reason)
+                result.problems.append(problem)
+                result.placeholders.append(data.mark_omitted())
+            case _EntryType.VALUES_FILE:
+                values, placeholders = _read_values_file(data, entry.key)
+                result.values = merge_values(result.values, values)
+                result.placeholders += placeholders
         check_value_count(result.values, "spec.valuesFrom")
     result.values = merge_values(result.values, inline)
     return result
 
 
-def _add_reference(
-    result: ReleaseValues, reference: Fields, data: ObjectData, inline: dict[str, Any]
-) -> None:
-    """Add one entry of `valuesFrom` to `result`."""
-    key = reference.get_str("valuesKey") or "values.yaml"
-    target_path = reference.get_str("targetPath")
-    is_optional = reference.get_bool("optional")
-    # A placeholder without text records that all values of the object are left out.
-    omission = Placeholder("", data.source, is_defined=True)
+def _read_entry(reference: Fields, resolver: ReferenceResolver) -> _Entry:
+    return _Entry(
+        reference,
+        read_data(reference, resolver),
+        key=reference.get_str("valuesKey") or "values.yaml",
+        target_path=reference.get_str("targetPath"),
+        is_optional=reference.get_bool("optional"),
+    )
 
-    if not data.is_in_git:
-        result.lacks_references = True
-        if is_optional:
-            result.notes.append(data.describe_absence())
-            result.placeholders.append(omission)
-            return
 
-    text = data.entries.get(key)
-    if text is None and data.is_complete:
-        if is_optional:
-            return
-        raise AgentRejected(
-            f"could not resolve chart values reference {data.source} with key '{key}': "
-            "key not found"
-        )
-
-    if target_path:
-        # As in Flux, a `targetPath` overrides an inline value only by editing `inline` itself. For
-        # `db.port`, this merge shares the map `db` with `inline`, so it must not make a deep copy.
-        # The inline value wins if an earlier entry has added `db`, or if it's a top-level scalar.
-        result.values = merge_values(result.values, inline)
-        _set_target_path(result, reference, data, text)
-    elif text is None or text.startswith(ENCRYPTED):
-        problem = _describe_unreadable(data, key)
-        if reference.get_str("kind") != "Secret":  # a ConfigMap may hold the whole configuration
-            raise NotRenderable(problem.message, problem.reason)
-        result.problems.append(problem)
-        result.placeholders.append(omission)
-    else:
-        result.placeholders += find_placeholders(data.placeholders, text)
-        values = dict(Fields.parse(text, f"{key} of {data.source}").value)
-        values.pop("sops", None)
-        if data.is_secret:
-            values, placeholders = _hide_values(values, data)
-            result.placeholders += placeholders
-        result.values = merge_values(result.values, values)
+def _read_values_file(data: ObjectData, key: str) -> tuple[dict[str, Any], list[Placeholder]]:
+    text = data.entries[key]
+    placeholders = list(find_placeholders(data.placeholders, text))
+    values = dict(Fields.parse(text, f"{key} of {data.source}").value)
+    values.pop("sops", None)
+    if data.is_secret:
+        values, hidden = _hide_values(values, data)
+        placeholders += hidden
+    return values, placeholders
 
 
 def _describe_unreadable(data: ObjectData, key: str) -> RenderProblem:
@@ -111,33 +148,55 @@ def _describe_unreadable(data: ObjectData, key: str) -> RenderProblem:
     )
 
 
-def _set_target_path(
-    result: ReleaseValues, reference: Fields, data: ObjectData, text: str | None
-) -> None:
-    """Set one value, like `helm --set`. `text` is None if only the cluster may have it."""
-    path = reference.get_str("targetPath")
-    is_literal = reference.get_bool("literal")
-    is_quoted = False
+def _make_assignment(entry: _Entry) -> tuple[Assignment, list[Placeholder]]:
+    """Return the `helm --set` argument for a `targetPath`, and the placeholders in it."""
+    is_literal = entry.reference.get_bool("literal")
+    source = f"{entry.reference.prefix}targetPath with its value"
+    path = entry.target_path
+    if hidden := _hide_single_value(entry):
+        return Assignment(f"{path}={hidden.text}", source, force_string=is_literal), [hidden]
 
-    # The cases that hide the text must come before those that use it. A Secret's booleans
-    # and empty values stay, because a template would treat any placeholder as true.
-    if text is None:
-        value = _name_placeholder(path)
-        result.placeholders.append(data.hide_other(value))
-    elif text.startswith(ENCRYPTED) or (data.is_secret and text not in ("true", "false", "")):
-        value = _name_placeholder(path)
-        result.placeholders.append(data.hide(value, text))
-    elif inherited := find_placeholders(data.placeholders, text):
+    text = entry.data.entries[entry.key]
+    inherited = list(find_placeholders(entry.data.placeholders, text))
+    if inherited or is_literal:  # `ReplacePathLiteralValue` upstream
         value = escape_value(text)
-        result.placeholders += inherited
-    elif is_literal:  # `ReplacePathLiteralValue` upstream
-        value = escape_value(text)
-    else:  # `ReplacePathValue` upstream
-        is_quoted = text.startswith(("'", '"')) and text.endswith(text[0])
-        value = text.strip("'\"") if is_quoted else text
+        return Assignment(f"{path}={value}", source, force_string=is_literal), inherited
 
-    source = f"{reference.prefix}targetPath with its value"
-    set_values(result.values, f"{path}={value}", source, force_string=is_literal or is_quoted)
+    # `ReplacePathValue` upstream
+    is_quoted = text.startswith(("'", '"')) and text.endswith(text[0])
+    value = text.strip("'\"") if is_quoted else text
+    return Assignment(f"{path}={value}", source, force_string=is_quoted), []
+
+
+def _assign_through_inline(
+    values: dict[str, Any], inline: dict[str, Any], assignment: Assignment
+) -> dict[str, Any]:
+    """Merge `inline` into `values`, and set a value. As in Flux, this can edit `inline` itself.
+
+    Only such an edit overrides an inline value, because `inline` is merged again at the end. It
+    happens if the merge shares a map with `inline`, that is, if no earlier entry has added `db`:
+
+    >>> inline = {"db": {"port": "inline"}}
+    >>> _ = _assign_through_inline({}, inline, Assignment("db.port=assigned", "targetPath"))
+    >>> inline
+    {'db': {'port': 'assigned'}}
+    """
+    merged = merge_values(values, inline)
+    set_values(merged, assignment.text, assignment.source, force_string=assignment.force_string)
+    return merged
+
+
+def _hide_single_value(entry: _Entry) -> Placeholder | None:
+    """Return the placeholder for a `targetPath`, or None if its real value may be rendered."""
+    data = entry.data
+    if entry.key not in data.entries:
+        return data.hide_unknown_entry(_name_placeholder(entry.target_path))
+
+    text = data.entries[entry.key]
+    is_switch = text in ("true", "false", "")  # a template would treat a placeholder as true
+    if text.startswith(UNREADABLE_PREFIX) or (data.is_secret and not is_switch):
+        return data.hide(_name_placeholder(entry.target_path), text)
+    return None
 
 
 def _hide_values(
@@ -155,7 +214,7 @@ def _hide_values(
         # A template would treat any placeholder as true, so booleans and empty values get none.
         if isinstance(value, bool) or value in (None, ""):
             return value
-        if str(value).startswith(ENCRYPTED) and str(value).endswith("type:bool]"):
+        if str(value).startswith(UNREADABLE_PREFIX) and str(value).endswith("type:bool]"):
             raise NotRenderable(
                 f"it takes an encrypted boolean from {data.source}", Reason.HIDDEN_VALUE
             )
