@@ -8,7 +8,9 @@ Each kustomization gets a numbered directory, with copies of the files that it r
     k1/file-3fa9…            apps/base/deployment.yaml
 """
 
-from dataclasses import dataclass, field
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
 
 from foretell.kubernetes.kustomize.deployer_patches import DeployerPatches
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces
@@ -64,6 +66,18 @@ class KustomizeBuild:
     def is_post_renderer(self) -> bool:
         """Whether it patches a HelmRelease. Any other build copies a file from the repository."""
         return not self.origins
+
+    @property
+    def has_only_local_files(self) -> bool:
+        """Whether each input is a copy of a local file, and not rendered, inline or downloaded."""
+        return not self.charts and self.files.keys() <= self.origins.keys()
+
+    def override_capabilities(self, overrides: Mapping[str, Any]) -> None:
+        """Set `kubeVersion` or `apiVersions` for all charts."""
+        for file, chart in self.charts.items():
+            capabilities = {**chart.release.capabilities, **overrides}
+            release = replace(chart.release, capabilities=capabilities)
+            self.charts[file] = replace(chart, release=release)
 
     def add_directory(self, shown_name: str) -> str:
         """Reserve the next numbered directory, and return its name."""

@@ -54,8 +54,13 @@ _LOG_LINE = re.compile(r'^E\d{4} [^\]\n]++\] "command failed" err=(".*")$', re.M
 """Matches the log line in which some builds of kubectl report an error."""
 _MAX_ERROR_LENGTH = 1500
 _NOISE = re.compile(
-    r"^# Warning.*\n|^[Ee]rror: |accumulating resources: |accumulation err='.{0,999}?file': ",
-    re.MULTILINE,
+    r"""
+    ^\#[ ]Warning.*\n                             # a deprecation warning
+    | ^[Ee]rror:[ ]
+    | accumulating[ ]resources:[ ]                # repeated for each level of bases
+    | accumulation[ ]err='.{0,999}?file':[ ]      # the attempt to read a base as a file
+    """,
+    re.MULTILINE | re.VERBOSE,
 )
 
 
@@ -67,7 +72,7 @@ async def run_kustomize(
     If the build fails, raises RendererError with kustomize's message.
     """
     path = await tools.toolchain.find(KUSTOMIZE)
-    argv = [str(path), "kustomize" if path.name.startswith("kubectl") else "build"]
+    argv = [str(path), "kustomize" if _is_kubectl(path) else "build"]
     limits = Limits(
         timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL
     )
@@ -92,7 +97,7 @@ async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
     path = await tools.toolchain.find(KUSTOMIZE)
 
     async def read_version() -> tuple[int, ...]:
-        options = ["--client"] if path.name.startswith("kubectl") else []
+        options = ["--client"] if _is_kubectl(path) else []
         limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
         completed = await run([str(path), "version", *options], limits=limits)
         if not (version := _VERSION.search(completed.stdout.decode("utf-8", "replace"))):
@@ -100,6 +105,10 @@ async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
         return tuple(map(int, version.groups()))
 
     return await tools.cache.get_or_create(f"kustomize:{path}", read_version)
+
+
+def _is_kubectl(path: Path) -> bool:
+    return path.name.startswith("kubectl")
 
 
 def _write_files(directory: Path, build: KustomizeBuild) -> None:
@@ -137,7 +146,7 @@ def _make_document(manifest: dict[str, Any], build: KustomizeBuild) -> YamlDocum
     for option, key in _ANNOTATIONS.items():
         annotation = str(annotations.pop(key, ""))
         if annotation and option in build.annotation_options:
-            annotations[key] = _restore_paths(annotation, build)
+            annotations[key] = _restore_paths_in_annotation(annotation, build)
 
     metadata = {**manifest["metadata"], "annotations": annotations}
     if not annotations:
@@ -145,7 +154,7 @@ def _make_document(manifest: dict[str, Any], build: KustomizeBuild) -> YamlDocum
     return YamlDocument.from_object({**manifest, "metadata": metadata}, file)
 
 
-def _restore_paths(annotation: str, build: KustomizeBuild) -> str:
+def _restore_paths_in_annotation(annotation: str, build: KustomizeBuild) -> str:
     """Replace the paths of copies with those that kustomize writes for the original files."""
 
     def restore(match: re.Match[str]) -> str:
@@ -172,7 +181,15 @@ def _format_error(output: bytes, directory: Path, build: KustomizeBuild) -> str:
     """
     text = _LOG_LINE.sub(_unquote_error, output.decode("utf-8", "replace"))
     text = _QUOTED_INPUT.sub("…", _NOISE.sub("", text))
+    text = _restore_paths_in_error(text, directory, build)
 
+    secrets = Secrets()
+    for content in build.files.values():
+        collect_secrets(content.decode("utf-8", "replace"), secrets)
+    return tail(secrets.mask_text(text), _MAX_ERROR_LENGTH)
+
+
+def _restore_paths_in_error(text: str, directory: Path, build: KustomizeBuild) -> str:
     copied_directory = rf"(?:{re.escape(str(directory))}|\.\.)/k\d++/"
     copied_file = rf"(?:{copied_directory})?((?:file|remote)-[0-9a-f]{{32}})"
     text = re.sub(copied_file, lambda match: build.file_names.get(match[1], match[1]), text)
@@ -180,8 +197,4 @@ def _format_error(output: bytes, directory: Path, build: KustomizeBuild) -> str:
     for number, repo_path in reversed(list(enumerate(build.directories))):
         for temp_path in (f"{directory}/k{number}", f"../k{number}"):
             text = text.replace(temp_path, repo_path)
-
-    secrets = Secrets()
-    for content in build.files.values():
-        collect_secrets(content.decode("utf-8", "replace"), secrets)
-    return tail(secrets.mask_text(text), _MAX_ERROR_LENGTH)
+    return text

@@ -6,9 +6,7 @@ and each of its references is rewritten to point to a copy:
 
     resources: [../base, service.yaml]   becomes   resources: [../k1, file-3fa9…]
 
-This is a security boundary. To support a new field, add it to `_SUPPORTED_FIELDS`. If it can hold a
-path or a URL, also add it to `_get_list_copier` (a list of paths), `_LISTS_OF_MAPS` (a list of maps
-with paths) or `_rewrite_field` (anything else).
+This is a security boundary. To support a new field, add it to `field_types.py`.
 """
 
 import os
@@ -24,6 +22,11 @@ from typing import Any
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.kustomize import ksops
 from foretell.kubernetes.kustomize.build import BuildChart, KustomizeBuild
+from foretell.kubernetes.kustomize.field_types import (
+    FIELD_TYPES,
+    KUSTOMIZATION_FIELDS,
+    KustomizeFieldType,
+)
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_charts
 from foretell.kubernetes.kustomize.kustomization import (
     MAX_DEPTH,
@@ -48,25 +51,11 @@ from foretell.text.yaml import check_key_case, dump
 
 _MAX_KUSTOMIZATIONS = 1000
 _SSH_USER = re.compile(r"[\w-]+@[^/]*/")
-_SUPPORTED_FIELDS = re.compile(
-    "apiVersion|kind|metadata|namespace|namePrefix|nameSuffix|labels|commonLabels|commonAnnotations"
-    "|images|imageTags|replicas|vars|sortOptions|generatorOptions|buildMetadata|resources|bases"
-    "|components|crds|configurations|openapi|patches|patchesStrategicMerge|patchesJson6902"
-    "|replacements|configMapGenerator|secretGenerator|generators|transformers|validators",
-    re.IGNORECASE,
-)
-"""The fields in types/kustomization.go (Kustomize 5.8.1), except those for Helm.
-
-Others are rejected: a newer kustomize may use them to open files that aren't checked.
-"""
 _EDITED_FIELDS = (
     "namespace", "namePrefix", "nameSuffix", "images", "replicas", "patches", "components",
     "labels", "commonLabels", "commonAnnotations", "resources", "buildMetadata",
 )  # fmt: skip
 """Foretell reads or edits these by their exact name, so they must be spelled in this case."""
-_LISTS_OF_MAPS = frozenset(
-    {"patches", "patchesjson6902", "replacements", "configmapgenerator", "secretgenerator"}
-)
 
 FetchedRemotes = Mapping[Remote, Path | bytes | RenderProblem]
 """The checkout of each remote base and the content of each remote file, or why it's missing."""
@@ -132,7 +121,7 @@ class KustomizationCopier:
                 self._build.charts[f"{self._copy_name}/{file}"] = chart
                 content.setdefault("resources", []).append(file)
 
-        unknown_fields = [key for key in content if not _SUPPORTED_FIELDS.fullmatch(key)]
+        unknown_fields = [key for key in content if key.lower() not in KUSTOMIZATION_FIELDS]
         kustomization.reject_unsupported(*unknown_fields)
 
         path = self._directory.path
@@ -161,56 +150,54 @@ class KustomizationCopier:
             if value is None:
                 continue
             # Kustomize ignores the case of keys, and treats some Unicode letters as ASCII letters.
-            # Such a key could name a file without matching a case of `_rewrite_field`.
+            # Such a key could name a file without matching an entry of `FIELD_TYPES`.
             if not (key.isascii() and key.isalnum()):
                 raise AgentRejected(f"{fields.prefix}{key}: unknown field")
 
-            # `prefix` and `suffix` are fields of plug-ins, such as PrefixTransformer.
-            if key.lower() in ("nameprefix", "namesuffix", "prefix", "suffix"):
-                self._build.name_affixes.append(str(value))
-            if key.lower() in ("replacements", "vars", "transformers") and value:
-                self._build.copies_fields = True
+            self._record_effects(key.lower(), value)
             rewritten[key] = self._rewrite_field(fields, key)
         return rewritten
 
+    def _record_effects(self, name: str, value: object) -> None:
+        """Record in the build whether a field renames objects, or copies values between them."""
+        # `prefix` and `suffix` are fields of plug-ins, such as PrefixTransformer.
+        if name in ("nameprefix", "namesuffix", "prefix", "suffix"):
+            self._build.name_affixes.append(str(value))
+        if name in ("replacements", "vars", "transformers") and value:
+            self._build.copies_fields = True
+
     def _rewrite_field(self, fields: Fields, key: str) -> object:
         """Copy the files that a field refers to, and return its value with the new paths."""
-        name = key.lower()
-        if copy_entry := self._get_list_copier(name):
-            paths = [copy_entry(entry) for entry in fields.get_strs(key) if entry]
-            return [path for path in paths if path is not None]
-        # In a PatchStrategicMergeTransformer, `patches` is inline text instead of a list.
-        if name in _LISTS_OF_MAPS and not isinstance(fields.value[key], str):
-            return [self._rewrite(entry) for entry in fields.get_maps(key)]
-        if name == "openapi":
-            return self._rewrite(fields.get_map(key))
-        if name == "path" and fields.get_str(key):
-            return self._copy_file(fields.get_str(key))
-        if name == "env" and fields.get_str(key):
-            return self._copy_generator_input(fields.get_str(key))
-        return fields.value[key]
-
-    def _get_list_copier(self, name: str) -> Callable[[str], str | None] | None:
-        """Return the method that copies one entry, if the lowercase field is a list of paths."""
-        match name:
-            case "resources" | "bases":
-                return self._copy_resource
-            case "components":
-                return self._copy_directory
-            case "crds" | "configurations":
-                return self._copy_file
-            case "envs":
-                return self._copy_generator_input
-            case "files":
-                return self._copy_keyed_file
-            case "patchesstrategicmerge" | "paths":  # `paths` is in PatchStrategicMergeTransformer
-                return self._copy_patch
-            case "generators":
-                return self._copy_generator_plugin
-            case "transformers" | "validators":
-                return self._copy_plugin
-            case _:
-                return None
+        value = fields.value[key]
+        match FIELD_TYPES.get(key.lower(), KustomizeFieldType.PLAIN):
+            case KustomizeFieldType.PLAIN:
+                return value
+            case KustomizeFieldType.MAP:
+                return self._rewrite(fields.get_map(key))
+            case KustomizeFieldType.MAPS:
+                if isinstance(value, str):  # the inline `patches` of PatchStrategicMergeTransformer
+                    return value
+                return [self._rewrite(entry) for entry in fields.get_maps(key)]
+            case KustomizeFieldType.FILE:
+                return self._copy_file(value) if fields.get_str(key) else value
+            case KustomizeFieldType.ENV_FILE:
+                return self._copy_generator_input(value) if fields.get_str(key) else value
+            case KustomizeFieldType.FILES:
+                return _copy_each(fields.get_strs(key), self._copy_file)
+            case KustomizeFieldType.DIRECTORIES:
+                return _copy_each(fields.get_strs(key), self._copy_directory)
+            case KustomizeFieldType.RESOURCES:
+                return _copy_each(fields.get_strs(key), self._copy_resource)
+            case KustomizeFieldType.PATCHES:
+                return _copy_each(fields.get_strs(key), self._copy_patch)
+            case KustomizeFieldType.ENV_FILES:
+                return _copy_each(fields.get_strs(key), self._copy_generator_input)
+            case KustomizeFieldType.KEYED_FILES:
+                return _copy_each(fields.get_strs(key), self._copy_keyed_file)
+            case KustomizeFieldType.GENERATORS:
+                return _copy_each(fields.get_strs(key), self._copy_generator_plugin)
+            case KustomizeFieldType.PLUGINS:
+                return _copy_each(fields.get_strs(key), self._copy_plugin)
 
     def _copy_resource(self, reference: str) -> str | None:
         """Copy a file or a base.
@@ -353,3 +340,8 @@ class KustomizationCopier:
         if original and not self._is_remote:
             self._build.origins[path] = posixpath.relpath(original, self._outermost)
         return name
+
+
+def _copy_each(entries: Sequence[str], copy: Callable[[str], str | None]) -> list[str]:
+    paths = [copy(entry) for entry in entries if entry]
+    return [path for path in paths if path is not None]

@@ -16,7 +16,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import GitPath, Release, RemoteChart
 from foretell.text.yaml import check_key_case
 
-_FIELDS = (
+_CASE_CHECKED_FIELDS = (
     "name", "repo", "version", "releaseName", "namespace", "valuesFile", "valuesInline",
     "valuesMerge", "additionalValuesFiles", "includeCRDs", "skipHooks", "skipTests", "kubeVersion",
     "apiVersions", "nameTemplate", "devel",
@@ -36,10 +36,10 @@ class ChartNamespaces:
         Since 5.8, kustomize passes its namespace to Helm, and doesn't set it on Helm's output.
         Since 5.8.1, that includes the namespace of a parent (`helmRootNamespace` upstream).
         """
-        if version < (5, 8):
+        if version < (5, 8, 0):
             return release
         namespace = release.namespace or self.own
-        if not namespace and version > (5, 8, 0):
+        if not namespace and version >= (5, 8, 1):
             namespace = self.inherited
         return replace(release, namespace=namespace, is_marked_for_kustomize=True)
 
@@ -77,7 +77,7 @@ def _find_chart(
 def _read_release(
     directory: KustomizationDirectory, entry: Fields, chart: GitPath | RemoteChart
 ) -> Release:
-    check_key_case(entry.value, _FIELDS, entry.prefix.rstrip("."))
+    check_key_case(entry.value, _CASE_CHECKED_FIELDS, entry.prefix.rstrip("."))
     entry.reject_unsupported("nameTemplate", "devel")
     values = _read_values(directory, entry, chart)
     return Release(
@@ -98,16 +98,16 @@ def _read_values(
 ) -> list[GitPath | Mapping[str, Any]]:
     """Order `valuesFile` and `valuesInline` according to `valuesMerge`. The later one wins."""
     inline = entry.get_map("valuesInline").value
-    mode = entry.get_str("valuesMerge")
+    mode = entry.get_str("valuesMerge") or "override"
     file_name = entry.get_str("valuesFile")
 
     if inline and mode == "replace":
         return [inline]
-    if file_name:
-        file = directory.to_git_path(file_name)
-        return [inline, file] if mode == "merge" else [file, inline]
-    if not (inline and mode == "merge"):
-        return [inline]
+    files = [directory.to_git_path(file_name)] if file_name else []
+    if mode != "merge":
+        return [*files, inline]
+    if files or not inline:
+        return [inline, *files]
 
     # `valuesFile` defaults to the chart's own file, which then overrides the inline values.
     if isinstance(chart, GitPath):

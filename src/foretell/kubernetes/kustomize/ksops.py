@@ -5,6 +5,7 @@ Usually only the values of a Secret are encrypted. A SecretGenerator with the li
 `password=ENC[…]` then gives a Secret with the same keys, which changes when the ciphertext does.
 """
 
+import posixpath
 from typing import Any
 
 from foretell.kubernetes.kustomize.kustomization import KustomizationDirectory
@@ -13,7 +14,7 @@ from foretell.text.nested import find_strings, get_map
 from foretell.text.yaml import load_plain_documents
 
 _CONFIG_KEYS = frozenset({"apiVersion", "kind", "metadata", "files"})
-_SECRET_KEYS = frozenset({"apiVersion", "kind", "metadata", "type", "immutable"})
+_NON_DATA_KEYS = frozenset({"apiVersion", "kind", "metadata", "type", "immutable"})
 _BEHAVIOR = "kustomize.config.k8s.io/behavior"
 _NEEDS_HASH = "kustomize.config.k8s.io/needs-hash"
 
@@ -54,15 +55,17 @@ def _list_files(config: Any) -> list[str] | None:
 
 
 def _runs_ksops(annotation: object) -> bool:
-    r"""Return whether the annotation `config.kubernetes.io/function` only runs ksops.
+    r"""Return whether an annotation, normally `config.kubernetes.io/function`, only runs ksops.
 
     >>> _runs_ksops("exec:\n  path: /usr/bin/ksops  # a comment")
     True
     """
-    words = [
-        word for line in str(annotation).splitlines() for word in line.partition("#")[0].split()
-    ]
-    return words[:-1] == ["exec:", "path:"] and words[-1].rpartition("/")[2] == "ksops"
+    lines_without_comments = [line.partition("#")[0] for line in str(annotation).splitlines()]
+    match " ".join(lines_without_comments).split():
+        case ["exec:", "path:", executable]:
+            return posixpath.basename(executable) == "ksops"
+        case _:
+            return False
 
 
 def _list_secrets(document: Any) -> list[dict[str, Any]] | None:
@@ -83,7 +86,7 @@ def _is_plain_secret(manifest: object) -> bool:
     }
     return (
         (others.get("apiVersion"), others.get("kind")) == ("v1", "Secret")
-        and others.keys() <= _SECRET_KEYS
+        and others.keys() <= _NON_DATA_KEYS
         and not any("ENC[" in text for text in find_strings(others))
     )
 

@@ -52,12 +52,12 @@ def prepare_directory(
     if source.location.artifact:
         reader.artifact = ArtifactFiles(source.location.artifact, reads or Reads(reader.root))
     path = reader.resolve(reader.root, source.location.path)
-    if reader.artifact and not path.is_dir():
+    if reader.is_flux and not path.is_dir():
         raise AgentRejected(f"{source.location.path} is a file: Flux expects a directory")
 
     if source.needs_kustomization or reader.find_kustomization(path):
         kustomization = read_kustomization(reader, path)
-    elif is_chart(path) and not reader.artifact:
+    elif is_chart(path) and not reader.is_flux:
         raise AgentRejected(
             f"{reader.relative_path(path)} is a chart: use the agent helm, or set `helm`"
         )
@@ -78,10 +78,7 @@ def prepare_directory(
     except NeedsFetch as error:
         return error.remote
 
-    for file, chart in build.charts.items():
-        capabilities = {**chart.release.capabilities, **source.capabilities}
-        release = replace(chart.release, capabilities=capabilities)
-        build.charts[file] = replace(chart, release=release)
+    build.override_capabilities(source.capabilities)
 
     # A build can reuse the output of one that lacks only patches which select nothing. That is
     # useless if it's never run, and unsafe if it copies fields or has `buildMetadata` annotations.
@@ -92,9 +89,11 @@ def prepare_directory(
 
 def _needs_kustomize(source: Directory, scan: ManifestScan) -> bool:
     """Return whether a directory without a kustomization still has to go through kustomize."""
-    # Without resources, there is nothing to edit. Only a component can still add objects.
-    has_overrides = bool(source.overrides) if scan.resources else "components" in source.overrides
-    return has_overrides or scan.needs_kustomize or not all(map(Path.is_file, scan.resources))
+    if scan.needs_kustomize:
+        return True
+    if not scan.resources:  # there is nothing to edit, but a component can still add objects
+        return "components" in source.overrides
+    return bool(source.overrides) or not all(path.is_file() for path in scan.resources)
 
 
 def _copy_outermost(
@@ -104,16 +103,7 @@ def _copy_outermost(
     *,
     tracks_origins: bool,
 ) -> KustomizeBuild:
-    # Mirrors `CheckEmpty` in types/kustomization.go (Kustomize 5.8.1), which our copy would pass
-    # because it gets `buildMetadata`. Flux adds it if `resources` is empty, and so passes too.
-    fields = kustomization.value.items()
-    is_empty = all(value in (None, "") or key in ("apiVersion", "kind") for key, value in fields)
-    if is_empty and not directory.is_built_by_flux:
-        raise AgentRejected(
-            f"kustomize could not build {directory.name}: kustomization.yaml is "
-            "empty. To deploy nothing, write `resources: []`"
-        )
-
+    _reject_empty(directory, kustomization)
     user_options = kustomization.get_strs("buildMetadata")
     options = set(user_options)
     if tracks_origins:
@@ -125,12 +115,24 @@ def _copy_outermost(
 
     # These annotations contain file paths, which can be restored only for copies of local files.
     annotation_options = [option for option in user_options if option.endswith("Annotations")]
-    if annotation_options and (build.charts or build.files.keys() - build.origins.keys()):
+    if annotation_options and not build.has_only_local_files:
         reason = f"{annotation_options[0]} isn't supported with charts, plug-ins or remote files"
         build.problems.append(RenderProblem(f"{kustomization.prefix}buildMetadata {reason}"))
     else:
         build.annotation_options = annotation_options
     return build
+
+
+def _reject_empty(directory: KustomizationDirectory, kustomization: Fields) -> None:
+    # Mirrors `CheckEmpty` in types/kustomization.go (Kustomize 5.8.1), which our copy would pass
+    # because it gets `buildMetadata`. Flux adds it if `resources` is empty, and so passes too.
+    fields = kustomization.value.items()
+    is_empty = all(value in (None, "") or key in ("apiVersion", "kind") for key, value in fields)
+    if is_empty and not directory.is_built_by_flux:
+        raise AgentRejected(
+            f"kustomize could not build {directory.name}: kustomization.yaml is "
+            "empty. To deploy nothing, write `resources: []`"
+        )
 
 
 def prepare_post_renderer(release: Release) -> KustomizeBuild:

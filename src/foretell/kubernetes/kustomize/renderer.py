@@ -33,6 +33,9 @@ from foretell.reasons import Reason
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.reads import Reads
 
+_NOT_DOWNLOADED = RenderProblem("")
+"""Stands for another repository while inputs are recorded. It's never shown."""
+
 
 class _SeenRemote(NamedTuple):
     remote: Remote
@@ -53,11 +56,10 @@ class DirectoryRenderer(Renderer[Directory]):
         source = without_inline_patches(source)
         remotes: list[_SeenRemote] = []
         # As in `render`, start again after each remote. Here, none is downloaded.
-        while True:
-            inputs, result = await inspector.record(_record_directory, source, remotes)
-            if result is None or isinstance(result, list):  # reading has failed, or has finished
-                break
+        inputs, result = await inspector.record(_record_directory, source, remotes)
+        while isinstance(result, Remote):  # at most `MAX_REMOTES` times
             remotes.append(_SeenRemote(result, inspector.is_local(result)))
+            inputs, result = await inspector.record(_record_directory, source, remotes)
 
         external = [remote for remote, is_local in remotes if not is_local]
         inputs |= Inputs(has_remote_files=bool(external))
@@ -93,29 +95,31 @@ def _record_directory(
     Returns:
         The releases of its `helmCharts`, or the first remote that `remotes` lacks.
     """
-    # Treat other repositories as failed downloads. This problem is never shown.
-    fetched = {
-        remote: reads.root if is_local else RenderProblem("") for remote, is_local in remotes
-    }
+    fetched = {remote: reads.root if is_local else _NOT_DOWNLOADED for remote, is_local in remotes}
     try:
-        match prepare_directory(reads.root, directory, fetched, reads):
-            case RenderResult():
-                return []
-            case KustomizeBuild(charts=charts):
-                return [chart.release for chart in charts.values()]
-            case remote if len(remotes) < MAX_REMOTES:
-                return remote
-    except (ForetellError, OSError):
-        pass  # the render reports it
+        result = prepare_directory(reads.root, directory, fetched, reads)
+    except (ForetellError, OSError):  # the render reports it
+        _record_possible_inputs(reads, directory)
+        return []
 
-    # Reading stopped early, but Flux or Argo CD may get further. So record all that they may read.
+    if isinstance(result, RenderResult):  # plain manifests have no charts
+        return []
+    if isinstance(result, KustomizeBuild):
+        return [chart.release for chart in result.charts.values()]
+    if len(remotes) >= MAX_REMOTES:
+        _record_possible_inputs(reads, directory)
+        return []
+    return result
+
+
+def _record_possible_inputs(reads: Reads, directory: Directory) -> None:
+    """Record all that Flux or Argo CD may read, as they may get further than a plan did."""
     path = directory.location.path
     components = directory.overrides.get("components")
     reads.add_possible_inputs(f"{path}/.")
     if isinstance(components, list):
         for component in components:
             reads.add_possible_inputs(f"{path}/{component}")
-    return []
 
 
 async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResult:
@@ -126,7 +130,9 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
     """
     charts = await _render_charts(context, build)
     chart_problems = [problem for chart in charts.values() for problem in chart.problems]
-    problems = [_adjust_scope(problem, build) for problem in (*build.problems, *chart_problems)]
+    problems = [
+        _add_build_dependencies(problem, build) for problem in (*build.problems, *chart_problems)
+    ]
 
     # A chart with random output has two renders. Comparing them reveals the random fields, so both
     # go through kustomize.
@@ -138,16 +144,9 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
         if second_docs != first_docs:
             second_render = (await _run_cached(context, build, second_docs)).documents
     except RendererError:
-        # A patch may have failed only because its object couldn't be rendered. Placeholders and
-        # Flux's own checks (`flux_check`) remove no object, so they can't be the cause.
-        causes = [
-            problem for problem in problems if not (problem.flux_check or problem.has_placeholder)
-        ]
-        if not causes:
-            raise
-        message = f"{causes[0].message}. The kustomization doesn't build without it"
-        causes[0] = replace(causes[0], message=message, scope=ProblemScope.SOURCE)
-        return RenderResult(problems=tuple(causes))
+        if causes := _explain_failed_build(problems):
+            return RenderResult(problems=causes)
+        raise
 
     chart_values = [values for chart in charts.values() for values in chart.values]
     return RenderResult(
@@ -160,6 +159,19 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
         notes=tuple(note for chart in charts.values() for note in chart.notes),
         charts=tuple(version for chart in charts.values() for version in chart.charts),
     )
+
+
+def _explain_failed_build(problems: Sequence[RenderProblem]) -> tuple[RenderProblem, ...]:
+    """Return the problems that may have removed an object which a patch needs."""
+    # Placeholders and Flux's own checks remove no object.
+    causes = [
+        problem for problem in problems if not (problem.flux_check or problem.has_placeholder)
+    ]
+    if not causes:
+        return ()
+    first, *others = causes
+    message = f"{first.message}. The kustomization doesn't build without it"
+    return replace(first, message=message, scope=ProblemScope.SOURCE), *others
 
 
 async def _render_charts(context: RenderContext, build: KustomizeBuild) -> dict[str, RenderResult]:
@@ -178,8 +190,8 @@ async def _render_charts(context: RenderContext, build: KustomizeBuild) -> dict[
     return charts
 
 
-def _adjust_scope(problem: RenderProblem, build: KustomizeBuild) -> RenderProblem:
-    """Update a problem's scope: the inputs whose edits can change the objects that it hides."""
+def _add_build_dependencies(problem: RenderProblem, build: KustomizeBuild) -> RenderProblem:
+    """Make a problem's scope or fingerprint cover the edits that can change its hidden objects."""
     if problem.has_placeholder or problem.is_error:
         return problem
     if build.copies_fields:  # any manifest may supply a field of a hidden object
@@ -218,7 +230,7 @@ async def _run_cached(
 
 def _make_cache_key(build: KustomizeBuild, files: Mapping[str, bytes]) -> str:
     # The original paths affect the output only if annotations show them.
-    shown_paths = build.annotation_options and build.origins
+    shown_paths: object = build.origins if build.annotation_options else []
     return digest("kustomize", [*files], *files.values(), shown_paths)
 
 
