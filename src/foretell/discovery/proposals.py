@@ -23,7 +23,7 @@ from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.discovery.workflows import find_helm_commands, list_releases_of
-from foretell.kubernetes.releases.ci_commands import HelmCommand
+from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.model.secret_reference import find_secret_references
 from foretell.text.nested import map_strings

@@ -18,7 +18,8 @@ from dataclasses import dataclass, field, replace
 from foretell.discovery.names import is_stage, read_values_environment
 from foretell.discovery.target import DiscoveredTarget
 from foretell.errors import ForetellError
-from foretell.kubernetes.releases.ci_commands import HelmCommand, list_helm_commands
+from foretell.kubernetes.releases.ci_commands import list_helm_commands
+from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.set_values import set_values
 from foretell.text.paths import join, list_parents

@@ -27,7 +27,13 @@ from foretell.kubernetes.sources.problems import (
 from foretell.text.nested import get_field
 
 _VALUE = re.compile(r"\.Values((?>\.\w++)++)")
-_REQUIRING_ACTION = re.compile(r"\{\{[^{}]{0,300}\brequired\b[^{}]{0,300}")
+_REQUIRING_ACTION = re.compile(
+    r"""
+    \{\{ [^{}]{0,300}          # `{{ .Values.host | `, bounded to keep the search fast
+    \brequired\b [^{}]{0,300}  # `required "a host" `
+    """,
+    re.VERBOSE,
+)
 
 
 def find_missing_values(
@@ -91,7 +97,8 @@ def _find_required_value(
 
     template, line = failure.lines[0]
     text = _read_line(files, template, line)
-    if "required" not in text and re.search(r"\b(?:include|template)\b", text):
+    only_calls_helper = "required" not in text and re.search(r"\b(?:include|template)\b", text)
+    if only_calls_helper:
         helpers = (content for name, content in files.items() if name.startswith("templates/_"))
         text = b"\n".join(helpers).decode(errors="replace")
 
@@ -146,4 +153,4 @@ def _read_line(files: Mapping[str, bytes], template: str, line: int | None) -> s
     if line is None:
         return ""
     lines = files.get(template, b"").decode(errors="replace").split("\n")
-    return "".join(lines[line - 1 : line])
+    return lines[line - 1] if 1 <= line <= len(lines) else ""

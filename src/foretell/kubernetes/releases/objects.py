@@ -1,6 +1,6 @@
 """Parse the output of `helm template` into the objects that a release deploys."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -15,6 +15,8 @@ from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, pars
 from foretell.kubernetes.sources.specs import GitPath, Release
 from foretell.text.nested import get_map
 from foretell.text.yaml import load_documents
+
+_Manifests = list[dict[str, Any]]
 
 _HELM_GENERATED = {"internal.config.kubernetes.io/helm-generated": "true"}
 """Kustomize 5.8.1 doesn't set the namespace of such objects (see its `NamespaceTransformer`)."""
@@ -47,25 +49,30 @@ def _read_documents(
         _reject_repeated_keys(text, source)
 
     templates, crds = (parse_objects(section, source) for section in split_crds_directory(text))
-    # If both `templates/` and `crds/` have a CRD, the template wins: Helm applies it later.
-    _, crd_kind = CRD
-    templated_crds = {
-        _get_kind_and_name(manifest) for manifest in templates if manifest["kind"] == crd_kind
-    }
-    crds = [
-        manifest
-        for manifest in crds
-        if release.includes_crds and _get_kind_and_name(manifest) not in templated_crds
-    ]
+    crds = _select_crds(crds, templates, release)
 
-    # `crds/` is special only if Helm installs the release. Argo CD applies it like any other file.
-    documents = []
-    for manifests, is_helm_crd in ((crds, release.deployer_rules.runs_helm), (templates, False)):
+    def make_documents(manifests: _Manifests, *, is_helm_crd: bool) -> Iterator[YamlDocument]:
         for manifest in manifests:
             if not _is_skipped_hook(manifest, release):
                 file = files.get(_get_kind_and_name(manifest), "")
-                documents.append(_make_document(manifest, file, release, is_helm_crd=is_helm_crd))
-    return tuple(documents)
+                yield _make_document(manifest, file, release, is_helm_crd=is_helm_crd)
+
+    # `crds/` is special only if Helm installs the release. Argo CD applies it like any other file.
+    return (
+        *make_documents(crds, is_helm_crd=release.deployer_rules.runs_helm),
+        *make_documents(templates, is_helm_crd=False),
+    )
+
+
+def _select_crds(crds: _Manifests, templates: _Manifests, release: Release) -> _Manifests:
+    """Return the deployed objects of `crds/`. A template overrides one: Helm applies it later."""
+    _, crd_kind = CRD
+    templated = {
+        _get_kind_and_name(manifest) for manifest in templates if manifest["kind"] == crd_kind
+    }
+    if not release.includes_crds:
+        return []
+    return [manifest for manifest in crds if _get_kind_and_name(manifest) not in templated]
 
 
 def _reject_repeated_keys(text: str, source: str) -> None:
@@ -99,6 +106,6 @@ def _is_skipped_hook(manifest: Mapping[str, Any], release: Release) -> bool:
     is_helm_hook = bool(_read_helm_hook(manifest))
     # Argo CD's own annotation takes precedence, and can run a test in a sync.
     # Mirrors `Types` in pkg/sync/hook/hook.go of Argo CD's gitops-engine (commit c9c369e).
-    phases = ",".join(read_hook_phases(manifest)).split(",")
-    is_test = all(phase.strip().startswith("test") for phase in phases)
+    phases = [phase for entry in read_hook_phases(manifest) for phase in entry.split(",")]
+    is_test = bool(phases) and all(phase.strip().startswith("test") for phase in phases)
     return is_helm_hook and (release.skips_hooks or (release.skips_tests and is_test))

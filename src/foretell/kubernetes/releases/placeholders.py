@@ -12,7 +12,6 @@ incomplete. `gitops/diagnostics/` compares those of the base and the head.
 """
 
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -102,12 +101,16 @@ class _PlaceholderSearch:
                 # If the last placeholders haven't changed the error, they aren't its cause. But a
                 # refusal (by `required`, `fail` or the schema) may demand several values at once.
                 if error.message == previous_message and not error.failure.is_refusal:
-                    return await self._explain_failure(error, previous_paths)
+                    return await self._explain_or_raise(error, previous_paths)
 
+                current_paths = list(self._placeholders)
+                missing = await self._find_missing_values(error)
+                if not missing:
+                    return await self._explain_or_raise(error, current_paths)
+
+                await self._add_missing_values(missing, error)
                 previous_message = error.message
-                previous_paths = list(self._placeholders)
-                if not await self._add_missing_values(error):
-                    return await self._explain_failure(error, previous_paths)
+                previous_paths = current_paths
             else:
                 return await self._remove_needless(output)
 
@@ -123,13 +126,13 @@ class _PlaceholderSearch:
             error, value, is_expected=is_from_ci
         )
 
-    async def _add_missing_values(self, error: ChartError) -> bool:
-        """Add placeholders for the values that an error may be about. Return False if none is."""
+    async def _find_missing_values(self, error: ChartError) -> list[MissingValue]:
+        """Return the values that an error may be about, and that may still get a placeholder."""
         # With Flux or Argo CD, a nil pointer is a real error: no CI job adds values with `--set`.
         uses_helm_cli = self._release.deployer_rules == HELM
         is_missing_for_controller = error.failure.nil_path and not uses_helm_cli
         if is_missing_for_controller or len(self._placeholders) >= _MAX_PLACEHOLDERS:
-            return False
+            return []
 
         inputs = self._make_inputs(self._placeholders)
         values = await self._context.tools.isolation.run(
@@ -140,17 +143,18 @@ class _PlaceholderSearch:
             [path for path in self._ci_keys if path not in self._placeholders],
         )
         remaining = _MAX_PLACEHOLDERS - len(self._placeholders)  # each one can cost a run of helm
-        new_values = [value for value in values if value.path not in self._placeholders][:remaining]
-        for value in new_values:
+        return [value for value in values if value.path not in self._placeholders][:remaining]
+
+    async def _add_missing_values(self, values: Sequence[MissingValue], error: ChartError) -> None:
+        for value in values:
             # UNKNOWN suggests a typo, which is unlikely if CI passes a file that may set the value.
             if value.origin is ValueOrigin.UNKNOWN and await self._may_be_in_ci_file(value.path):
                 value = replace(value, origin=ValueOrigin.DECLARED)
             self._add(value, error.message)
 
         # If several values from CI could explain the error, the chart may need only some of them.
-        if len(new_values) > 1 and new_values[0].origin is ValueOrigin.CI:
-            self._possibly_needless += [value.path for value in new_values]
-        return bool(new_values)
+        if len(values) > 1 and values[0].origin is ValueOrigin.CI:
+            self._possibly_needless += [value.path for value in values]
 
     async def _may_be_in_ci_file(self, path: ValuePath) -> bool:
         location = self._release.chart
@@ -166,14 +170,16 @@ class _PlaceholderSearch:
         """Of several placeholders that were added for one error, keep only the needed ones."""
         for path in self._possibly_needless:
             others = [other for other in self._placeholders if other != path]
-            with suppress(ChartError):
+            try:
                 output = await self._context.run_helm(self._make_inputs(others))
-                del self._placeholders[path]
+            except ChartError:
+                continue  # the chart needs this one
+            del self._placeholders[path]
         return ChartRender(
             self._make_inputs(self._placeholders), output, tuple(self._placeholders.values())
         )
 
-    async def _explain_failure(self, error: ChartError, paths: Sequence[ValuePath]) -> ChartRender:
+    async def _explain_or_raise(self, error: ChartError, paths: Sequence[ValuePath]) -> ChartRender:
         """Raise the error, unless the placeholder for one of these values may have caused it."""
         if not paths:
             raise error
@@ -186,13 +192,14 @@ class _PlaceholderSearch:
 
         names = join_names([".".join(path) for path in suspects])
         first = self._placeholders[suspects[0]]
+        is_set_by_ci = not first.is_error
         # Unless CI is known to pass the value, the chart's demand for it is the better explanation.
-        cause = f"Without it: {first.message}" if first.is_error else f"With it: {error.message}"
+        cause = f"With it: {error.message}" if is_set_by_ci else f"Without it: {first.message}"
         failure = RenderProblem(
             f"the chart fails with a placeholder for {names}. {cause}. To plan it, set that value "
             "in the inventory",
             Reason.HIDDEN_VALUE,
-            cause=UnsetValue() if first.is_error else None,
+            cause=None if is_set_by_ci else UnsetValue(),
         )
         return ChartRender(
             self._make_inputs(self._placeholders), None, (*self._placeholders.values(), failure)

@@ -13,6 +13,7 @@ from dataclasses import replace
 
 from foretell.errors import AmbiguousYaml, NotRenderable
 from foretell.kubernetes.diff.chart_updates import APIS_SUGGESTION
+from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.chart_version import describe_chart
 from foretell.kubernetes.helm.client import get_helm
@@ -92,7 +93,7 @@ class ReleaseRenderer(Renderer[Release]):
 
 
 async def _render_chart(context: RenderContext, release: Release) -> RenderResult:
-    inputs = await _read_inputs(context, release)
+    inputs = await _load_chart_and_values(context, release)
     chart = inputs.chart
     ci_keys = await _find_ci_keys(context, release, chart)
     attempt = await render_with_placeholders(context, release, inputs, ci_keys)
@@ -103,19 +104,8 @@ async def _render_chart(context: RenderContext, release: Release) -> RenderResul
     if release.has_variants:
         result = replace(result, variants=await _render_variants(context, release, attempt.inputs))
 
-    description = describe_chart(attempt.inputs)
-    description = replace(
-        description,
-        # Editing the list of `valuesFiles` gives the chart a new version: see `VersionMetadata` in
-        # helmchart_controller.go (source-controller 1.10.3).
-        version="+".join((description.version, *release.default_values)),
-        is_random=result.second_render is not None,
-        is_rendered_by_helm_4=not (await get_helm(context.tools)).is_version_3,
-    )
-    if ci_keys:
-        dependencies = await context.tools.isolation.run(find_value_dependencies, chart, ci_keys)
-        description = replace(description, ci_dependencies=dependencies)
-
+    is_random = result.second_render is not None
+    description = await _describe(context, release, attempt.inputs, ci_keys, is_random=is_random)
     problems = [*result.problems, *attempt.problems, *await _list_encrypted_files(context, release)]
     if chart.may_deploy_other_dependencies:
         problems.append(_OUTDATED_DEPENDENCY)
@@ -126,6 +116,31 @@ async def _render_chart(context: RenderContext, release: Release) -> RenderResul
         notes=tuple(_list_notes(release, attempt.inputs, attempt.output)),
         charts=(description,),
     )
+
+
+async def _describe(
+    context: RenderContext,
+    release: Release,
+    inputs: HelmInputs,
+    ci_keys: list[ValuePath],
+    *,
+    is_random: bool,
+) -> ChartVersion:
+    description = describe_chart(inputs)
+    description = replace(
+        description,
+        # Editing the list of `valuesFiles` gives the chart a new version: see `VersionMetadata` in
+        # helmchart_controller.go (source-controller 1.10.3).
+        version="+".join((description.version, *release.default_values)),
+        is_random=is_random,
+        is_rendered_by_helm_4=not (await get_helm(context.tools)).is_version_3,
+    )
+    if ci_keys:
+        dependencies = await context.tools.isolation.run(
+            find_value_dependencies, inputs.chart, ci_keys
+        )
+        description = replace(description, ci_dependencies=dependencies)
+    return description
 
 
 async def _parse_output(
@@ -143,14 +158,14 @@ async def _parse_output(
     return replace(first, second_render=second.documents)
 
 
-async def _read_inputs(context: RenderContext, release: Release) -> HelmInputs:
+async def _load_chart_and_values(context: RenderContext, release: Release) -> HelmInputs:
     config = _make_helm_config(context, release)
-    chart = await _find_chart(context, release)
+    chart = await _fetch_and_build_chart(context, release)
     checkouts = {file: await context.check_out(file) for file in release.values_files}
     inputs = await context.tools.isolation.run(read_inputs, release, config, chart, checkouts)
 
     apis: tuple[str, ...] = ()
-    if context.cluster_apis is not None:
+    if context.cluster_apis is not None:  # a kustomization's `helmCharts` get no APIs at all
         apis = (*inputs.known_apis, *inputs.select_asked_apis(context.cluster_apis))
     is_upgrade = release.deployer_rules.runs_helm and not release.is_install
     return replace(inputs, is_upgrade=is_upgrade, known_apis=apis)
@@ -250,7 +265,7 @@ def _make_helm_config(context: RenderContext, release: Release) -> HelmConfig:
     return CONFIG.read(arguments).model_copy(update={"timeout": context.config.timeout})
 
 
-async def _find_chart(context: RenderContext, release: Release) -> Chart:
+async def _fetch_and_build_chart(context: RenderContext, release: Release) -> Chart:
     origin = release.chart
     cache = context.tools.settings.cache_dir / "charts"
     if isinstance(origin, RemoteChart):
