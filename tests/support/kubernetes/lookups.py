@@ -36,7 +36,7 @@ def list_unreliable_checks(
 
     def run(check: CheckEntry, related_objects: Sequence[KubeObject]) -> set[RawFinding]:
         return set(
-            check.find(
+            check.run(
                 Transition(
                     replace(
                         cluster, applications=[changed_application], related_objects=related_objects

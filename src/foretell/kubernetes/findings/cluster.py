@@ -13,6 +13,7 @@ These types hold unmasked secrets. Never show or store them.
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from functools import cached_property
 from typing import NamedTuple, Self
 
@@ -41,6 +42,8 @@ from foretell.model.result import Unmasked
 from foretell.text.nested import FieldPath, get_at, get_field, get_map
 from foretell.text.wording import join_names
 
+_ANY_NAMESPACE = ""
+"""The namespace of a manifest that sets none. It may be applied to any."""
 _SYNC_OPTIONS = "argocd.argoproj.io/sync-options"
 _CLUSTER_SCOPED_KINDS = frozenset({*(kind for _, kind in CLUSTER_SCOPED), "IPAddressPool"})
 """MetalLB's pools have a namespace, but their users don't name it."""
@@ -76,8 +79,13 @@ class ComparedApplication:
     @cached_property
     def _by_member(self) -> Mapping[Identity, ReleaseObjects]:
         # If several releases have the same object, one with a named deployer wins.
-        releases = sorted(self.releases, key=lambda release: bool(release.deployer))
-        return {identity: release for release in releases for identity in release.members or ()}
+        by_member: dict[Identity, ReleaseObjects] = {}
+        for release in self.releases:
+            for identity in release.members or ():
+                other = by_member.get(identity)
+                if release.deployer or other is None or not other.deployer:
+                    by_member[identity] = release
+        return by_member
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +119,10 @@ class ClusterInput:
 
 
 class Address(NamedTuple):
-    """How a reference names an object. References rarely have the API group."""
+    """How a reference names an object. References rarely have the API group.
+
+    Use `Address.to` if the kind may be cluster-scoped: such an address must have no namespace.
+    """
 
     kind: str
     namespace: str
@@ -131,6 +142,14 @@ class Address(NamedTuple):
             # The name of a role may have spaces, and must not pass for the rest of a message.
             return f"{self.kind} `{self.name.replace('`', '')}`"
         return format_object_title(self.kind, "", self.name)
+
+
+class ApplyMethod(Enum):
+    """How a deployer writes an object to the cluster."""
+
+    CLIENT_SIDE = auto()
+    OTHER = auto()  # server-side apply, a replacement, or Helm's own patch
+    UNKNOWN = auto()
 
 
 @dataclass(frozen=True)
@@ -169,14 +188,15 @@ class ClusterObject:
         return self.application.find_release(self.identity) if self.application else None
 
     @property
-    def is_applied_client_side(self) -> bool | None:
-        """Whether its deployer uses client-side apply, or None if that is unknown."""
+    def apply_method(self) -> ApplyMethod:
         tool = self.release.deployer_rules.tool if self.release else DeployTool.UNKNOWN
         if tool in (DeployTool.APPLY, DeployTool.UNKNOWN):
-            return None
+            return ApplyMethod.UNKNOWN
         if tool is not DeployTool.ARGO_CD:
-            return False
-        return not (self.has_sync_option("Replace=true") or self.is_synced_server_side)
+            return ApplyMethod.OTHER
+        if self.has_sync_option("Replace=true") or self.is_synced_server_side:
+            return ApplyMethod.OTHER
+        return ApplyMethod.CLIENT_SIDE
 
     @property
     def is_synced_server_side(self) -> bool:
@@ -269,7 +289,9 @@ class ClusterState:
 
     def find(self, address: Address) -> ClusterObject | None:
         """Return the object at an address. One that sets no namespace may be in any."""
-        return self.by_address.get(address) or self.by_address.get(address._replace(namespace=""))
+        return self.by_address.get(address) or self.by_address.get(
+            address._replace(namespace=_ANY_NAMESPACE)
+        )
 
     def select(
         self, namespace: str, selector: KubeObject, kinds: Sequence[GroupKind]
@@ -286,7 +308,7 @@ class ClusterState:
             resource
             for resource in candidates
             if resource.identity.group_kind in kinds
-            and (resource.identity.namespace in ("", namespace) or not namespace)
+            and (not namespace or resource.identity.namespace in (_ANY_NAMESPACE, namespace))
             and matches_selector(selector, resource.selectable_labels)
         ]
 
@@ -299,7 +321,7 @@ class RawFinding:
         subject: The object that has the problem, or None if there is no single one.
         field: A path in the subject, such as `spec.replicas`. Empty for the whole object.
         cause: The changed object that leads to the problem, such as a deleted ConfigMap.
-        application: The application to report it under. By default, that of `cause` or `subject`.
+        application: The application to report it under. If None, that of `cause` or `subject`.
         reason: The part of the message that explains a downtime or a skipped check.
         validator: The API server that refused the object. It's appended to the message later.
     """

@@ -15,6 +15,7 @@ cert-manager, External Secrets, KEDA, MetalLB and Traefik.
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from itertools import zip_longest
 from typing import Any, NamedTuple
 
 from foretell.kubernetes.diff.identity import GroupKind, KubeObject
@@ -22,9 +23,12 @@ from foretell.kubernetes.findings.cluster import Address, ClusterObject
 from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved, list_containers
 from foretell.text.nested import FieldPath, find_by_pointer, get_at, get_map, get_maps
 
+MIDDLEWARES_PATH = ("metadata", "annotations", "traefik.ingress.kubernetes.io/router.middlewares")
+CRD_PROVIDER = "@kubernetescrd"
+
 
 class LinkVerb(StrEnum):
-    """How an object uses another. The values appear in messages."""
+    """How an object uses another. Checks branch on the members, and messages show the values."""
 
     USES = "uses"
     READS = "reads"  # as environment variables
@@ -74,6 +78,7 @@ class _Field(NamedTuple):
         kind: The target's kind, unless the reference sets one.
         name_key: The key of the target's name in that map.
         parts: Pointers to keys, ports or listeners, relative to that map.
+        default_port: The port that is used if the map has no `port`.
     """
 
     pointer: str
@@ -81,11 +86,21 @@ class _Field(NamedTuple):
     name_key: str = "name"
     parts: Sequence[str] = ()
     verb: LinkVerb = LinkVerb.USES
+    default_port: str | None = None
+
+    @property
+    def is_object_reference(self) -> bool:
+        """Whether the map describes only the target, as `sourceRef: {kind, namespace, name}` does.
+
+        Next to another key, such as `serviceName`, a `kind` or `namespace` means something else.
+        """
+        return self.name_key == "name"
 
 
-_DEFAULT_WEBHOOK_PORT = "443"
-MIDDLEWARES_PATH = ("metadata", "annotations", "traefik.ingress.kubernetes.io/router.middlewares")
-CRD_PROVIDER = "@kubernetescrd"
+def _called_service(pointer: str) -> _Field:
+    return _Field(pointer, "Service", parts=_PORTS, verb=LinkVerb.CALLS, default_port="443")
+
+
 _ITEMS = ("/items/*/key",)
 _POD_FIELDS = (
     _Field("/spec", "ServiceAccount", "serviceAccountName", verb=LinkVerb.RUNS_AS),
@@ -118,9 +133,7 @@ _POD_FIELDS = (
 )
 _PORTS = ("/port", "/port/number", "/port/name")
 _BINDING = (_Field("/roleRef", "Role", verb=LinkVerb.GRANTS),)
-_WEBHOOKS = (
-    _Field("/webhooks/*/clientConfig/service", "Service", parts=_PORTS, verb=LinkVerb.CALLS),
-)
+_WEBHOOKS = (_called_service("/webhooks/*/clientConfig/service"),)
 _ROUTE = (
     _Field("/spec/rules/*/backendRefs/*", "Service", parts=_PORTS, verb=LinkVerb.ROUTES_TO),
     _Field("/spec/parentRefs/*", "Gateway", parts=("/sectionName",), verb=LinkVerb.ATTACHES_TO),
@@ -167,16 +180,9 @@ _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
     ("admissionregistration.k8s.io", "ValidatingAdmissionPolicyBinding"): (
         _Field("/spec", "ValidatingAdmissionPolicy", "policyName"),
     ),
-    ("apiregistration.k8s.io", "APIService"): (
-        _Field("/spec/service", "Service", parts=_PORTS, verb=LinkVerb.CALLS),
-    ),
+    ("apiregistration.k8s.io", "APIService"): (_called_service("/spec/service"),),
     ("apiextensions.k8s.io", "CustomResourceDefinition"): (
-        _Field(
-            "/spec/conversion/webhook/clientConfig/service",
-            "Service",
-            parts=_PORTS,
-            verb=LinkVerb.CALLS,
-        ),
+        _called_service("/spec/conversion/webhook/clientConfig/service"),
     ),
     **{
         ("gateway.networking.k8s.io", f"{protocol}Route"): _ROUTE
@@ -242,6 +248,18 @@ def list_checkable_links(referrer: ClusterObject) -> Iterator[Link]:
         yield from (link for link in list_links(referrer) if link.is_checkable)
 
 
+def list_config_links(workload: ClusterObject) -> Iterator[Link]:
+    """Yield references to single keys (`link.part`), and to ConfigMaps or Secrets used in full."""
+    verbs = (LinkVerb.READS, LinkVerb.MOUNTS)
+    links = [link for link in list_links(workload) if link.verb in verbs]
+    # For `configMapKeyRef`, `list_links` yields the ConfigMap and then its key. Drop the former,
+    # or else an edit of any other key would count too.
+    for link, following in zip_longest(links, links[1:]):
+        is_narrowed_to_keys = not link.part and following and following.part
+        if not is_narrowed_to_keys:
+            yield link
+
+
 def list_middlewares(ingress: ClusterObject) -> list[str]:
     """Return the Traefik middlewares of an Ingress, except those of providers such as `@file`."""
     entries = map(str.strip, _get_text(ingress.annotations, MIDDLEWARES_PATH[-1]).split(","))
@@ -250,6 +268,7 @@ def list_middlewares(ingress: ClusterObject) -> list[str]:
 
 def list_mounts(workload: ClusterObject, link: Link) -> list[KubeObject]:
     """Return the `volumeMounts` for the volume of a `MOUNTS` link."""
+    # The path is like (..., "volumes", 2, "configMap", "name").
     volume_index = link.path[link.path.index("volumes") + 1]
     name = get_at(workload.pod, ("spec", "volumes", volume_index, "name"))
     return [
@@ -297,9 +316,7 @@ def _read_field(referrer: ClusterObject, field: _Field, prefix: FieldPath = ()) 
 
         kind = field.kind
         namespace = referrer.identity.namespace
-        # A map such as `sourceRef: {kind, namespace, name}` describes only the target. Next to
-        # another key, such as `serviceName` in a `spec`, these fields would mean something else.
-        if field.name_key == "name":
+        if field.is_object_reference:
             kind = _get_text(reference, "kind") or kind
             namespace = _get_text(reference, "namespace") or namespace
 
@@ -311,13 +328,14 @@ def _read_field(referrer: ClusterObject, field: _Field, prefix: FieldPath = ()) 
         )
         yield link
 
-        if field.verb is LinkVerb.CALLS and "port" not in reference:
-            yield replace(link, part=_DEFAULT_WEBHOOK_PORT, is_implied=True)
+        if field.default_port and "port" not in reference:
+            yield replace(link, part=field.default_port, is_implied=True)
         for pointer in field.parts:
             for part_path in find_by_pointer(reference, pointer):
                 part = get_at(reference, part_path)
                 if isinstance(part, str | int):
-                    yield replace(link, path=(*prefix, *path, *part_path), part=str(part) or None)
+                    part_name = None if part == "" else str(part)  # `key: ""` names no part
+                    yield replace(link, path=(*prefix, *path, *part_path), part=part_name)
 
 
 def _get_text(value: Mapping[str, Any], key: str) -> str:

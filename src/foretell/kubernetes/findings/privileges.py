@@ -26,21 +26,21 @@ def check_new_privileges(cluster: Transition) -> Iterator[RawFinding]:
     Everyone who has this role can now read Secrets. Host access of pods, new admission webhooks and
     new subjects of a powerful role are reported too.
     """
-    for previous, new in cluster.list_written():
-        old = previous or ClusterObject(new.identity, {})
+    for old, new in cluster.list_written():
         if new.pod:
-            gains = _list_pod_privileges(new) - _list_pod_privileges(old)
+            old_privileges = _list_pod_privileges(old) if old else set()
+            gains = _list_pod_privileges(new) - old_privileges
             yield from _report_gains(new, new.pod_path, "now has", gains)
         elif new.identity.kind.endswith("WebhookConfiguration"):
-            gains = _list_webhooks(new) - _list_webhooks(old)
+            old_webhooks = _list_webhooks(old) if old else set()
+            gains = _list_webhooks(new) - old_webhooks
             yield from _report_gains(new, ("webhooks",), "adds the admission webhook", gains)
         elif new.identity.group == "rbac.authorization.k8s.io":
-            if role := _find_powerful_role(cluster.after, new):
-                gains = _list_subjects(new)
-                if old.value.get("roleRef") == new.value.get("roleRef"):
-                    gains -= _list_subjects(old)
+            role = _read_role_ref(new)
+            if role and _is_known_powerful(role, cluster.after):
+                gains = _list_new_subjects(old, new)
                 yield from _report_gains(new, ("subjects",), f"grants {role} to", gains)
-            else:  # a role, or a harmless binding, which has no rules to report
+            elif "rules" in new.value:
                 yield from _report_gains(new, ("rules",), "now allows", _list_new_grants(old, new))
 
 
@@ -50,7 +50,7 @@ def _report_gains(
     if not gains:
         return
 
-    # `join_names` shortens a long list, so the powerful gains go first.
+    # `join_names` shortens a long list, so grants such as `get secrets` go first.
     powerful = {gain for gain in gains if _POWERFUL_WORDS.intersection(gain.split())}
     ordered = sorted(powerful) + sorted(gains - powerful)
     names = join_names([f"`{gain}`" for gain in ordered])
@@ -79,19 +79,26 @@ def _list_webhooks(configuration: ClusterObject) -> set[str]:
     return {str(webhook.get("name")) for webhook in get_maps(configuration.value, "webhooks")}
 
 
-def _find_powerful_role(state: ClusterState, binding: ClusterObject) -> Address | None:
-    """Return the role in `roleRef`, or None if that is harmless, unknown or absent."""
-    role_ref = get_map(binding.value, "roleRef")
-    address = Address.to(
-        str(role_ref.get("kind")), binding.identity.namespace, str(role_ref.get("name"))
-    )
-    if address.kind == "ClusterRole" and address.name in _POWERFUL_ROLES:
-        return address
+def _read_role_ref(resource: ClusterObject) -> Address | None:
+    role_ref = get_map(resource.value, "roleRef")
+    if not role_ref:
+        return None
+    namespace = resource.identity.namespace
+    return Address.to(str(role_ref.get("kind")), namespace, str(role_ref.get("name")))
 
+
+def _is_known_powerful(address: Address, state: ClusterState) -> bool:
+    if address.kind == "ClusterRole" and address.name in _POWERFUL_ROLES:
+        return True
     role = state.find(address)
-    if role and any(_POWERFUL_WORDS & {grant.verb, grant.resource} for grant in list_grants(role)):
-        return address
-    return None
+    grants = list_grants(role) if role else ()
+    return any(_POWERFUL_WORDS & {grant.verb, grant.resource} for grant in grants)
+
+
+def _list_new_subjects(old: ClusterObject | None, new: ClusterObject) -> set[str]:
+    if old and old.value.get("roleRef") == new.value.get("roleRef"):
+        return _list_subjects(new) - _list_subjects(old)
+    return _list_subjects(new)
 
 
 def _list_subjects(binding: ClusterObject) -> set[str]:
@@ -102,8 +109,8 @@ def _list_subjects(binding: ClusterObject) -> set[str]:
     return titles
 
 
-def _list_new_grants(old: ClusterObject, new: ClusterObject) -> set[str]:
-    old_grants = set(list_grants(old))
+def _list_new_grants(old: ClusterObject | None, new: ClusterObject) -> set[str]:
+    old_grants = set(list_grants(old)) if old else set()
     return {
         f"{grant.verb} {grant.resource}"
         for grant in list_grants(new)

@@ -1,12 +1,17 @@
 """Checks for objects that are recreated, shared between deployers, or moved between releases.
 
 A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects.
-`ReleaseObjects` describes any deployer in one revision, and its `members` are its objects.
+`ReleaseObjects` describes any deployer in one revision:
+
+    deployer    `HelmRelease/shop/web`; empty for the path at which the plan starts
+    name        `shop/web`, the Helm release; empty if there is none, or it's unknown
+    members     its objects; None if they aren't listed
 """
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from foretell.kubernetes.diff.deployer_changes import pair_deployers
 from foretell.kubernetes.diff.helm_objects import ObjectKey, find_unmanaged_crds
@@ -22,6 +27,14 @@ from foretell.kubernetes.findings.cluster import (
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.change import Effect, Impact
 from foretell.model.finding import Check, Severity
+
+
+class _Move(NamedTuple):
+    """An object that changes its Helm release."""
+
+    identity: Identity
+    old: ReleaseObjects
+    new: ReleaseObjects
 
 
 def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:
@@ -86,18 +99,16 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
     """
     for application in cluster.input.applications:
         refused = defaultdict[tuple[str, str, str], list[ClusterObject]](list)
-        for identity, old, new in _list_moves(cluster, application):
-            resource = cluster.after.objects.get(identity)
-            if resource is None or resource.is_hook or new.deployer_rules.takes_ownership:
+        for move in _list_moves(cluster, application):
+            resource = cluster.after.objects.get(move.identity)
+            rules = move.new.deployer_rules
+            if resource is None or resource.is_hook or rules.takes_ownership:
                 continue
-            if _is_in_crds_directory(identity, new):
+            if _is_in_crds_directory(move.identity, move.new):
                 continue
-            # There is no conflict if the object is gone when the new release is installed.
-            if _is_uninstalled(old, application):
-                continue
-            if _is_given_up_first(identity, old, new, application):
-                continue
-            refused[old.name, new.name, new.deployer_rules.ownership_hint].append(resource)
+            if _is_uninstalled(move.old, application) or _is_given_up_first(move, application):
+                continue  # the object is gone when the new release is installed
+            refused[move.old.name, move.new.name, rules.ownership_hint].append(resource)
 
         for (old_name, new_name, hint), objects in refused.items():
             message = (
@@ -109,26 +120,21 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
             yield replace(finding, application=application.name)
 
 
-def _list_moves(
-    cluster: Transition, application: ComparedApplication
-) -> Iterator[tuple[Identity, ReleaseObjects, ReleaseObjects]]:
-    """Yield `(object, old release, new release)` for each object that changes its Helm release."""
+def _list_moves(cluster: Transition, application: ComparedApplication) -> Iterator[_Move]:
+    base = [_add_members(old, application, cluster.before) for old in application.current_releases]
+    head = [_add_members(new, application, cluster.after) for new in application.releases]
+    return (_Move(*move) for move in find_release_moves(base, head))
 
-    def add_members(release: ReleaseObjects, state: ClusterState) -> ReleaseObjects:
-        """Give a named release that lists no members all objects of its application."""
-        if release.members is not None or not release.name:
-            return release
-        members = tuple(
-            resource.identity
-            for resource in state.objects.values()
-            if resource.application is application
-        )
-        return replace(release, members=members)
 
-    return find_release_moves(
-        [add_members(release, cluster.before) for release in application.current_releases],
-        [add_members(release, cluster.after) for release in application.releases],
-    )
+def _add_members(
+    release: ReleaseObjects, application: ComparedApplication, state: ClusterState
+) -> ReleaseObjects:
+    """Give a Helm release whose members aren't listed all objects of its application."""
+    if release.name and release.members is None:
+        objects = state.objects.values()
+        members = (resource.identity for resource in objects if resource.application is application)
+        return replace(release, members=tuple(members))
+    return release
 
 
 def _is_in_crds_directory(identity: Identity, release: ReleaseObjects) -> bool:
@@ -139,18 +145,20 @@ def _is_in_crds_directory(identity: Identity, release: ReleaseObjects) -> bool:
     return key in find_unmanaged_crds(release, [key])
 
 
-def _is_given_up_first(
-    identity: Identity, old: ReleaseObjects, new: ReleaseObjects, application: ComparedApplication
-) -> bool:
+def _is_given_up_first(move: _Move, application: ComparedApplication) -> bool:
     """Return whether the old release deletes the object in an upgrade that comes first."""
-    upgraded = next((release for release in application.releases if release.name == old.name), None)
-    is_dropped = upgraded is not None and identity not in (upgraded.members or ())
-    return is_dropped and old.release_settings["name"] in new.deployer_rules.runs_after
+    for upgraded in application.releases:
+        if upgraded.name == move.old.name:
+            is_dropped = move.identity not in (upgraded.members or ())
+            name_without_namespace = move.old.release_settings["name"]
+            return is_dropped and name_without_namespace in move.new.deployer_rules.runs_after
+    return False
 
 
 def _is_uninstalled(release: ReleaseObjects, application: ComparedApplication) -> bool:
     """Return whether the deployer uninstalls a current release before it installs others."""
     deployers = pair_deployers(application.current_releases, application.releases)
+    # `release` is one of `current_releases`, so it has a pair.
     deployer = next(
         deployer
         for deployer in deployers

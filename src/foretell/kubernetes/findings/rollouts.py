@@ -6,23 +6,34 @@ example because it has `replicas: 0` or is suspended.
 
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import zip_longest
+from enum import Enum, auto
+from typing import NamedTuple
 
 from foretell.kubernetes.diff.empty_fields import remove_empty_fields
 from foretell.kubernetes.diff.immutable import remove_defaults
 from foretell.kubernetes.diff.quantities import normalize_quantities
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
-from foretell.kubernetes.findings.links import Link, LinkVerb, list_links, list_mounts
-from foretell.kubernetes.findings.pods import (
-    ROLLING_KINDS,
-    STATEFUL_SET,
-)
+from foretell.kubernetes.findings.links import Link, LinkVerb, list_config_links, list_mounts
+from foretell.kubernetes.findings.pods import ROLLING_KINDS, STATEFUL_SET
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_at, get_field, get_map
 
 _TEMPLATE = ("spec", "template")
 _RELOADER = "reloader.stakater.com"
+
+
+class _Restart(Enum):
+    GRADUAL = auto()
+    WITH_DOWNTIME = auto()
+    NEVER = auto()
+
+
+class _Rollout(NamedTuple):
+    """How a workload's pods are replaced when its template changes."""
+
+    restart: _Restart
+    reason: str = ""
 
 
 def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
@@ -34,13 +45,14 @@ def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
     All old pods stop before a new one starts. With `paused: true`, they would keep running `api:1`.
     """
     for workload in list_changed_templates(cluster):
-        if reason := _explain_no_rollout(workload):
+        restart, reason = _predict_rollout(workload)
+        if restart is _Restart.NEVER:
             message = f"The pod template of {workload} changes, but nothing restarts it: {reason}"
             yield workload.report(Severity.NOTE, Check.NO_RESTART, _TEMPLATE, message)
             continue
 
         yield workload.report(Severity.NOTE, Check.RESTART, _TEMPLATE, f"{workload} restarts")
-        if reason := _explain_downtime(workload):
+        if restart is _Restart.WITH_DOWNTIME:
             message = f"{workload} is down while it restarts: {reason}"
             finding = workload.report(Severity.NOTE, Check.DOWNTIME, ("spec",), message)
             yield replace(finding, reason=reason)
@@ -67,32 +79,29 @@ def _normalize_template(workload: ClusterObject) -> object:
 
 def rolls_gradually(workload: ClusterObject) -> bool:
     """Return whether a new template starts new pods while old ones still run."""
-    return not _explain_downtime(workload) and not _explain_no_rollout(workload)
+    return _predict_rollout(workload).restart is _Restart.GRADUAL
 
 
-def _explain_no_rollout(workload: ClusterObject) -> str | None:
+def _predict_rollout(workload: ClusterObject) -> _Rollout:
     if get_field(workload.value, "spec", "paused") is True:
-        return "it's paused"
+        return _Rollout(_Restart.NEVER, "it's paused")
 
-    strategy = get_map(workload.value, "spec", "updateStrategy")
-    if _covers_all_pods(get_field(strategy, "rollingUpdate", "partition"), workload):
-        return "its `partition` excludes all pods"
-    if strategy.get("type") == "OnDelete":
-        return "its strategy is `OnDelete`"
-    return None
+    update_strategy = get_map(workload.value, "spec", "updateStrategy")
+    if _covers_all_pods(get_field(update_strategy, "rollingUpdate", "partition"), workload):
+        return _Rollout(_Restart.NEVER, "its `partition` excludes all pods")
+    if update_strategy.get("type") == "OnDelete":
+        return _Rollout(_Restart.NEVER, "its strategy is `OnDelete`")
 
-
-def _explain_downtime(workload: ClusterObject) -> str | None:
     strategy = get_map(workload.value, "spec", "strategy")
     if strategy.get("type") == "Recreate":
-        return "its strategy is `Recreate`"
+        return _Rollout(_Restart.WITH_DOWNTIME, "its strategy is `Recreate`")
 
     max_unavailable = get_field(strategy, "rollingUpdate", "maxUnavailable")
     if max_unavailable == "100%" or _covers_all_pods(max_unavailable, workload):
-        return "`maxUnavailable` covers all its pods"
+        return _Rollout(_Restart.WITH_DOWNTIME, "`maxUnavailable` covers all its pods")
     if workload.identity.group_kind == STATEFUL_SET and workload.replicas == 1:
-        return "it has one pod"
-    return None
+        return _Rollout(_Restart.WITH_DOWNTIME, "it has one pod")
+    return _Rollout(_Restart.GRADUAL)
 
 
 def _covers_all_pods(count: object, workload: ClusterObject) -> bool:
@@ -101,7 +110,7 @@ def _covers_all_pods(count: object, workload: ClusterObject) -> bool:
     return count >= workload.replicas
 
 
-def check_stale_config(cluster: Transition) -> Iterator[RawFinding]:
+def check_config_changes(cluster: Transition) -> Iterator[RawFinding]:
     """Find workloads whose ConfigMap or Secret changes, while their pod template doesn't.
 
         data: {beta: "yes"}                       # ConfigMap/flags: was "no"
@@ -122,7 +131,7 @@ def check_stale_config(cluster: Transition) -> Iterator[RawFinding]:
         if workload in with_new_template or workload.is_idle:
             continue
 
-        for link in _list_config_links(workload):
+        for link in list_config_links(workload):
             if link.target not in edits:
                 continue
             config, changed_keys = edits[link.target]
@@ -147,18 +156,6 @@ def _find_changed_keys(old: ClusterObject, new: ClusterObject) -> set[str]:
     old_data = get_map(old.value, "data") | get_map(old.value, "binaryData")
     new_data = get_map(new.value, "data") | get_map(new.value, "binaryData")
     return {str(key) for key in old_data | new_data if old_data.get(key) != new_data.get(key)}
-
-
-def _list_config_links(workload: ClusterObject) -> Iterator[Link]:
-    """Yield references to single keys (`link.part`), and to ConfigMaps or Secrets used in full."""
-    verbs = (LinkVerb.READS, LinkVerb.MOUNTS)
-    links = [link for link in list_links(workload) if link.verb in verbs]
-    # For `configMapKeyRef`, `list_links` yields the ConfigMap and then its key. Drop the former,
-    # or else an edit of any other key would count too.
-    for link, following in zip_longest(links, links[1:]):
-        is_narrowed_to_keys = not link.part and following and following.part
-        if not is_narrowed_to_keys:
-            yield link
 
 
 def _is_reloaded(workload: ClusterObject, config: ClusterObject) -> bool:
@@ -187,7 +184,11 @@ def check_stopped_workloads(cluster: Transition) -> Iterator[RawFinding]:
     Example: setting `replicas: 0` on a Deployment stops all its pods.
     """
     for old, new, _ in cluster.updates:
-        if new.pod and new.is_idle and not old.is_idle and not new.is_hook:
-            key, value = ("replicas", "0") if new.replicas == 0 else ("suspend", "true")
-            message = f"{new} stops running: `{key}` is {value}"
-            yield new.report(Severity.NOTE, Check.DOWNTIME, ("spec", key), message)
+        if not new.pod or not new.is_idle or old.is_idle or new.is_hook:
+            continue
+        if new.replicas == 0:
+            message = f"{new} stops running: `replicas` is 0"
+            yield new.report(Severity.NOTE, Check.DOWNTIME, ("spec", "replicas"), message)
+        elif get_field(new.value, "spec", "suspend") is True:
+            message = f"{new} stops running: `suspend` is true"
+            yield new.report(Severity.NOTE, Check.DOWNTIME, ("spec", "suspend"), message)

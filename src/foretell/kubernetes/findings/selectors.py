@@ -44,11 +44,17 @@ POD_MONITOR = ("monitoring.coreos.com", "PodMonitor")
 SERVICE_MONITOR = ("monitoring.coreos.com", "ServiceMonitor")
 _WORKLOAD_KINDS = tuple(POD_PATHS)
 _SELECTOR = ("spec", "selector")
+_SELECT_ALL: KubeObject = {}
+_MONITORED_KINDS = {POD_MONITOR: _WORKLOAD_KINDS, SERVICE_MONITOR: (SERVICE,)}
 
 
 class _SelectorField(NamedTuple):
     pointer: str  # a JSON pointer, in which `*` matches every entry
     selected_kinds: Sequence[GroupKind] = _WORKLOAD_KINDS
+
+    @property
+    def selects_namespaces(self) -> bool:
+        return NAMESPACE in self.selected_kinds
 
 
 _REQUIRED_AFFINITY = (
@@ -64,8 +70,10 @@ _SELECTOR_FIELDS: Mapping[GroupKind, Sequence[_SelectorField]] = {
         _SelectorField("/spec/egress/*/to/*/namespaceSelector", [NAMESPACE]),
     ),
     **dict.fromkeys(ROLLING_KINDS, (_SelectorField(f"{_REQUIRED_AFFINITY}/*/labelSelector"),)),
-    POD_MONITOR: (_SelectorField("/spec/selector"),),
-    SERVICE_MONITOR: (_SelectorField("/spec/selector", [SERVICE]),),
+    **{
+        kind: (_SelectorField("/spec/selector", selected),)
+        for kind, selected in _MONITORED_KINDS.items()
+    },
 }
 
 
@@ -78,6 +86,7 @@ def check_service_selectors(cluster: Transition) -> Iterator[RawFinding]:
     The Service has no endpoints, so connections to it fail.
     """
     for old, service in cluster.list_lasting(SERVICE):
+        # This includes the leftover selector of a Service that becomes an `ExternalName`.
         selector = get_map(service.value, *_SELECTOR)
         old_backends = [
             backend for backend in list_backends(cluster.before, old) if not backend.is_idle
@@ -109,11 +118,13 @@ def check_new_services(cluster: Transition) -> Iterator[RawFinding]:
     for service in cluster.added:
         if service.identity.group_kind != SERVICE:
             continue
-        selector = _read_service_selector(service)
-        if not selector or list_backends(cluster.after, service, _WORKLOAD_KINDS):
+        selector = _read_active_selector(service)
+        if selector is None or list_backends(cluster.after, service, _WORKLOAD_KINDS):
             continue
 
-        for workload in cluster.after.select(service.identity.namespace, {}, SERVING_KINDS):
+        for workload in cluster.after.select(
+            service.identity.namespace, _SELECT_ALL, SERVING_KINDS
+        ):
             labels = workload.selectable_labels
             wrong_keys = [key for key, value in selector.items() if labels.get(key) != value]
             if not wrong_keys:  # the selector has a null, as a missing Helm value leaves it
@@ -175,16 +186,14 @@ def _check_selector_field(
         if not old_matches or cluster.after.select(namespace, selector, field.selected_kinds):
             continue
 
-        successors = filter(None, (find_successor(cluster, match) for match in old_matches))
-        still_selected = _list_still_selected(cluster, new, field)
-        lost = [successor for successor in successors if successor not in still_selected]
+        lost = _list_lost_matches(cluster, new, field, old_matches)
         if not lost or _has_unresolved_labels(cluster, lost):
             continue
 
         # An edited selector may be aimed at a Namespace or at pods outside the manifests.
         is_edited = selector != old_selector
         may_match_elsewhere = is_edited and (
-            NAMESPACE in field.selected_kinds
+            field.selects_namespaces
             or may_exist_elsewhere(cluster, namespace, list(find_strings(selector)))
         )
         severity = Severity.NOTE if may_match_elsewhere else Severity.BREAKS
@@ -209,16 +218,19 @@ def _pair_selectors(
 
         rule = get_at(new.value, path[:-1])
         has_other_namespaces = "namespaceSelector" in rule or "namespaces" in rule
-        if has_other_namespaces and NAMESPACE not in field.selected_kinds:
+        if has_other_namespaces and not field.selects_namespaces:
             continue  # pods and Services are looked up only in the object's own namespace
         if not is_unresolved(new_selector):
             yield path, old_selector, new_selector
 
 
-def _list_still_selected(
-    cluster: Transition, subject: ClusterObject, field: _SelectorField
-) -> set[ClusterObject]:
-    """Return the matches of all rules of `subject`, and of changed objects that may replace it."""
+def _list_lost_matches(
+    cluster: Transition,
+    subject: ClusterObject,
+    field: _SelectorField,
+    old_matches: Sequence[ClusterObject],
+) -> list[ClusterObject]:
+    """Return the matches that remain, but that no rule of `subject` or its replacement selects."""
     namespace = subject.identity.namespace
     selected = set[ClusterObject]()
     for peer in cluster.after.list_kind(subject.identity.group_kind):
@@ -230,7 +242,9 @@ def _list_still_selected(
             selector = get_at(peer.value, path)
             if isinstance(selector, dict):
                 selected.update(cluster.after.select(namespace, selector, field.selected_kinds))
-    return selected
+
+    successors = (find_successor(cluster, match) for match in old_matches)
+    return [successor for successor in successors if successor and successor not in selected]
 
 
 def check_selected_versions(cluster: Transition) -> Iterator[RawFinding]:
@@ -300,23 +314,24 @@ def list_backends(
     state: ClusterState, service: ClusterObject, kinds: Sequence[GroupKind] = SERVING_KINDS
 ) -> list[ClusterObject]:
     """Return the workloads whose pods a Service selects. By default, Jobs don't count."""
-    selector = _read_service_selector(service)
-    if not selector:
+    selector = _read_active_selector(service)
+    if selector is None:
         return []
     return state.select(service.identity.namespace, {"matchLabels": selector}, kinds)
 
 
-def _read_service_selector(service: ClusterObject) -> KubeObject:
+def _read_active_selector(service: ClusterObject) -> KubeObject | None:
+    """Return the labels that a Service selects, or None if it doesn't select pods."""
     if get_field(service.value, "spec", "type") == "ExternalName":
-        return {}  # Kubernetes ignores the selector of a DNS alias
-    return get_map(service.value, *_SELECTOR)
+        return None  # Kubernetes ignores the selector of a DNS alias
+    return get_map(service.value, *_SELECTOR) or None
 
 
 def list_monitored(state: ClusterState, monitor: ClusterObject) -> list[ClusterObject]:
     """Return the workloads that a PodMonitor selects, or the Services of a ServiceMonitor."""
-    (field,) = _SELECTOR_FIELDS[monitor.identity.group_kind]
+    kinds = _MONITORED_KINDS[monitor.identity.group_kind]
     selector = get_map(monitor.value, *_SELECTOR)
-    return state.select(monitor.identity.namespace, selector, field.selected_kinds)
+    return state.select(monitor.identity.namespace, selector, kinds)
 
 
 def takes_over_traffic(cluster: Transition, service: ClusterObject) -> bool:

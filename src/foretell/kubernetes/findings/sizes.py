@@ -7,19 +7,27 @@ import json
 import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from enum import IntEnum, auto
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
+from foretell.kubernetes.findings.cluster import ApplyMethod, ClusterObject, RawFinding
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_map
 
-_MAX_DATA_BYTES = 1024**2
-_MAX_ANNOTATION_BYTES = 256 * 1024
+_MAX_DATA_MIB = 1
+_MAX_DATA_BYTES = _MAX_DATA_MIB * 1024**2
+_MAX_ANNOTATION_KIB = 256
 _RISKY_RELEASE_BYTES = _MAX_DATA_BYTES // 2
 """Only the manifests are measured. Helm also stores the chart, which often doubles the size."""
 _SMALL_RELEASE_BYTES = _MAX_DATA_BYTES // 4
 """Manifests up to this size stay below both limits even without compression."""
+
+
+class _ReleaseSize(IntEnum):
+    SAFE = auto()
+    RISKY = auto()
+    TOO_LARGE = auto()
 
 
 def check_data_size(cluster: Transition) -> Iterator[RawFinding]:
@@ -28,17 +36,16 @@ def check_data_size(cluster: Transition) -> Iterator[RawFinding]:
     Example: a file in a ConfigMap grows from 280 kB to 1.1 MB. The API server refuses the update.
     """
     for old, new in cluster.list_written():
+        if new.identity.group_kind not in (("", "ConfigMap"), ("", "Secret")):
+            continue
         old_size = _measure_data(old) if old else 0
         if old_size <= _MAX_DATA_BYTES < _measure_data(new):
-            message = f"{new} has more than 1 MiB of data"
+            message = f"{new} has more than {_MAX_DATA_MIB} MiB of data"
             yield new.report(Severity.FAILS, Check.TOO_LARGE, ("data",), message)
 
 
 def _measure_data(config: ClusterObject) -> int:
-    """Return the decoded size of the values in a ConfigMap or Secret, or 0 for other kinds."""
-    if config.identity.group_kind not in (("", "ConfigMap"), ("", "Secret")):
-        return 0
-
+    """Return the decoded size of the values in a ConfigMap or Secret."""
     size = 0
     for field in ("data", "binaryData"):
         is_base64 = config.identity.kind == "Secret" or field == "binaryData"
@@ -57,17 +64,19 @@ def check_annotation_size(cluster: Transition) -> Iterator[RawFinding]:
     The API server refuses it, because annotations are limited to 256 KiB.
     """
     for old, new in cluster.list_written():
-        if len(_encode(new.value)) <= _MAX_ANNOTATION_BYTES:
+        if _fits_in_annotation(new) or (old and not _fits_in_annotation(old)):
             continue
-        if old and len(_encode(old.value)) > _MAX_ANNOTATION_BYTES:
-            continue
-        is_client_side = new.is_applied_client_side  # None if the deploying tool is unknown
-        if is_client_side is False:
+        if new.apply_method is ApplyMethod.OTHER:
             continue
 
-        message = f"{new} is too large for the annotation of client-side apply (256 KiB)"
-        severity = Severity.FAILS if is_client_side else Severity.NOTE
+        limit = f"{_MAX_ANNOTATION_KIB} KiB"
+        message = f"{new} is too large for the annotation of client-side apply ({limit})"
+        severity = Severity.NOTE if new.apply_method is ApplyMethod.UNKNOWN else Severity.FAILS
         yield new.report(severity, Check.TOO_LARGE, ("metadata", "annotations"), message)
+
+
+def _fits_in_annotation(resource: ClusterObject) -> bool:
+    return len(_encode(resource.value)) <= _MAX_ANNOTATION_KIB * 1024
 
 
 def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
@@ -80,19 +89,18 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
         changed = next(filter(cluster.is_changed, objects), None)
         if changed is None:
             continue
-        size = _measure_release(objects)
-        if size <= _RISKY_RELEASE_BYTES:
+        size = _classify_release(objects)
+        if size is _ReleaseSize.SAFE:
             continue
-
-        exceeded_limit = _MAX_DATA_BYTES if size > _MAX_DATA_BYTES else _RISKY_RELEASE_BYTES
         old_objects = filter(None, (cluster.before.objects.get(new.identity) for new in objects))
-        if _measure_release(old_objects) > exceeded_limit:
-            continue
+        if _classify_release(old_objects) >= size:
+            continue  # pre-existing
 
-        is_certain = size > _MAX_DATA_BYTES and deployer is not None
-        subject = "A Helm release" if deployer is None else "The Helm release"
+        is_known_release = deployer is not None
+        is_certain = is_known_release and size is _ReleaseSize.TOO_LARGE
+        subject = "The Helm release" if is_known_release else "A Helm release"
         verb = "exceeds" if is_certain else "may exceed"
-        message = f"{subject} with {changed} {verb} the 1 MiB that Helm can store"
+        message = f"{subject} with {changed} {verb} the {_MAX_DATA_MIB} MiB that Helm can store"
         severity = Severity.FAILS if is_certain else Severity.NOTE
         yield changed.report(severity, Check.TOO_LARGE, (), message)
 
@@ -116,16 +124,20 @@ def _group_by_helm_release(
     return groups
 
 
-def _measure_release(objects: Iterable[ClusterObject]) -> int:
-    """Estimate the stored size of manifests: compressed JSON, in base64. A small one counts as 0.
+def _classify_release(objects: Iterable[ClusterObject]) -> _ReleaseSize:
+    """Estimate the stored size of manifests: compressed JSON, in base64.
 
     Approximates `encodeRelease` in pkg/storage/driver/util.go (Helm 3.19.0 and 4.2.0).
     """
     content = b"".join(_encode(resource.value) for resource in objects)
     if len(content) <= _SMALL_RELEASE_BYTES:
-        return 0
+        return _ReleaseSize.SAFE
+
     compressed = zlib.compress(content, zlib.Z_BEST_COMPRESSION)
-    return len(compressed) * 4 // 3  # 4 characters encode 3 bytes
+    stored_bytes = len(compressed) * 4 // 3  # 4 characters encode 3 bytes
+    if stored_bytes > _MAX_DATA_BYTES:
+        return _ReleaseSize.TOO_LARGE
+    return _ReleaseSize.RISKY if stored_bytes > _RISKY_RELEASE_BYTES else _ReleaseSize.SAFE
 
 
 def _encode(value: KubeObject) -> bytes:

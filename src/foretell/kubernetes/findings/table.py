@@ -4,15 +4,15 @@ A check yields *findings*: the failures and risks that a change introduces. To a
 
 1. Write a `check_*` function that takes a `Transition`, the cluster before and after the change.
    Or write a `find_*` function that takes one `ClusterState`, and wrap it in `_only_new`.
-2. Wrap it in `_needs_all_related_sources` if it concludes something from an object's absence.
-3. Add it to `CHECKS` with its *lookups* (`lookups.py`). A plan skips most unchanged applications,
+2. Add it to `CHECKS` with its *lookups* (`lookups.py`). A plan skips most unchanged applications,
    and the lookups make it render those whose objects the check reads.
 
-No check depends on another, so a new entry can go next to those of its subject. But if two
-report the same problem, their order can decide which finding is kept.
+No check depends on another, so a new entry can go next to those of its subject. Of two findings
+with the same object and the same message, the later one is kept.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
 from foretell.kubernetes.findings import (
@@ -53,27 +53,36 @@ CheckFunction = Callable[[Transition], Iterable[RawFinding]]
 
 
 class CheckEntry(NamedTuple):
-    """A check, and the lookups that find the unchanged objects which it reads."""
+    """A check, and the lookups that find the unchanged objects which it reads.
+
+    Attributes:
+        needs_all_sources: Skip the check if the plan left out a related chart. Set it if an object
+            in that chart could disprove the finding, like the Secret for a new reference.
+    """
 
     find: CheckFunction
     lookups: Sequence[Lookup]
+    needs_all_sources: bool = False
+
+    def run(self, cluster: Transition) -> Iterable[RawFinding]:
+        """Return the findings, or none if the check is skipped."""
+        if self.needs_all_sources and cluster.input.lacks_related_sources:
+            return ()
+        return self.find(cluster)
 
 
 def _only_new(find: Callable[[ClusterState], Iterable[RawFinding]]) -> CheckFunction:
     """Return a check for the problems that `find` sees after the change, and not before."""
 
+    identify = attrgetter("check", "subject", "field")
+
     def check(cluster: Transition) -> Iterator[RawFinding]:
         findings = list(find(cluster.after))
         old_findings = find(cluster.before) if findings else ()
-        preexisting = {(old.check, old.subject, old.field) for old in old_findings}
-        return (new for new in findings if (new.check, new.subject, new.field) not in preexisting)
+        preexisting = {identify(old) for old in old_findings}
+        return (new for new in findings if identify(new) not in preexisting)
 
     return check
-
-
-def _needs_all_related_sources(find: CheckFunction) -> CheckFunction:
-    """Skip the check if the plan left out a chart that may define a seemingly missing object."""
-    return lambda cluster: () if cluster.input.lacks_related_sources else find(cluster)
 
 
 CHECKS: Sequence[CheckEntry] = (
@@ -89,30 +98,30 @@ CHECKS: Sequence[CheckEntry] = (
     # References, and the order of deployment
     CheckEntry(references.check_deleted_scopes, lookups.NOTHING),
     CheckEntry(references.check_removed_objects, lookups.REFERENCES),
-    CheckEntry(_needs_all_related_sources(references.check_changed_references), lookups.REFERENCES),
-    CheckEntry(_needs_all_related_sources(new_references.check_new_references), lookups.REFERENCES),
+    CheckEntry(references.check_changed_references, lookups.REFERENCES, needs_all_sources=True),
+    CheckEntry(new_references.check_new_references, lookups.REFERENCES, needs_all_sources=True),
     CheckEntry(middlewares.check_middlewares, lookups.REFERENCES),
-    CheckEntry(_needs_all_related_sources(references.check_new_namespaces), lookups.NOTHING),
+    CheckEntry(references.check_new_namespaces, lookups.NOTHING, needs_all_sources=True),
     CheckEntry(references.check_missing_parts, lookups.REFERENCES),
     CheckEntry(_only_new(new_references.find_missing_secret_keys), lookups.REFERENCES),
     CheckEntry(references.check_dependency_cycles, lookups.REFERENCES),
     CheckEntry(order.check_early_workloads, lookups.REFERENCES),
-    CheckEntry(_needs_all_related_sources(order.check_early_custom_resources), lookups.NOTHING),
+    CheckEntry(order.check_early_custom_resources, lookups.NOTHING, needs_all_sources=True),
     # Permissions: RBAC, pod privileges, Gateways and Argo CD projects
-    CheckEntry(_needs_all_related_sources(permissions.check_lost_permissions), lookups.PERMISSIONS),
-    CheckEntry(_needs_all_related_sources(permissions.check_renamed_subjects), lookups.PERMISSIONS),
-    CheckEntry(_needs_all_related_sources(permissions.check_lost_verbs), lookups.PERMISSIONS),
+    CheckEntry(permissions.check_lost_permissions, lookups.PERMISSIONS, needs_all_sources=True),
+    CheckEntry(permissions.check_renamed_subjects, lookups.PERMISSIONS, needs_all_sources=True),
+    CheckEntry(permissions.check_lost_verbs, lookups.PERMISSIONS, needs_all_sources=True),
     CheckEntry(privileges.check_new_privileges, lookups.PERMISSIONS),
     CheckEntry(_only_new(gateways.find_unadmitted_routes), lookups.ROUTES),
-    CheckEntry(_needs_all_related_sources(_only_new(gateways.find_missing_grants)), lookups.ROUTES),
+    CheckEntry(_only_new(gateways.find_missing_grants), lookups.ROUTES, needs_all_sources=True),
     CheckEntry(_only_new(projects.find_unpermitted_applications), lookups.PROJECTS),
     CheckEntry(projects.check_project_sources, lookups.PROJECTS),
     CheckEntry(projects.check_project_objects, lookups.NOTHING),
     # Selectors and ports
     CheckEntry(selectors.check_service_selectors, lookups.SELECTORS),
-    CheckEntry(_needs_all_related_sources(selectors.check_new_services), lookups.NOTHING),
+    CheckEntry(selectors.check_new_services, lookups.NOTHING, needs_all_sources=True),
     CheckEntry(ports.check_target_ports, lookups.SELECTORS),
-    CheckEntry(_needs_all_related_sources(ports.check_new_target_ports), lookups.NOTHING),
+    CheckEntry(ports.check_new_target_ports, lookups.NOTHING, needs_all_sources=True),
     CheckEntry(ports.check_protocols, lookups.SELECTORS),
     CheckEntry(selectors.check_other_selectors, lookups.SELECTORS),
     CheckEntry(selectors.check_selected_versions, lookups.SELECTORS),
@@ -129,17 +138,17 @@ CHECKS: Sequence[CheckEntry] = (
     # Scaling
     CheckEntry(scaling.check_dropped_replicas, lookups.SCALING),
     CheckEntry(_only_new(scaling.find_contested_replicas), lookups.SCALING),
-    CheckEntry(_needs_all_related_sources(scaling.check_autoscaler_requests), lookups.SCALING),
-    CheckEntry(_needs_all_related_sources(scaling.check_lost_autoscalers), lookups.SCALING),
+    CheckEntry(scaling.check_autoscaler_requests, lookups.SCALING, needs_all_sources=True),
+    CheckEntry(scaling.check_lost_autoscalers, lookups.SCALING, needs_all_sources=True),
     CheckEntry(_only_new(scaling.find_exceeded_quotas), lookups.SCALING),
-    CheckEntry(_needs_all_related_sources(scaling.check_budgets), lookups.SCALING),
+    CheckEntry(scaling.check_budgets, lookups.SCALING, needs_all_sources=True),
     # Networking
     CheckEntry(
-        _needs_all_related_sources(_only_new(network_policies.find_blocked_dns)), lookups.SELECTORS
+        _only_new(network_policies.find_blocked_dns), lookups.SELECTORS, needs_all_sources=True
     ),
-    CheckEntry(_needs_all_related_sources(network_policies.check_isolated_pods), lookups.SELECTORS),
-    CheckEntry(_needs_all_related_sources(network_policies.check_lost_policies), lookups.SELECTORS),
-    CheckEntry(_needs_all_related_sources(network_policies.check_allowed_ports), lookups.SELECTORS),
+    CheckEntry(network_policies.check_isolated_pods, lookups.SELECTORS, needs_all_sources=True),
+    CheckEntry(network_policies.check_lost_policies, lookups.SELECTORS, needs_all_sources=True),
+    CheckEntry(network_policies.check_allowed_ports, lookups.SELECTORS, needs_all_sources=True),
     CheckEntry(network.check_lost_addresses, lookups.NOTHING),
     CheckEntry(network.check_exposed_services, lookups.NOTHING),
     CheckEntry(network.check_host_names, lookups.NOTHING),
@@ -164,7 +173,7 @@ CHECKS: Sequence[CheckEntry] = (
     CheckEntry(values.check_large_numbers, lookups.NOTHING),
     # Restarts
     CheckEntry(rollouts.check_restarts, lookups.NOTHING),
-    CheckEntry(rollouts.check_stale_config, lookups.REFERENCES),
+    CheckEntry(rollouts.check_config_changes, lookups.REFERENCES),
 )
 
 
@@ -173,7 +182,8 @@ def run_checks(
 ) -> dict[str, tuple[Finding, ...]]:
     """Return the masked findings by the name of their application, with those of the API server."""
     transition = Transition(cluster)
-    findings = [finding for check in CHECKS for finding in check.find(transition)]
+    findings = [finding for check in CHECKS for finding in check.run(transition)]
     if validation:
-        findings = [*list_verdicts(transition, validation, findings), *findings]
+        server_findings = list_verdicts(transition, validation, built_in=findings)
+        findings = [*server_findings, *findings]
     return publish_findings(findings, transition)

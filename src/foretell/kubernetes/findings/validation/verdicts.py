@@ -1,17 +1,13 @@
 """Turn the private API server's responses into findings: predicted failures, and notes.
 
 The server has tried each *candidate*: an object that changes, or whose CRD or policy does. Not each
-refusal is a mistake in the change, so `_check_candidate` sorts them, in this order:
-
-1. Caused by something that the plan lacks, as in `replicas: ${COUNT}`: a "not checked" note.
-2. Pre-existing, as the current version is refused too: dropped, unless refused pods are replaced.
-3. Caused by a port or address that the private server picked at random: dropped.
-4. Any other: a failure, or a note if the real cluster may differ (`caveats.py`).
+refusal is a mistake in the change: see `_Cause`.
 """
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 from functools import cached_property
 from typing import NamedTuple
 
@@ -36,9 +32,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
     StepFailure,
     Validation,
 )
-from foretell.kubernetes.findings.validation.errors import (
-    list_problems,
-)
+from foretell.kubernetes.findings.validation.errors import list_problems
 from foretell.kubernetes.findings.validation.mutations import find_mutating_policy
 from foretell.kubernetes.findings.validation.refusal import ObjectRefusal
 from foretell.kubernetes.findings.validation.selection import (
@@ -105,6 +99,24 @@ def find_accepted_updates(cluster: ClusterInput, result: DryRunResult) -> frozen
     return frozenset(accepted)
 
 
+class _Cause(Enum):
+    """Why the private server refused an object."""
+
+    UNKNOWN_VALUE = auto()  # as in `replicas: ${COUNT}`
+    MISSING_PARAMETERS = auto()  # of an admission policy
+    PREEXISTING = auto()  # it refuses the current version too
+    RANDOM_COLLISION = auto()  # with a port or address that it picked itself
+    CHANGE = auto()
+
+
+class _Skew(Enum):
+    """How the real cluster's minor version differs from the private server's."""
+
+    NONE_KNOWN = auto()
+    CLUSTER_OLDER = auto()
+    CLUSTER_NEWER = auto()
+
+
 class _Verdict(NamedTuple):
     """The findings of one object. `skip_reason` is set if it couldn't be validated completely."""
 
@@ -127,14 +139,9 @@ class _ResultReader:
             new = candidate.new
             verdict = self._check_candidate(candidate, failure)
             reported = [finding for finding in built_in if finding.subject == new.identity]
-            for finding in verdict.findings:
-                if not any(_repeats(finding, other) for other in reported):
-                    yield finding
-
-            has_api_finding = any(
-                finding.check in (Check.REMOVED_API, Check.UNKNOWN_KIND) for finding in reported
-            )
-            if verdict.skip_reason and candidate.change and not has_api_finding:
+            verdict = _drop_reported(verdict, reported)
+            yield from verdict.findings
+            if verdict.skip_reason and candidate.change:
                 application = new.application.name if new.application else ""
                 unchecked[application, verdict.skip_reason].append(new)
 
@@ -145,7 +152,7 @@ class _ResultReader:
         """Yield the "not checked" notes that apply to the whole cluster."""
         if policies := list(filter(depends_on_user, self.cluster.after.list_kind(POLICY))):
             yield report_unchecked(f"{join_objects(policies)}: it's unknown who applies the change")
-        if self._version_skew != 0:
+        if self._version_skew is not _Skew.NONE_KNOWN:
             yield report_unchecked(
                 f"what differs in Kubernetes {self.cluster.input.kube_version}, because "
                 f"kube-apiserver {self.result.version} validated the change"
@@ -165,25 +172,44 @@ class _ResultReader:
         findings = []
         for problem in list_problems(failure):
             refusal = ObjectRefusal(new, problem)
-            if is_due_to_unknown_value(refusal, candidate, placeholders):
-                skip_reason = _UNRESOLVED
-            elif any(text in problem.reason for text in _MISSING_PARAMETER_ERRORS):
-                skip_reason = "the parameters of an admission policy aren't in the manifests"
-            elif self._is_preexisting(refusal, candidate):
-                # The pods run today, so a policy that may repair them most likely does.
-                is_repaired = find_mutating_policy(self.cluster.after, new, problem)
-                if problem.is_in_pod and _replaces_pods(candidate) and not is_repaired:
+            match self._find_cause(refusal, candidate):
+                case _Cause.UNKNOWN_VALUE:
+                    skip_reason = _UNRESOLVED
+                case _Cause.MISSING_PARAMETERS:
+                    skip_reason = "the parameters of an admission policy aren't in the manifests"
+                case _Cause.PREEXISTING if self._endangers_new_pods(refusal, candidate):
                     findings.append(self._report(refusal, candidate, caveat=_ALREADY_REFUSED))
-            elif not _is_random_collision(refusal, self.cluster):
-                caveats = list_caveats(
-                    refusal,
-                    candidate,
-                    self.cluster,
-                    current_refusals=self._current_refusals,
-                    is_cluster_newer=self._version_skew > 0,
-                )
-                findings.append(self._report(refusal, candidate, caveat=next(caveats, None)))
+                case _Cause.PREEXISTING | _Cause.RANDOM_COLLISION:
+                    pass
+                case _Cause.CHANGE:
+                    caveats = list_caveats(
+                        refusal,
+                        candidate,
+                        self.cluster,
+                        current_refusals=self._current_refusals,
+                        is_cluster_newer=self._version_skew is _Skew.CLUSTER_NEWER,
+                    )
+                    findings.append(self._report(refusal, candidate, caveat=next(caveats, None)))
         return _Verdict(findings, skip_reason)
+
+    def _find_cause(self, refusal: ObjectRefusal, candidate: Candidate) -> _Cause:
+        if is_due_to_unknown_value(refusal, candidate, self.cluster.input.placeholders):
+            return _Cause.UNKNOWN_VALUE
+        if any(text in refusal.problem.reason for text in _MISSING_PARAMETER_ERRORS):
+            return _Cause.MISSING_PARAMETERS
+        if self._is_preexisting(refusal, candidate):
+            return _Cause.PREEXISTING
+        if _is_random_collision(refusal, self.cluster):
+            return _Cause.RANDOM_COLLISION
+        return _Cause.CHANGE
+
+    def _endangers_new_pods(self, refusal: ObjectRefusal, candidate: Candidate) -> bool:
+        old = candidate.old
+        new = candidate.new
+        # The pods run today, so a policy that may repair them most likely does.
+        is_repaired = find_mutating_policy(self.cluster.after, new, refusal.problem)
+        replaces_pods = old is not None and old.pod != new.pod and not new.is_idle
+        return refusal.problem.is_in_pod and replaces_pods and not is_repaired
 
     def _check_missing_api(self, new: ClusterObject, status: DryRunStatus) -> _Verdict:
         """Report an object whose `apiVersion` doesn't have its kind.
@@ -200,7 +226,8 @@ class _ResultReader:
         peers = self.cluster.before.list_kind(new.identity.group_kind)
         is_in_use = any(peer.value["apiVersion"] == api_version for peer in peers)
         server = f"kube-apiserver {self.result.version}"
-        if status is DryRunStatus.PRERELEASE or is_in_use or self._version_skew != 0:
+        versions_differ = self._version_skew is not _Skew.NONE_KNOWN
+        if status is DryRunStatus.PRERELEASE or is_in_use or versions_differ:
             return _Verdict(skip_reason=f"{server} doesn't serve `{api_version}`")
 
         message = f"{new}: `{api_version}` has no kind `{new.identity.kind}`"
@@ -227,11 +254,12 @@ class _ResultReader:
         return replace(finding, validator=f"kube-apiserver {self.result.version}{method}")
 
     @cached_property
-    def _version_skew(self) -> int:
-        """The real cluster's minor version minus the private server's, or 0 if one is unknown."""
+    def _version_skew(self) -> _Skew:
         cluster_minor = read_minor_version(self.cluster.input.kube_version)
         server_minor = read_minor_version(self.result.version)
-        return cluster_minor - server_minor if cluster_minor and server_minor else 0
+        if not cluster_minor or not server_minor or cluster_minor == server_minor:
+            return _Skew.NONE_KNOWN
+        return _Skew.CLUSTER_NEWER if cluster_minor > server_minor else _Skew.CLUSTER_OLDER
 
     @cached_property
     def _current_refusals(self) -> list[ObjectRefusal]:
@@ -254,6 +282,19 @@ def _is_random_collision(refusal: ObjectRefusal, cluster: Transition) -> bool:
     return not any(requested & list_allocations(other) for other in others)
 
 
+def _drop_reported(verdict: _Verdict, built_in: Sequence[RawFinding]) -> _Verdict:
+    """Return the verdict without anything that the object's built-in findings already cover."""
+    findings = [
+        finding
+        for finding in verdict.findings
+        if not any(_repeats(finding, other) for other in built_in)
+    ]
+    explains_skip = any(
+        other.check in (Check.REMOVED_API, Check.UNKNOWN_KIND) for other in built_in
+    )
+    return _Verdict(findings, skip_reason=None if explains_skip else verdict.skip_reason)
+
+
 def _repeats(finding: RawFinding, built_in: RawFinding) -> bool:
     """Return whether a built-in check has reported the same field, or a part of it."""
     if built_in.check is Check.TOO_LARGE:
@@ -262,9 +303,3 @@ def _repeats(finding: RawFinding, built_in: RawFinding) -> bool:
         return False
     field = finding.field.replace("clusterIPs[0]", "clusterIP")  # the server's name for the field
     return finding.check is Check.REFUSED and bool(field) and built_in.field.startswith(field)
-
-
-def _replaces_pods(candidate: Candidate) -> bool:
-    old = candidate.old
-    new = candidate.new
-    return old is not None and old.pod != new.pod and not new.is_idle
