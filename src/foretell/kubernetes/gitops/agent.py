@@ -51,6 +51,7 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.tree import is_empty_directory
 
 C = TypeVar("C", bound=BaseModel)
+NO_AFFECTED_SOURCES: Sequence[Sequence[ObjectSource]] = ()
 _MAX_FINDERS = 4
 """A worker plans only a few commits at a time."""
 
@@ -110,8 +111,8 @@ class SourceAgent(KubernetesAgent[C]):
     ) -> Sequence[Sequence[ObjectSource]]:
         """Return a list of sources for each opened side, starting with the path in the config.
 
-        Return `()` if the change provably can't affect them. `finder` is None if the changed files
-        are unknown.
+        Return `NO_AFFECTED_SOURCES` if the change provably can't affect them. `finder` is None if
+        the changed files are unknown.
         """
 
     async def add_deployed(
@@ -126,14 +127,14 @@ class SourceAgent(KubernetesAgent[C]):
 
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
         """Walk from the config to all sources, and compare their renders."""
-        context = sides.context
+        dispatch = sides.context
         is_elsewhere = any(self.reads_other_repository(side.config) for side in sides.existing)
-        if context.mode is ComparisonMode.REVISIONS and is_elsewhere and sides.have_same_config:
+        if dispatch.mode is ComparisonMode.REVISIONS and is_elsewhere and sides.have_same_config:
             return UNAFFECTED
 
         with mask_errors(sides.connection_secrets):
             opened = await self._open_sides(sides)
-            finder = await self._make_finder(context, opened)
+            finder = await self._make_finder(dispatch, opened)
             sources = await self.list_sources(sides, opened, finder)
             if not sources:
                 return UNAFFECTED
@@ -150,50 +151,55 @@ class SourceAgent(KubernetesAgent[C]):
         finder: InputFinder | None,
     ) -> _RenderedSides:
         """Render the sources, and those that their Flux and Argo CD objects deploy."""
-        context = sides.context
         current = Start(opened[0].context, sources[0]) if sides.current else None
         proposed = Start(opened[-1].context, sources[-1]) if sides.proposed else None
-        pairs, last_context = await walk_sources(current, proposed, finder, context)
-        if context.mode is ComparisonMode.VERSIONS:
+        pairs, last_context = await walk_sources(current, proposed, finder, sides.context)
+        if sides.context.mode is ComparisonMode.VERSIONS:
             _raise_error_of_root(pairs)
         if sides.current is None:
             pairs = await self.add_deployed(pairs, sides, last_context)
 
-        # The cascade shows which Helm releases are new. Their objects may differ as an install,
-        # so it's computed again after rendering them that way.
-        cascade = await follow_cascade(pairs, self.tools.isolation)
-        if installs := list_installs(pairs, cascade, context):
-            pairs = await render_installs(pairs, installs, last_context)
-            cascade = await follow_cascade(pairs, self.tools.isolation)
-
+        pairs, cascade = await self._render_new_releases(pairs, sides.context, last_context)
         if opened[-1].links_files:
             pairs = await add_origins(pairs, last_context)
         return _RenderedSides(pairs, cascade, last_context, opened, finder)
 
+    async def _render_new_releases(
+        self, pairs: SourcePairs, dispatch: DispatchContext, context: RenderContext
+    ) -> tuple[SourcePairs, Cascade]:
+        """Render new Helm releases as installs. Return the final pairs with their cascade."""
+        cascade = await follow_cascade(pairs, self.tools.isolation)
+        installs = list_installs(pairs, cascade, dispatch)
+        if not installs:
+            return pairs, cascade
+        with_installs = await render_installs(pairs, installs, context)
+        return with_installs, await follow_cascade(with_installs, self.tools.isolation)
+
     async def _build_result(self, sides: ConfiguredSides[C], rendered: _RenderedSides) -> Done:
-        context = sides.context
+        dispatch = sides.context
         opened = rendered.opened
+        last_side = opened[-1]
 
         # Report anything that the renders couldn't determine, such as an unreachable chart.
         sides.phases.begin("compare")
         change = TargetChange(
             rendered.pairs,
-            compares_revisions=context.mode is ComparisonMode.REVISIONS,
-            has_mandatory_rules=context.has_mandatory_rules,
+            compares_revisions=dispatch.mode is ComparisonMode.REVISIONS,
+            has_mandatory_rules=dispatch.has_mandatory_rules,
             knows_clusters=rendered.last_context.clusters is not None,
-            assumed_aliases=context.side.guesses.assumed_aliases,
-            assumes_sources=context.assumes_sources,
+            assumed_aliases=dispatch.side.guesses.assumed_aliases,
+            assumes_sources=dispatch.assumes_sources,
         )
         diagnostics = _find_source_diagnostics(change, sides)
         diagnostics += dict.fromkeys(note for side in opened for note in side.notes)
 
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
-            context=context,
+            context=dispatch,
             config=rendered.last_context.config,
             subject=self.subject,
-            name=opened[-1].checkout.name,
-            links_files=opened[-1].links_files,
+            name=last_side.checkout.name,
+            links_files=last_side.links_files,
             placeholders=sides.placeholders,
             credentials=sides.connection_secrets,
             outside_git=sides.outside_git,
@@ -253,12 +259,12 @@ class SourceAgent(KubernetesAgent[C]):
         return opened
 
     async def _make_finder(
-        self, context: DispatchContext, opened: Sequence[OpenSide]
+        self, dispatch: DispatchContext, opened: Sequence[OpenSide]
     ) -> InputFinder | None:
         """Return the tracker of changed files, or None unless the sides are the base and head."""
-        if context.revisions is None:
+        if dispatch.revisions is None:
             return None
-        changes = await self.checkouts.compare(*context.revisions)
+        changes = await self.checkouts.compare(*dispatch.revisions)
         if any(side.context.root not in (changes.base, changes.head) for side in opened):
             return None
 
@@ -266,29 +272,29 @@ class SourceAgent(KubernetesAgent[C]):
             validates = self.tools.api_servers is not None
             return InputFinder(changes, self.tools.isolation, validates=validates)
 
-        return await self._finders.get_or_create(repr(context.revisions), create)
+        return await self._finders.get_or_create(repr(dispatch.revisions), create)
 
     async def check_out(self, side: ConfiguredSide[C], config: DirectoryConfig) -> OpenSide:
         """Return a side whose files are at the `path` of this config."""
-        context = side.context
+        dispatch = side.context
         checkout = await find_checkout(side, config, self.checkouts, self.shared.fetches)
         notes = diagnose_revision(side, config, checkout)
         links_files = (
-            is_in_pull_request(config, context) if config.repo_url else bool(side.raw.checkout)
+            is_in_pull_request(config, dispatch) if config.repo_url else bool(side.raw.checkout)
         )
 
         # Discovery may have guessed other names for this repository. They're followed like those in
         # `repoAliases`, and a diagnostic reports the guess.
         aliases = [*config.repo_aliases, *side.raw.guesses.assumed_aliases]
         config = config.model_copy(update={"repo_aliases": aliases})
-        render_context = self.make_context(checkout, config, context)
+        render_context = self.make_context(checkout, config, dispatch)
         # Each object's file is needed for links, and to prove that a change doesn't touch the
         # unrenderable files of a source. The walk turns this off for unaffected sources.
-        render_context.tracks_origins = links_files or context.mode is ComparisonMode.REVISIONS
+        render_context.tracks_origins = links_files or dispatch.mode is ComparisonMode.REVISIONS
         return OpenSide(checkout, render_context, tuple(notes), links_files)
 
     def make_context(
-        self, checkout: CheckoutTree, config: DirectoryConfig, context: DispatchContext
+        self, checkout: CheckoutTree, config: DirectoryConfig, dispatch: DispatchContext
     ) -> RenderContext:
         """Return the context in which one side's sources are rendered."""
         return RenderContext(
@@ -297,10 +303,10 @@ class SourceAgent(KubernetesAgent[C]):
             shared_state=self.shared,
             config=config,
             root=checkout.root,
-            plan_id=context.plan_id,
-            compare=context.compare,
-            assumes_sources=context.assumes_sources,
-            base=context.base,
+            plan_id=dispatch.plan_id,
+            compare=dispatch.compare,
+            assumes_sources=dispatch.assumes_sources,
+            base=dispatch.base,
         )
 
 
@@ -319,7 +325,7 @@ def _raise_error_of_root(pairs: SourcePairs) -> None:
 
     This is only for versions. Between revisions, an error may be reported as pre-existing instead.
     """
-    root = pairs.pairs[0]
+    root = pairs.root
     for render, prefix in ((root.after, ""), (root.before, CURRENT_ERROR_PREFIX)):
         if render is None:
             continue

@@ -46,6 +46,8 @@ from foretell.system.network import Network
 from foretell.system.scratch import get_scratch_directory
 from foretell.system.tree import list_submodules, safe_join
 
+_CREDENTIAL_KEYS = {"repoURL", "kubeconfig"}
+_UNSHOWN_KEYS = {*_CREDENTIAL_KEYS, "timeout"}
 _PLACEHOLDER_HINT = (
     "*** may be a placeholder that the chart got in place of a secret. If the chart expects a "
     "certain format, add `placeholder` to the secret's reference in the inventory"
@@ -118,7 +120,8 @@ class HelmAgent(SourceAgent[HelmConfig]):
     ) -> OpenSide:
         config = side.config
         repository = side.raw.checkout  # the one with the inventory and the values files, if any
-        if repository and repository.url:
+        is_fetched_by_server = repository and repository.url  # a local checkout has only a path
+        if is_fetched_by_server:
             raise AgentRejected(
                 "a repository's own inventory can't pull a chart on a server: commit the "
                 "chart, or add the deployment to the workspace's inventory"
@@ -191,15 +194,10 @@ class HelmAgent(SourceAgent[HelmConfig]):
     ) -> Done:
         """Flag Flux and Argo CD objects, and add the diff of the values if there is a chart."""
         (pair,) = pairs.pairs
-        objects = pair.renders[-1].objects
-        if any((manifest.group, manifest.kind) in SPEC_READERS for manifest in objects):
-            diff = replace(diff, notes=(*diff.notes, _HAS_DEPLOYERS_NOTE))
-        if changes_a_deployer(diff.results[0]):
-            # Policy rules can't see the objects that a changed Application, say, would deploy.
-            diff = replace(diff, is_input_complete=False)
-
+        diff = _flag_deployers(diff, pair.latest)
+        # Without a current side, only `add_deployed` can have supplied a current render.
         is_live = pair.before is not None and sides.current is None
-        if is_live or not pair.renders[-1].charts:
+        if is_live or not pair.latest.charts:
             return diff
         return replace(diff, results=(*diff.results, await self._compare_values(pair, sides)))
 
@@ -209,12 +207,10 @@ class HelmAgent(SourceAgent[HelmConfig]):
         names = get_name_patterns(sides.context.compare)
         hmac_key = derive_key_with_id(self.tools.secret_key, "content")
         values = ComparedValues(
-            current=_get_merged_values(pair.before),
-            proposed=_get_merged_values(pair.after),
+            current=pair.before.merged_values if pair.before else None,
+            proposed=pair.after.merged_values if pair.after else None,
             manifests=[join_documents(render.objects) for render in pair.renders],
-            # `values[0]` holds the merged values. The rest, such as the defaults of dependencies,
-            # are only searched for secrets.
-            related=[layer for render in pair.renders for layer in render.values[1:]],
+            related=[layer for render in pair.renders for layer in render.other_values],
             placeholders=sorted(sides.placeholders),
             outside_git=sides.outside_git,
         )
@@ -224,9 +220,14 @@ class HelmAgent(SourceAgent[HelmConfig]):
         )
 
 
-def _get_merged_values(render: Render | None) -> JsonObject | None:
-    """Return the merged values of a release, or None unless its chart was rendered."""
-    return render.values[0] if render and render.charts else None
+def _flag_deployers(diff: Done, render: Render) -> Done:
+    """Mark the diff as limited by Flux or Argo CD objects, which this agent doesn't follow."""
+    if any((manifest.group, manifest.kind) in SPEC_READERS for manifest in render.objects):
+        diff = replace(diff, notes=(*diff.notes, _HAS_DEPLOYERS_NOTE))
+    if changes_a_deployer(diff.results[0]):
+        # Policy rules can't see the objects that a changed Application, say, would deploy.
+        diff = replace(diff, is_input_complete=False)
+    return diff
 
 
 def _diagnose_submodules(chart: CheckoutTree) -> Iterator[Diagnostic]:
@@ -243,7 +244,7 @@ def _diagnose_submodules(chart: CheckoutTree) -> Iterator[Diagnostic]:
 def _describe_config(config: HelmConfig, reference: ChartReference | None) -> JsonObject:
     """Return the keys that a render depends on, without those that may have credentials."""
     keys = config.model_dump(by_alias=True, exclude_defaults=True)
-    shown = {key: keys[key] for key in keys.keys() - {"repoURL", "kubeconfig", "timeout"}}
+    shown = {key: keys[key] for key in keys.keys() - _UNSHOWN_KEYS}
     return shown | ({"chart": reference.name} if reference else {})
 
 

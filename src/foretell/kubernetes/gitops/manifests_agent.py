@@ -35,10 +35,25 @@ class ManifestsAgent(SourceAgent[DirectoryConfig]):
     request_keys = frozenset({"revision", "images"})
     repository_keys = frozenset(
         {
-            *("allowedSources", "apiVersions", "applicationRows", "branch", "exclude", "follow"),
-            *("helm", "images", "kubeVersion", "kustomization", "namespace"),
-            *("path", "repoAliases", "revision", "substitute", "timeout"),
-            *("clusters", "clusterSecrets", "plugins"),
+            "allowedSources",
+            "apiVersions",
+            "applicationRows",
+            "branch",
+            "clusters",
+            "clusterSecrets",
+            "exclude",
+            "follow",
+            "helm",
+            "images",
+            "kubeVersion",
+            "kustomization",
+            "namespace",
+            "path",
+            "plugins",
+            "repoAliases",
+            "revision",
+            "substitute",
+            "timeout",
         }
     )
     subject = "the path"

@@ -43,7 +43,7 @@ class _OriginFinder:
             objects.append(manifest)
 
         # Later steps skip the second render if it's the same list as `objects`, so preserve that.
-        second_render = objects if render.second_render is render.objects else render.second_render
+        second_render = render.second_render if render.has_second_render else objects
         return replace(pair, after=replace(render, objects=objects, second_render=second_render))
 
     async def _find_file(self, manifest: RenderedObject, render: Render) -> str:

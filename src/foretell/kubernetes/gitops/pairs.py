@@ -3,7 +3,7 @@
 A *source* is the directories or charts that are deployed together. Its *deployer* is the Flux
 Kustomization, HelmRelease, Argo CD Application or helmfile release that deploys it, identified by a
 *title* such as `HelmRelease/shop/web`. The *root* is the source that the target's config names. It
-has no deployer, and its title is "".
+has no deployer, and its title is `_ROOT_TITLE`.
 
 `before` and `current` belong to the base revision, `after` and `proposed` to the head.
 """
@@ -25,7 +25,9 @@ from foretell.model.evidence import RemoteVersion
 
 DeployerKey = tuple[str, str]
 """The cluster of a deployer's objects, and the deployer's title."""
-ROOT_DEPLOYERS = ("",)
+_ROOT_TITLE = ""
+_OWN_CLUSTER = ""
+ROOT_DEPLOYERS = (_ROOT_TITLE,)
 """The `deployers` of the objects that the root itself renders."""
 
 
@@ -53,7 +55,7 @@ class ObjectSource:
 
     @property
     def title(self) -> str:
-        return self.deployer.title if self.deployer else ""
+        return self.deployer.title if self.deployer else _ROOT_TITLE
 
     @property
     def deployers(self) -> tuple[str, ...]:
@@ -62,9 +64,10 @@ class ObjectSource:
 
     @property
     def cluster(self) -> str:
-        """The cluster that it deploys to, or "" for the target's own cluster."""
-        destination = self.spec.cluster if isinstance(self.spec, DeploySpec) else ""
-        return destination or (self.deployer.cluster if self.deployer else "")
+        """The cluster that it deploys to: that of its spec, its deployer, or else the target."""
+        if isinstance(self.spec, DeploySpec) and self.spec.cluster:
+            return self.spec.cluster
+        return self.deployer.cluster if self.deployer else _OWN_CLUSTER
 
     @property
     def key(self) -> DeployerKey:
@@ -100,9 +103,8 @@ class Render:
         variants: Other objects that the source can deploy, such as those of a new release's first
             upgrade. Only policy rules see them.
         problems: The reasons why the render is incomplete.
-        values: Its Helm values and Flux variables, which are searched for secrets to mask. For the
-            `helm` agent's chart, the merged values must come first. A skipped or failed source also
-            has the documents of its files here.
+        values: Its Helm values and Flux variables, which are searched for secrets to mask.
+            A skipped or failed source also has the documents of its files here.
         generators: The names of Kustomize's ConfigMap and Secret generators.
         variable_sources: For each Flux variable in use, the unreadable objects that may set it, or
             "" if its value is known.
@@ -132,6 +134,21 @@ class Render:
         if isinstance(spec, RenderProblem) and spec.lacks_objects:
             return True
         return any(problem.lacks_objects for problem in self.problems)
+
+    @property
+    def has_second_render(self) -> bool:
+        """False if `add_output` found both renders equal, and so stored the same list twice."""
+        return self.second_render is not self.objects
+
+    @property
+    def merged_values(self) -> Mapping[str, Any] | None:
+        """The values of the `helm` agent's release, or None unless its chart was rendered."""
+        return self.values[0] if self.charts else None
+
+    @property
+    def other_values(self) -> Sequence[Mapping[str, Any]]:
+        """The rest of that release's `values`, such as the defaults of dependencies."""
+        return self.values[1:]
 
     def extend(
         self, *, values: Iterable[Mapping[str, Any]], problems: Iterable[RenderProblem]
@@ -165,7 +182,7 @@ class SourcePair:
     generates_secrets: bool = False
 
     @property
-    def is_unrendered(self) -> bool:
+    def is_incomplete_or_empty(self) -> bool:
         """Whether each revision's render is incomplete, empty or skipped."""
         return all(render.lacks_objects or not render.objects for render in self.renders)
 
@@ -182,14 +199,18 @@ class SourcePair:
         return [render for render in (self.before, self.after) if render]
 
     @property
+    def latest(self) -> Render:
+        """The render of the head, or of the base if the change removes the source."""
+        return self.renders[-1]
+
+    @property
     def problems(self) -> list[RenderProblem]:
         """The render problems of both revisions."""
         return [problem for render in self.renders for problem in render.problems]
 
     @property
     def source(self) -> ObjectSource:
-        """The source in the head, or in the base if the change removes it."""
-        return self.renders[-1].source
+        return self.latest.source
 
 
 @dataclass(frozen=True)
@@ -215,6 +236,10 @@ class SourcePairs:
     has_admission_policies: bool = False
     skipped_related_sources: Mapping[str, int] = field(default_factory=dict)
     assumed_repositories: frozenset[str] = frozenset()
+
+    @property
+    def root(self) -> SourcePair:
+        return self.pairs[0]
 
     @cached_property
     def current(self) -> list[Render]:
@@ -257,6 +282,6 @@ def list_objects(
     objects = list[RenderedObject]()
     for render in renders:
         objects += render.objects
-        if with_second_render and render.second_render is not render.objects:
+        if with_second_render and render.has_second_render:
             objects += render.second_render
     return objects

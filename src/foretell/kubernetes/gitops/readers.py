@@ -2,7 +2,7 @@
 
 A *deployer* is an object that deploys others, such as a HelmRelease or an Application. Its *spec*
 lists the directories or charts to render, and its *rules* describe how their objects are applied
-and pruned. To support another kind, add it to `SPEC_READERS` and `_RULE_READERS`.
+and pruned. To support another kind, add it to `_SUPPORTED`.
 
 A deployer that can't be read gets a `RenderProblem` as its spec, so the others are still planned.
 """
@@ -61,25 +61,35 @@ def _reject_unsupported(deployer: RenderedObject, objects: Sequence[RenderedObje
 
 
 _SpecReader = Callable[[RenderedObject, Sequence[RenderedObject]], DeploySpec]
+_RuleReader = Callable[[RenderedObject, Sequence[RenderedObject]], ReleaseObjects]
+_SUPPORTED: Mapping[GroupKind, tuple[_SpecReader, _RuleReader]] = {
+    ("kustomize.toolkit.fluxcd.io", "Kustomization"): (
+        read_kustomization,
+        flux_rules.read_kustomization_rules,
+    ),
+    ("helm.toolkit.fluxcd.io", "HelmRelease"): (
+        read_helm_release,
+        flux_rules.read_helm_release_rules,
+    ),
+    ("fluxcd.controlplane.io", "ResourceSet"): (
+        read_resource_set,
+        flux_rules.read_resource_set_rules,
+    ),
+    ("argoproj.io", "Application"): (argo.read_application, argo_rules.read_application_rules),
+    ("argoproj.io", "ApplicationSet"): (
+        argo.read_application_set,
+        argo_rules.read_application_set_rules,
+    ),
+}
 SPEC_READERS: Mapping[GroupKind, _SpecReader] = {
-    ("kustomize.toolkit.fluxcd.io", "Kustomization"): read_kustomization,
-    ("helm.toolkit.fluxcd.io", "HelmRelease"): read_helm_release,
-    ("fluxcd.controlplane.io", "ResourceSet"): read_resource_set,
-    ("argoproj.io", "Application"): argo.read_application,
-    ("argoproj.io", "ApplicationSet"): argo.read_application_set,
+    **{group_kind: read_spec for group_kind, (read_spec, _) in _SUPPORTED.items()},
     **{
         (group, kind): _reject_unsupported
         for group, kinds in _UNSUPPORTED_DEPLOYERS.items()
         for kind in kinds
     },
 }
-_RULE_READERS = {
-    "Kustomization": flux_rules.read_kustomization_rules,
-    "HelmRelease": flux_rules.read_helm_release_rules,
-    "ResourceSet": flux_rules.read_resource_set_rules,
-    "Application": argo_rules.read_application_rules,
-    "ApplicationSet": argo_rules.read_application_set_rules,
-}
+_RULE_READERS = {kind: read_rules for (_, kind), (_, read_rules) in _SUPPORTED.items()}
 """By kind alone, so the unsupported HelmRelease of `helm.fluxcd.io` gets Flux's rules too."""
 
 
@@ -132,7 +142,7 @@ def _read_deployer(deployer: RenderedObject, objects: Sequence[RenderedObject]) 
             rules = _RULE_READERS[deployer.kind](deployer, objects)
         spec = SPEC_READERS[deployer.group, deployer.kind](deployer, objects)
     except ForetellError as error:
-        problem = make_problem(deployer, error, may_fail=bool(placeholders))
+        problem = make_problem(deployer, error, may_be_spurious=bool(placeholders))
         return DeployerReading(problem, rules, list_references(deployer, objects))
 
     if placeholders:
@@ -146,7 +156,7 @@ def _read_deployer(deployer: RenderedObject, objects: Sequence[RenderedObject]) 
 
 
 def make_problem(
-    deployer: RenderedObject | None, error: ForetellError, *, may_fail: bool
+    deployer: RenderedObject | None, error: ForetellError, *, may_be_spurious: bool
 ) -> RenderProblem:
     """Convert an error into a render problem, and decide whether the real deployment fails too.
 
@@ -154,7 +164,7 @@ def make_problem(
 
     Args:
         deployer: None for the path that the target's config names.
-        may_fail: The error may occur only in a plan, for example because of a placeholder.
+        may_be_spurious: The error may occur only in a plan, for example because of a placeholder.
     """
     if isinstance(error, NotRenderable):
         return RenderProblem.from_error(error)
@@ -167,7 +177,7 @@ def make_problem(
     )
     # Flux and Argo CD read git, but a job may generate an ignored file before it deploys.
     may_be_generated = deployer is None and isinstance(error, MissingPath) and error.is_ignored
-    may_succeed = may_fail or may_have_variables or may_be_generated
+    may_succeed = may_be_spurious or may_have_variables or may_be_generated
 
     lacks_apis = isinstance(error, ChartError) and error.lacks_apis
     return RenderProblem(

@@ -19,22 +19,15 @@ from foretell.errors import (
     NotRenderable,
 )
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
+from foretell.kubernetes.gitops.parsing import parse_documents
 from foretell.kubernetes.gitops.readers import make_problem
-from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.reading import SourceObjects, read_objects
+from foretell.kubernetes.sources.reading import SourceObjects
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import (
-    DeploySpec,
-    Directory,
-    Release,
-    SourceSpec,
-    find_placeholders,
-)
+from foretell.kubernetes.sources.specs import DeploySpec, Directory, Release, SourceSpec
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
-from foretell.system.sandbox import Isolation
 
 _BATCH_SIZE = 8
 """How many sources are rendered at the same time."""
@@ -56,7 +49,7 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
     except (AgentUnavailable, MachineFailure):
         raise
     except ForetellError as error:
-        problem = make_problem(source.deployer, error, may_fail=spec.may_fail)
+        problem = make_problem(source.deployer, error, may_be_spurious=spec.may_fail)
         return Render(source, problems=(problem,))
 
 
@@ -98,7 +91,8 @@ async def _run_renderer(
 ) -> RenderResult:
     # A chart in a kustomization gets the cluster's APIs only under Argo CD, whose sources aren't
     # a `Directory`: `parseKustomizeBuildOptions` in util/kustomize/kustomize.go (Argo CD 3.5.13).
-    apis = None if isinstance(source_spec, Directory) else context.crd_apis.get(cluster, ())
+    gets_cluster_apis = not isinstance(source_spec, Directory)
+    apis = context.crd_apis.get(cluster, ()) if gets_cluster_apis else None
     try:
         return await replace(context, cluster_apis=apis).render(source_spec)
     except NotRenderable as error:
@@ -117,7 +111,7 @@ async def add_output(
     default_file = source.deployer.file if source.deployer and has_origins else ""
 
     async def read(documents: Sequence[YamlDocument]) -> SourceObjects:
-        result = await _read_objects(context.tools.isolation, documents, spec)
+        result = await parse_documents(context.tools.isolation, documents, spec)
         attributed = [
             replace(
                 manifest,
@@ -142,10 +136,10 @@ async def add_output(
     second_render = [manifest for manifest in render.second_render if manifest.key not in new_keys]
     second_render += second.objects
     if second_render == objects:
-        second_render = objects  # later steps skip the second render if it's the same list
+        second_render = objects  # see `Render.has_second_render`
 
-    return Render(
-        source,
+    return replace(
+        render,
         objects=objects,
         second_render=second_render,
         variants=(*render.variants, *variants),
@@ -162,43 +156,3 @@ async def add_output(
         variable_sources={**render.variable_sources, **first.variable_sources},
         has_origins=has_origins,
     )
-
-
-async def _read_objects(
-    isolation: Isolation, documents: Sequence[YamlDocument], spec: DeploySpec
-) -> SourceObjects:
-    """Parse documents in the sandbox, and apply the spec's variables and metadata to them.
-
-    CRD schemas are most of the bytes of a large render, and slow to copy to the sandbox. So a CRD
-    that the spec doesn't edit is sent as a stub without its schema, and restored afterwards.
-    """
-    if not (documents or spec.variables):
-        return SourceObjects()
-
-    sent = []
-    originals_by_stub = {}
-    for document in documents:
-        stub = document if _may_edit(spec, document.text) else make_crd_stub(document)
-        sent.append(stub)
-        if stub is not document:
-            originals_by_stub[stub.text] = document
-    result = await isolation.run(read_objects, sent, spec)
-
-    # Each stub must come back exactly once. If one was edited after all, or another object imitates
-    # one, start over with the full documents.
-    returned = [manifest.text for manifest in result.objects if manifest.text in originals_by_stub]
-    if sorted(returned) != sorted(originals_by_stub):
-        return await isolation.run(read_objects, documents, spec)
-
-    objects = []
-    for manifest in result.objects:
-        original = originals_by_stub.get(manifest.text)
-        if original and original.value:
-            manifest = replace(manifest, text=original.text, value=dict(original.value))
-        objects.append(manifest)
-    return replace(result, objects=objects)
-
-
-def _may_edit(spec: DeploySpec, text: str) -> bool:
-    has_variables = spec.variables and ("${" in text or "$$" in text)
-    return bool(has_variables or spec.metadata or find_placeholders(spec.placeholders, text))

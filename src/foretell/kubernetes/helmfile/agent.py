@@ -19,7 +19,7 @@ from pydantic import field_validator
 from foretell.engine.agent.field_types import OneLine
 from foretell.engine.agent.interface import AgentTools
 from foretell.kubernetes.agent.sides import ConfiguredSides
-from foretell.kubernetes.gitops.agent import OpenSide
+from foretell.kubernetes.gitops.agent import NO_AFFECTED_SOURCES, OpenSide
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.gitops.walk.word_search import may_deploy_files
@@ -82,7 +82,7 @@ class HelmfileAgent(ManifestsAgent):
         is_strict = sides.context.has_mandatory_rules
         may_skip = sides.have_same_config and not is_strict  # a template can compute any path
         if may_skip and finder and await _is_untouched(finder, opened):
-            return ()
+            return NO_AFFECTED_SOURCES
 
         reason = "a mandatory rule applies" if is_strict else "the change may affect it"
         with explain_tools(f"to list the releases of the helmfile, because {reason}"):

@@ -274,7 +274,9 @@ class _Translator:
 
         inputs = [path_fields, settings, values_digest, set_entries, state_values]
         fingerprint = digest("settings", encode(inputs))
-        problem = make_problem(None, error, may_fail=bool(unreadable) and self.has_placeholders)
+        problem = make_problem(
+            None, error, may_be_spurious=bool(unreadable) and self.has_placeholders
+        )
         return UnevaluatedStep(replace(problem, fingerprint=fingerprint), paths)
 
     def _read_file(self, name: str) -> bytes:

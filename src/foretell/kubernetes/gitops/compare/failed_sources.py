@@ -41,7 +41,9 @@ class FailedSources:
     @cached_property
     def unrendered_input_titles(self) -> frozenset[str]:
         """The objects that pass values to a source that is skipped or fails in both revisions."""
-        return self._list_input_titles(pair for pair in self.pairs.pairs if pair.is_unrendered)
+        return self._list_input_titles(
+            pair for pair in self.pairs.pairs if pair.is_incomplete_or_empty
+        )
 
     async def guess_secrets(self) -> frozenset[str]:
         """Return the values to mask in the files and objects that the failed sources read."""

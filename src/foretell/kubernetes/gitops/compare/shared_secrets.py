@@ -51,11 +51,11 @@ async def find_shared_secrets(
         for obj in render.objects:
             if obj.kind == "Secret" or obj.title in parent_titles:
                 shared_objects.append(obj)
-        for values in render.values:
+        for values in render.values:  # a skipped source has its Secrets here, not in `objects`
             if render.source.title in parent_titles or is_secret_manifest(values):
                 shared_values.append(values)
 
-    secrets, application_names = await isolation.run(
+    return await isolation.run(
         _find_copies,
         _list_unique(shared_objects),
         shared_values,
@@ -64,7 +64,6 @@ async def find_shared_secrets(
         secret_inputs=secret_inputs,
         outside_git=target.outside_git,
     )
-    return dict.fromkeys(application_names, secrets)
 
 
 def _find_copies(
@@ -75,8 +74,8 @@ def _find_copies(
     settings: CompareSettings,
     secret_inputs: Sequence[Sequence[Mapping[str, object]]],
     outside_git: Sequence[str] | None,
-) -> tuple[Sequence[str], Sequence[str]]:
-    """Return the secrets in the shared objects and values, and the applications that contain one.
+) -> dict[str, list[str]]:
+    """Collect the shared secrets, and map each application that contains one to all of them.
 
     Args:
         secret_inputs: The Helm values and Flux variables of each render that produces a Secret.
@@ -85,11 +84,12 @@ def _find_copies(
     names = get_name_patterns(settings)
     shared = Secrets(names)
     shared.set_inputs(secret_inputs, outside_git)
-    for value in (shared_values, *shared_objects):
-        shared.collect(value)
+    shared.collect(shared_values)
+    for obj in shared_objects:
+        shared.collect(obj)
     secrets = sorted(shared.list_values())
     if not secrets:
-        return [], []
+        return {}
 
     # An object contains a shared secret if it is masked differently with and without them.
     plain = Secrets(names)
@@ -97,7 +97,7 @@ def _find_copies(
     for name, objects in application_objects.items():
         if any(shared.mask_value(obj) != plain.mask_value(obj) for obj in objects):
             applications_with_copy.append(name)
-    return secrets, applications_with_copy
+    return dict.fromkeys(applications_with_copy, secrets)
 
 
 def _list_unique(objects: Iterable[RenderedObject]) -> list[KubeObject]:

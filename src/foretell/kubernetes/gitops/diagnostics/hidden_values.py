@@ -7,7 +7,7 @@ unequal placeholders with the same text reveal a hidden change.
 """
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Container, Iterator
 from dataclasses import replace
 
 from foretell.kubernetes.diff.chart_versions import has_new_queries
@@ -50,24 +50,24 @@ def _diagnose_object(new: RenderedObject, change: TargetChange) -> Iterator[Diag
     # but only the old object has it as a placeholder.
     remaining = {placeholder for placeholder in old_placeholders if placeholder.text in new.text}
     differing = remaining.symmetric_difference(new.placeholders)
-    changed = {placeholder for placeholder in differing if placeholder.text in old_text}
-    yield from _diagnose_suppliers(new.title, change, changed=changed, added=differing - changed)
+    yield from _diagnose_suppliers(new.title, change, differing, used_in_base=old_text)
 
 
 def _diagnose_chart_values(
     base: Render | None, head: Render, change: TargetChange
 ) -> Iterator[Diagnostic]:
     """Check the placeholders in a release's values, which may not appear in any of its objects."""
-    new_placeholders = _list_chart_placeholders(head)
+    if not head.charts:
+        return
+    new_placeholders = _list_placeholders(head)
     if not new_placeholders:
         return
 
     title = head.source.title
-    old_placeholders = _list_chart_placeholders(base) if base else ()
+    old_placeholders = _list_placeholders(base) if base and base.charts else ()
     old_texts = {placeholder.text for placeholder in old_placeholders}
     differing = set(new_placeholders) - set(old_placeholders)
-    changed = {placeholder for placeholder in differing if placeholder.text in old_texts}
-    yield from _diagnose_suppliers(title, change, changed=changed, added=differing - changed)
+    yield from _diagnose_suppliers(title, change, differing, used_in_base=old_texts)
 
     # Equal objects don't prove that an edit of the chart or its values has no effect: with the real
     # value, a template may take another branch, as in `{{ if eq .Values.tier "gold" }}`.
@@ -82,33 +82,36 @@ def _diagnose_chart_values(
         yield Diagnostic(Reason.HIDDEN_VALUE, detail, title)
 
 
-def _list_chart_placeholders(render: Render) -> tuple[Placeholder, ...]:
+def _list_placeholders(render: Render) -> tuple[Placeholder, ...]:
     spec = render.source.spec
-    return spec.placeholders if render.charts and isinstance(spec, DeploySpec) else ()
+    return spec.placeholders if isinstance(spec, DeploySpec) else ()
 
 
 def _diagnose_suppliers(
     subject: str,
     change: TargetChange,
+    differing: Collection[Placeholder],
     *,
-    changed: Collection[Placeholder],
-    added: Collection[Placeholder],
+    used_in_base: Container[str],
 ) -> Iterator[Diagnostic]:
     """Report each Secret or ConfigMap whose value for `subject` may change, or may not exist.
 
     Args:
-        changed: The placeholders that both revisions use, but possibly for different values.
-        added: The placeholders that only the head uses.
+        differing: The placeholders that one revision lacks, or has with another `version`.
+        used_in_base: The base's manifest, or the texts of its placeholders.
     """
-    changed_suppliers = {placeholder.source for placeholder in changed}
+    changed_suppliers = set()
     unverified_suppliers = set()
-    for placeholder in added:
-        if placeholder.source in change.edited_titles:
-            changed_suppliers.add(placeholder.source)
-        if not placeholder.is_defined:
-            unverified_suppliers.add(placeholder.source)
+    for placeholder in differing:
+        supplier = placeholder.source
+        if not supplier:  # there is no object to name
+            continue
+        if placeholder.text in used_in_base or supplier in change.edited_titles:
+            changed_suppliers.add(supplier)
+        elif not placeholder.is_defined:
+            unverified_suppliers.add(supplier)
 
-    for supplier in sorted(filter(None, changed_suppliers | unverified_suppliers)):
+    for supplier in sorted(changed_suppliers | unverified_suppliers):
         is_changed = supplier in changed_suppliers
         state = "may change with this commit" if is_changed else "only the cluster has"
         detail = f"it uses a value from {supplier} that {state}"

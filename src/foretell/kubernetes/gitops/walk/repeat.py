@@ -11,7 +11,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from typing import Any
 
-from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePairs
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePairs
 from foretell.kubernetes.gitops.walk.cluster_facts import ClusterFacts
 from foretell.kubernetes.gitops.walk.side import WalkedSide
 from foretell.kubernetes.gitops.walk.single_pass import WalkPass
@@ -67,14 +67,15 @@ async def walk_sources(
 
     for pass_number in range(_MAX_PASSES):
         contexts = facts.apply(contexts)
-        base_side = WalkedSide(contexts[0], base.sources) if base else None
-        head_side = WalkedSide(contexts[-1], head.sources) if head else None
+        each_context = iter(contexts)  # one for each revision that exists
+        base_side = WalkedSide(next(each_context), base.sources) if base else None
+        head_side = WalkedSide(next(each_context), head.sources) if head else None
         with explain_tools(_REPEAT_REASON) if pass_number > 0 else nullcontext():
             pairs = await WalkPass(base_side, head_side, finder, context).run()
 
         new_facts = await facts.learn(pairs, contexts)
         if new_facts == facts:
-            return _extend_root(pairs, values=values_to_mask), contexts[-1]
+            return _add_values(pairs, values_to_mask), contexts[-1]
 
         if new_facts.unresolved_variables != facts.unresolved_variables:
             # The next pass leaves these variables as `${NAME}`. Their values may be secrets that
@@ -83,22 +84,23 @@ async def walk_sources(
                 values_to_mask += render.values
         facts = new_facts
 
-    return _extend_root(pairs, values=values_to_mask, problems=[_UNSETTLED]), contexts[-1]
+    return _report_unsettled(_add_values(pairs, values_to_mask)), contexts[-1]
 
 
-def _extend_root(
-    pairs: SourcePairs,
-    *,
-    values: Sequence[Mapping[str, Any]],
-    problems: Sequence[RenderProblem] = (),
-) -> SourcePairs:
-    """Attach values to mask and render problems to the source that the config names."""
-    if not (values or problems):
+def _add_values(pairs: SourcePairs, values: Sequence[Mapping[str, Any]]) -> SourcePairs:
+    """Attach values to mask to the root: the source in the config, which is above all others."""
+    if not values:
         return pairs
+    render = pairs.root.latest.extend(values=values, problems=())
+    return _replace_root(pairs, render, is_affected=pairs.root.is_affected)
 
+
+def _report_unsettled(pairs: SourcePairs) -> SourcePairs:
+    render = pairs.root.latest.extend(values=(), problems=[_UNSETTLED])
+    return _replace_root(pairs, render, is_affected=True)  # or the problem wouldn't be reported
+
+
+def _replace_root(pairs: SourcePairs, latest: Render, *, is_affected: bool) -> SourcePairs:
     root, *others = pairs.pairs
-    render = root.renders[-1].extend(values=values, problems=problems)
-    root = replace(root, after=render) if root.after else replace(root, before=render)
-    if problems:
-        root = replace(root, is_affected=True)  # otherwise, the problems wouldn't be reported
-    return replace(pairs, pairs=[root, *others])
+    root = replace(root, after=latest) if root.after else replace(root, before=latest)
+    return replace(pairs, pairs=[replace(root, is_affected=is_affected), *others])

@@ -28,7 +28,7 @@ async def build_result(selection: SourceSelection, *, has_mandatory_rules: bool)
     """Return the renders of the base and the head, paired by source."""
     finder = selection.finder
     if not (finder and selection.has_affected):
-        return make_pairs(selection)
+        return make_pairs(selection)  # no source was skipped, or there is no change to show
 
     values: dict[SourceEntry, list[Mapping[str, Any]]] = {}
     for side in selection.sides:
@@ -58,12 +58,13 @@ async def _read_unrendered_values(
 
     A password from the skipped `db/secret.yaml` may also appear in an edited ConfigMap of `web`.
     """
-    entries = [
-        entry
-        for entry in selection.entries
-        if entry.side is side and (entry.node.render is None or entry.node.result.lacks_objects)
-    ]
-    if side is not selection.sides[-1]:  # an unaffected source is the same in both revisions
+    entries = []
+    for entry in selection.entries:
+        is_skipped = entry.node.render is None
+        if entry.side is side and (is_skipped or entry.node.result.lacks_objects):
+            entries.append(entry)
+    if side is selection.base and selection.head is not None:
+        # An unaffected source is the same in both revisions, so it's read only in the head.
         entries = list(filter(selection.is_affected, entries))
     if not entries:
         return {}
