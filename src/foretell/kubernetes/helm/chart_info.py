@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.chart_versions import ValuesFingerprint
@@ -41,9 +41,9 @@ class ChartInfo:
         content_digest: Covers all files, including those that `.helmignore` excludes.
         values: The chart's own values.yaml.
         repeated_keys: The paths of the duplicate keys in that file.
-        dependency_values: The values.yaml of each dependency, at any depth.
-        values_by_dependency: The values.yaml of each direct dependency, by name and by alias.
-        extra_values: The documents after the first in any values.yaml, which only Helm 4 reads.
+        all_dependency_defaults: The values.yaml of each dependency, at any depth.
+        direct_dependency_defaults: The values.yaml of each direct dependency, by name and by alias.
+        extra_documents: The documents after the first in any values.yaml, which only Helm 4 reads.
         defaults_fingerprint: Covers all these values, and each `appVersion`.
         vendored_names: `NAME` and `NAME-VERSION` of everything in `charts/`.
         asked_apis: The arguments of `.Capabilities.APIVersions.Has`, or None if a template may
@@ -61,9 +61,9 @@ class ChartInfo:
 
     values: dict[str, Any]
     repeated_keys: tuple[str, ...]
-    dependency_values: tuple[dict[str, Any], ...]
-    values_by_dependency: Mapping[str, dict[str, Any]]
-    extra_values: tuple[dict[str, Any], ...]
+    all_dependency_defaults: tuple[dict[str, Any], ...]
+    direct_dependency_defaults: Mapping[str, dict[str, Any]]
+    extra_documents: tuple[dict[str, Any], ...]
     defaults_fingerprint: ValuesFingerprint
 
     dependencies: tuple[Dependency, ...]
@@ -101,8 +101,14 @@ class ChartInfo:
         version = dependency.version
         versions = {other.version for other in self.dependencies if other.name == name}
         if len(versions) > 1 and EXACT_VERSION.fullmatch(version):
-            return f"{name}-{version.removeprefix('v')}" in self.vendored_names
+            return _format_versioned(name, version.removeprefix("v")) in self.vendored_names
         return name in self.vendored_names
+
+
+class _LoadedChart(NamedTuple):
+    content_digest: str
+    unpacked: list[tuple[str, bytes]]  # not a dict, because an archive can repeat a name
+    vendored_names: frozenset[str]
 
 
 def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
@@ -110,24 +116,14 @@ def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
 
     Charts that are read with the same `reader` share its size limits.
     """
-    reader = reader or ChartReader()
-    content_hash = hashlib.sha256()
-    unpacked: list[tuple[str, bytes]] = []  # not a dict, because an archive can repeat a name
-    vendored_names: set[str] = set()
-    for name, data in reader.read_files(path):
-        content_hash.update(f"{len(name)}:{name}:{len(data)}:".encode())
-        content_hash.update(data)
-        unpacked.extend(reader.unpack_nested(name, data))
-        if name.startswith("charts/"):
-            vendored_names.update(_list_vendored_names(name, data))
-
-    files = dict(unpacked)
+    content_digest, unpacked, vendored_names = _load_chart(path, reader or ChartReader())
+    files = dict(unpacked)  # keeps only the last file of each name
     if "Chart.yaml" not in files:
         raise AgentRejected(f"there is no chart at {path.name}: it has no Chart.yaml")
     definition = parse_chart_file(files, "Chart.yaml")
     values = parse_chart_file(files, "values.yaml")
     dependency_defaults = read_dependency_defaults(files)
-    extra_values = read_extra_defaults(files)
+    extra_documents = read_extra_defaults(files)
     definitions = read_definitions(files)
 
     features: set[TemplateFeature] = set()
@@ -142,24 +138,37 @@ def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
     return ChartInfo(
         name=str(definition.get("name") or ""),
         version=str(definition.get("version") or ""),
-        content_digest=content_hash.hexdigest(),
+        content_digest=content_digest,
         fingerprint=fingerprint_chart(files, definitions),
         values=values,
         repeated_keys=list_repeated_keys(files.get("values.yaml", b"")),
-        dependency_values=tuple(dependency_defaults.values()),
-        values_by_dependency=key_defaults_by_name(dependency_defaults, files),
-        extra_values=tuple(extra_values),
+        all_dependency_defaults=tuple(dependency_defaults.values()),
+        direct_dependency_defaults=key_defaults_by_name(dependency_defaults, files),
+        extra_documents=tuple(extra_documents),
         defaults_fingerprint=fingerprint_values(
-            [values, *dependency_defaults.values(), *extra_values, *app_versions]
+            [values, *dependency_defaults.values(), *extra_documents, *app_versions]
         ),
         dependencies=read_dependencies(files),
-        vendored_names=frozenset(vendored_names),
+        vendored_names=vendored_names,
         features=frozenset(features),
         value_reads=find_value_reads(unpacked, definitions),
         asked_apis=list_asked_apis(possible_templates),
         has_external_schema=any(map(has_external_reference, schemas)),
         has_source_comment_in_crds=any(b"# Source: " in crd for crd in crds),
     )
+
+
+def _load_chart(path: Path, reader: ChartReader) -> _LoadedChart:
+    content_hash = hashlib.sha256()
+    unpacked: list[tuple[str, bytes]] = []
+    vendored_names: set[str] = set()
+    for name, data in reader.read_files(path):
+        content_hash.update(f"{len(name)}:{name}:{len(data)}:".encode())
+        content_hash.update(data)
+        unpacked.extend(reader.unpack_nested(name, data))
+        if name.startswith("charts/"):
+            vendored_names.update(_list_vendored_names(name, data))
+    return _LoadedChart(content_hash.hexdigest(), unpacked, frozenset(vendored_names))
 
 
 def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
@@ -178,4 +187,11 @@ def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
         yield from (stem[: dash.start()] for dash in dashes)
     elif path == f"charts/{file_or_directory}/Chart.yaml":
         chart = parse_chart_file({path: data}, path)
-        yield from (str(chart.get("name")), f"{chart.get('name')}-{chart.get('version')}")
+        name = str(chart.get("name"))
+        yield name
+        yield _format_versioned(name, str(chart.get("version")))
+
+
+def _format_versioned(name: str, version: str) -> str:
+    """Return a name like that of a packed chart, without `.tgz`."""
+    return f"{name}-{version}"

@@ -15,7 +15,7 @@ def describe_chart(inputs: HelmInputs) -> ChartVersion:
     """Return the chart's digests, what it reads from the cluster, and which values it ignores."""
     info = inputs.chart.info
     has_default = dict(_match_defaults(inputs.values, info.values, ()))
-    for name, defaults in info.values_by_dependency.items():
+    for name, defaults in info.direct_dependency_defaults.items():
         has_default.update(_match_defaults(inputs.computed_values.get(name), defaults, (name,)))
 
     # The templates read these from the cluster, and the configuration doesn't supply them.

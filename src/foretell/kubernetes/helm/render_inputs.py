@@ -26,8 +26,8 @@ from foretell.reasons import Reason
 from foretell.system.tree import safe_join
 from foretell.text.nested import find_strings
 
-_INSTALL_OR_UPGRADE = re.compile(r"Is(?:Upgrade|Install)\b|\.Revision\b")
-"""For values. Unlike `TemplateFeature.RELEASE_REVISION`, it ignores a quoted word "Revision"."""
+_RELEASE_STATE_IN_VALUE = re.compile(r"(?:IsUpgrade|IsInstall|\.Revision)\b")
+"""Matches a value for `tpl` such as `job-{{ .Release.Revision }}`, but not the word "Revision"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,10 +67,10 @@ class HelmInputs:
     def values_to_mask(self) -> list[dict[str, Any]]:
         """Return the computed values, then the chart's other defaults. All may have secrets."""
         info = self.chart.info
-        return [self.computed_values, *info.dependency_values, *info.extra_values]
+        return [self.computed_values, *info.all_dependency_defaults, *info.extra_documents]
 
     def digest(self, binary: HelmBinary) -> str:
-        """Return the cache key for rendering these inputs with `binary`."""
+        """Return the render's cache key. It covers all fields but `timeout` and `repeated_keys`."""
         return digest(
             "helm-render",
             binary.version,
@@ -107,7 +107,7 @@ class HelmInputs:
         return (
             TemplateFeature.INSTALL_OR_UPGRADE in features
             or TemplateFeature.RELEASE_REVISION in features
-            or any(map(_INSTALL_OR_UPGRADE.search, find_strings(self.values)))
+            or any(map(_RELEASE_STATE_IN_VALUE.search, find_strings(self.values)))
         )
 
 
