@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from foretell.kubernetes.argocd.repository import is_same_repository, tracks_branch
+from foretell.kubernetes.argocd.repository import is_same_repository
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
 from foretell.model.plan import JsonObject
 
@@ -128,7 +128,9 @@ def read_application(
         repository=repository,
         source_types=source_types,
         labels=_to_string_map(metadata.get("labels")),
-        annotations={k: v for k, v in annotations.items() if k not in _SERVER_ANNOTATIONS},
+        annotations={
+            key: value for key, value in annotations.items() if key not in _SERVER_ANNOTATIONS
+        },
         finalizers=tuple(map(str, metadata.get("finalizers") or ())),
         parent=_find_parent(metadata, annotations),
     )
@@ -166,33 +168,3 @@ def parse_argo_objects(manifests: Iterable[str], kind: str) -> list[JsonObject]:
         for value in objects
         if value.get("kind") == kind and str(value.get("apiVersion")).startswith(f"{GROUP}/")
     ]
-
-
-def pin_git_generators(
-    application_set: JsonObject, repository: str, commit: str, branch: str
-) -> Any:
-    """Return the ApplicationSet as it behaves after merging `commit` into `branch`.
-
-    Git generators that follow the branch in this repository read the commit instead.
-    """
-
-    def pin(value: Any) -> Any:
-        """Search at any depth, because `matrix` and `merge` contain other generators."""
-        if isinstance(value, list):
-            return [pin(child) for child in value]
-        if not isinstance(value, Mapping):
-            return value
-
-        pinned = {key: pin(child) for key, child in value.items()}
-        git = pinned.get("git")
-        if git and isinstance(git, Mapping) and follows_branch(git):
-            pinned["git"] = {**git, "revision": commit}
-        return pinned
-
-    def follows_branch(git: Mapping[str, Any]) -> bool:
-        revision = str(git.get("revision") or "HEAD")
-        url = str(git.get("repoURL") or "")
-        return is_same_repository(repository, url) and tracks_branch(revision, branch)
-
-    spec = application_set.get("spec") or {}
-    return {**application_set, "spec": {**spec, "generators": pin(spec.get("generators") or [])}}

@@ -29,7 +29,7 @@ async def read_source(source: str, commit: Any) -> dict[str, Any]:
     side = replace(side, variables=values, inventory_variables={})
     async with agent_tools(environ={"TOKEN": "canary"}) as tools:
         configured = await configure_side(side, tools, WorkspaceId("w-1"))
-        return dict(configured.application.sources[0].fields)
+        return dict(configured.application.pinned_sources[0].fields)
 
 
 @pytest.mark.parametrize(

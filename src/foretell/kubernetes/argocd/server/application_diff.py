@@ -5,7 +5,6 @@ So a plan has a second result for the Application itself, of the kind `cr` (cust
 """
 
 import json
-import re
 from dataclasses import replace
 
 from foretell.engine.agent.interface import AgentTools
@@ -15,20 +14,14 @@ from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.server.template import API_VERSION, DesiredApplication, JsonMap
 from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.diff import SCHEME
-from foretell.model.change import Action
-from foretell.model.change_summary import assess_change
-from foretell.model.context import Version
 from foretell.model.digest import derive_key_with_id, digest_with_key
-from foretell.model.result import Kind, KindResult
-from foretell.model.revision import COMMIT_KEYS
+from foretell.model.result import Kind
 from foretell.secrets.masking import Secrets
-from foretell.text.diff.fields import FieldChange
 
 CR = Kind("cr")
 
-_TARGET_REVISION = re.compile(r"spec\.(?:source|sources\[[^\]]*\])\.targetRevision")
 _METADATA_FIELDS = ("name", "namespace", "labels", "annotations", "finalizers")
-_SERVER_ANNOTATIONS = (
+_SERVER_ANNOTATION_PREFIXES = (
     "argocd.argoproj.io/refresh",
     "argocd.argoproj.io/tracking-id",
     "kubectl.kubernetes.io/last-applied-configuration",
@@ -43,22 +36,23 @@ async def diff_applications(
     diff_config: DiffConfig,
 ) -> ManifestDiff:
     """Compare two Applications. `live_app` is None for a new one, `desired` for a removed one."""
-    current = None if live_app is None else _normalize(_make_document(live_app))
-    proposed = None if desired is None else _normalize(desired)
+    old = None if live_app is None else _normalize(_make_document(live_app))
+    new = None if desired is None else _normalize(desired)
 
     # A template may omit the namespace. Default to the live one, so that the two objects match.
-    namespace = str(proposed["metadata"].get("namespace", "")) if proposed else ""
+    namespace = str(new["metadata"].get("namespace", "")) if new else ""
     if not namespace and live_app is not None:
         namespace = live_app.metadata.namespace
 
-    old = Manifests(json.dumps(current), namespace=namespace) if current else None
-    new = Manifests(json.dumps(proposed), namespace=namespace) if proposed else None
+    def to_manifests(document: JsonMap | None) -> Manifests | None:
+        return Manifests(json.dumps(document), namespace=namespace) if document else None
+
     diff_config = replace(diff_config, kind=CR, use_cache=False, has_findings=False)
-    diff = await compare_manifests(tools, old, new, diff_config)
+    diff = await compare_manifests(tools, to_manifests(old), to_manifests(new), diff_config)
 
     # Use an HMAC, because the hash covers the unmasked secrets.
     key = derive_key_with_id(tools.secret_key, "content")
-    content_hash = digest_with_key(SCHEME, key.secret, proposed)
+    content_hash = digest_with_key(SCHEME, key.secret, new)
     return replace(diff, result=replace(diff.result, content_hash=content_hash))
 
 
@@ -73,7 +67,7 @@ def _normalize(document: JsonMap) -> JsonMap:
     metadata["annotations"] = {
         key: value
         for key, value in (metadata.get("annotations") or {}).items()
-        if not key.startswith(_SERVER_ANNOTATIONS)
+        if not key.startswith(_SERVER_ANNOTATION_PREFIXES)
     }
     return {
         "apiVersion": API_VERSION,
@@ -81,40 +75,6 @@ def _normalize(document: JsonMap) -> JsonMap:
         "metadata": {key: metadata[key] for key in _METADATA_FIELDS if metadata.get(key)},
         "spec": ApplicationSpec(document["spec"]).normalize(),
     }
-
-
-def discount_planned_revision(result: KindResult, version: Version) -> KindResult:
-    """Don't count it as a change that `targetRevision` moves to the planned version.
-
-    If the template sets `targetRevision` from the version, a plan of `v1.5.0` has the change
-    `v1.4.0 -> v1.5.0` for every Application, even if its manifests stay the same. Other changed
-    fields still count. The diff text and both documents are kept, for readers and policy rules.
-    """
-    if len(result.resources) != 1 or not result.has_changes:
-        return result
-    (change,) = result.resources
-    if change.action is not Action.MODIFY or change.is_suppressed:
-        return result
-
-    other_fields = tuple(
-        field for field in change.fields if not _is_planned_revision(field, version)
-    )
-    if other_fields == change.fields:
-        return result
-    if other_fields:
-        return replace(result, resources=(assess_change(replace(change, fields=other_fields)),))
-
-    # Only the revision changed. Also clear the unmasked changes, which policy rules read.
-    unmasked = result.unmasked and replace(result.unmasked, changes=())
-    return replace(
-        result, has_changes=False, resources=(), additions=0, deletions=0, unmasked=unmasked
-    )
-
-
-def _is_planned_revision(field: FieldChange, version: Version) -> bool:
-    commits = [version.metadata[key] for key in COMMIT_KEYS if key in version.metadata]
-    revisions = [version.tag, f"v{version.tag}", f"refs/tags/{version.tag}", *commits]
-    return bool(_TARGET_REVISION.fullmatch(field.path)) and field.new in revisions
 
 
 def differ_only_in_revisions(base: DesiredApplication, head: DesiredApplication) -> bool:

@@ -20,7 +20,7 @@ from foretell.errors import (
     NotFound,
     Unavailable,
 )
-from foretell.secrets.masking import MASK
+from foretell.kubernetes.argocd.server.helm_command import mask_helm_parameters
 from foretell.system.http import Response
 from foretell.system.output import tail
 
@@ -35,14 +35,6 @@ _NO_SUCH_COMMIT = re.compile(
     "|unable to read tree"
 )
 """Errors for a missing revision, from util/git/client.go (Argo CD 3.5.13) and from git itself."""
-_HELM_COMMAND = re.compile(r"`helm template .*?(?=` failed|\Z)", re.DOTALL)
-_SET_OPTION = re.compile(
-    r"(?P<name> --set(?:-string)? [^=\s]*=).*?"
-    # Values aren't quoted and may contain spaces, so only a known option ends one.
-    r"(?= --(?:set|set-string|set-file|values|api-versions|include-crds|skip-tests"
-    r"|skip-schema-validation)(?: |\Z)| <api versions removed>|\Z)",
-    re.DOTALL,
-)
 _ERROR_BY_STATUS: dict[int, type[ForetellError]] = {
     403: Forbidden,
     404: NotFound,
@@ -73,20 +65,6 @@ def make_error(request_line: str, response: Response, mask: Callable[[str], str]
     if _NO_SUCH_COMMIT.search(message):
         details += "; Argo CD fetches the revision from the remote: push it there first"
     return _ERROR_BY_STATUS.get(response.status, InvalidRequest)(f"Argo CD refused {details}")
-
-
-def mask_helm_parameters(message: str) -> str:
-    """Mask the value of every parameter in a Helm command that an error quotes.
-
-    Searching for known secrets isn't enough, because Argo CD expands variables and escapes commas
-    in them. See `Cmd.template` in util/helm/cmd.go (Argo CD 3.5.13).
-
-    >>> mask_helm_parameters("`helm template . --set salt=pep per --include-crds` failed")
-    '`helm template . --set salt=*** --include-crds` failed'
-    """
-    return _HELM_COMMAND.sub(
-        lambda command: _SET_OPTION.sub(rf"\g<name>{MASK}", command.group()), message
-    )
 
 
 def indicates_overload(response: Response) -> bool:
@@ -124,7 +102,7 @@ def translate_errors(secrets: Iterable[str], prefix: str = "") -> Iterator[None]
 
     The message starts with `prefix`, and has `secrets` masked.
     """
-    with mask_errors(secrets, prefix):
+    with mask_errors(secrets, prefix):  # also converts the remaining errors
         try:
             yield
         except Unavailable as error:

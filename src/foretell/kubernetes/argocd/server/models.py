@@ -108,7 +108,9 @@ class ApplicationStatus(ArgoCdModel):
     @property
     def detected_types(self) -> tuple[str, ...]:
         """Return the types that the server has detected for the sources, such as `Helm`."""
-        return self.source_types or ((self.source_type,) if self.source_type else ())
+        if self.source_types:
+            return self.source_types
+        return (self.source_type,) if self.source_type else ()
 
 
 class Application(ArgoCdModel):
@@ -156,4 +158,6 @@ class SourceDetails(ArgoCdModel):
 
 def get_argocd_namespace(application: Application | None) -> str:
     """Return the namespace of Argo CD itself, which is `argocd` by default."""
-    return (application.status.controller_namespace if application else "") or "argocd"
+    if application and application.status.controller_namespace:
+        return application.status.controller_namespace
+    return "argocd"

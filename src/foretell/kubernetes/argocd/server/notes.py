@@ -42,7 +42,7 @@ def list_proposed_notes(target: ApplicationTarget, query: ManifestQuery | None) 
 
     notes = []
     if _follows_branch(target):
-        branch = join_target_revisions(target.desired.sources)
+        branch = join_target_revisions(target.desired.pinned_sources)
         notes.append(f"the plan specifies no commit, so it uses the latest one of {branch}")
 
     live_app = target.live_app
@@ -60,7 +60,7 @@ def _follows_branch(target: ApplicationTarget) -> bool:
 
     That's the case if both sides have the same `targetRevision`s, and one of them is a branch.
     """
-    sources = target.desired.sources
+    sources = target.desired.pinned_sources
     revisions = [source.revision for source in sources]
     current = [source.revision for source in target.live_sources]
     if revisions != current:

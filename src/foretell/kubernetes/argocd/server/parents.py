@@ -19,12 +19,13 @@ from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.config import ProposedCommit
 from foretell.kubernetes.argocd.server.errors import explain_forbidden
 from foretell.kubernetes.argocd.server.models import Application, get_argocd_namespace
-from foretell.kubernetes.argocd.server.query import can_render_revision
+from foretell.kubernetes.argocd.server.query import OWN_REVISION, can_render_revision
 from foretell.kubernetes.argocd.server.sources import infer_source_type, join_target_revisions
 from foretell.kubernetes.argocd.server.template import DesiredApplication, JsonMap, read_template
 from foretell.kubernetes.argocd.server.temporary_application import (
     TEMPORARY_NAME_GLOB,
     RenderPurpose,
+    TemporaryApplication,
     delete_temporary_app,
     make_temporary_application,
     make_temporary_name,
@@ -74,7 +75,7 @@ def _move_project_to_annotation(template: Any) -> None:
     """
     match template:
         case {"metadata": dict(metadata), "spec": {"project": str(project)}} if "{{" in project:
-            metadata["annotations"] = {
+            template["metadata"]["annotations"] = {
                 **(metadata.get("annotations") or {}),
                 _PROJECT_ANNOTATION: project,
             }
@@ -95,49 +96,51 @@ async def render_parent(
     client: ArgoCD,
     parent: ApplicationSummary,
     live_app: Application | None,
-    commits: tuple[ProposedCommit, ...],
+    commit: ProposedCommit | None,
 ) -> Sequence[str]:
-    """Return the manifests of an app of apps after a merge of `commits`, each as JSON text.
+    """Return the manifests of an app of apps after a merge of `commit`, each as JSON text.
 
-    Without `commits`, it's rendered at its own `targetRevision`. `live_app` is the same Application
+    Without `commit`, it's rendered at its own `targetRevision`. `live_app` is the same Application
     on the server, or None if it doesn't exist there yet.
     """
-    desired = replace(read_template(build_manifest(parent)), commits=commits)
+    desired = read_template(build_manifest(parent))
+    if commit is not None:
+        desired = replace(desired, commits=(commit,))
     if desired.needs_hydration:
         raise InvalidRequest("it has a sourceHydrator")
 
     has_new_spec = live_app is None or live_app.spec != parent.spec
-    if has_new_spec or (commits and not can_render_revision(desired.spec)):
+    if has_new_spec or (commit is not None and not can_render_revision(desired.spec)):
         with explain_forbidden(
             f"create and delete applications {parent.spec.project}/{TEMPORARY_NAME_GLOB}"
         ):
-            return await _render_temporary(client, desired, live_app)
+            temporary = await _make_temporary_copy(client, desired, live_app)
+            return await _render_temporary(client, temporary)
 
-    revision = join_target_revisions(desired.sources) if commits else ""
+    revision = join_target_revisions(desired.pinned_sources) if commit is not None else OWN_REVISION
     response = await client.render_application(
         parent.name, project=parent.spec.project, namespace=parent.namespace, revision=revision
     )
     return response.manifests
 
 
-async def _render_temporary(
+async def _make_temporary_copy(
     client: ArgoCD, desired: DesiredApplication, live_app: Application | None
-) -> Sequence[str]:
-    """Create a temporary copy of the Application, return its manifests, and delete it."""
+) -> TemporaryApplication:
+    # The new id alone makes the name unique, so the purpose is the same for every render.
     invocation_id = InvocationId(new_id())
     project = desired.spec.project
-    namespace = desired.namespace
     name = make_temporary_name(desired.name, invocation_id, RenderPurpose.PROPOSED)
 
     types = [
         infer_source_type(source, index, live_app)
         or await client.detect_source_type(source, name=name, project=project, index=index)
-        for index, source in enumerate(desired.sources)
+        for index, source in enumerate(desired.pinned_sources)
     ]
     sources = embed_application_name(
-        desired, desired.sources, types, argocd_namespace=get_argocd_namespace(live_app)
+        desired, desired.pinned_sources, types, argocd_namespace=get_argocd_namespace(live_app)
     )
-    temporary = make_temporary_application(
+    return make_temporary_application(
         name,
         desired,
         sources=sources,
@@ -146,9 +149,15 @@ async def _render_temporary(
         created_at=SystemClock().now(),
     )
 
+
+async def _render_temporary(client: ArgoCD, temporary: TemporaryApplication) -> Sequence[str]:
+    """Create the Application on the server, return its manifests, and delete it."""
+    name = temporary.name
+    project = temporary.project
+    namespace = temporary.namespace
     try:
         await client.create_application(temporary.document)
         response = await client.render_application(name, project=project, namespace=namespace)
     finally:
         await delete_temporary_app(client, name, project, namespace)
-    return restore_tracking(response.manifests, name, desired.name, namespace).manifests
+    return restore_tracking(response.manifests, name, temporary.original_name, namespace).manifests

@@ -9,12 +9,10 @@ A plan has two results. For example, a new Helm parameter `replicas=3` shows in 
 rendered manifests (the Deployment), and in the diff of the Application object (`spec.source.helm`).
 """
 
-import json
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from foretell.engine.agent.errors import mask_quoted_secrets
 from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.agent.compare import compare_manifests
@@ -23,12 +21,13 @@ from foretell.kubernetes.argocd.deployer import make_application_rules
 from foretell.kubernetes.argocd.server.application_diff import (
     diff_applications,
     differ_only_in_revisions,
-    discount_planned_revision,
 )
 from foretell.kubernetes.argocd.server.errors import translate_errors
-from foretell.kubernetes.argocd.server.live_parameters import (
-    find_live_only_values,
-    mask_live_only_values,
+from foretell.kubernetes.argocd.server.masking import (
+    configure_application_diff,
+    configure_manifest_diff,
+    make_diff_config,
+    mask_parameters,
 )
 from foretell.kubernetes.argocd.server.notes import (
     describe_side_effects,
@@ -36,6 +35,7 @@ from foretell.kubernetes.argocd.server.notes import (
     list_proposed_notes,
     list_temporary_name_notes,
 )
+from foretell.kubernetes.argocd.server.planned_revision import discount_planned_revision
 from foretell.kubernetes.argocd.server.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.query import (
     ManifestQuery,
@@ -50,9 +50,8 @@ from foretell.kubernetes.argocd.server.render import (
 )
 from foretell.kubernetes.argocd.server.revisions import find_compared_revisions
 from foretell.kubernetes.argocd.server.side import ApplicationSide
-from foretell.kubernetes.argocd.server.sources import list_tool_options, prefix_with_source
+from foretell.kubernetes.argocd.server.sources import prefix_with_source
 from foretell.kubernetes.argocd.server.target import ApplicationTarget, find_target
-from foretell.kubernetes.argocd.server.template import JsonMap
 from foretell.kubernetes.argocd.server.temporary_application import (
     RenderPurpose,
     TemporaryApplication,
@@ -62,7 +61,6 @@ from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.model.context import DispatchContext
 from foretell.model.result import Done, Unsupported
 from foretell.secrets.masking import Secrets
-from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
 from foretell.system.memory_cache import await_both_sides
 from foretell.text.nested import find_strings, get_field
@@ -127,7 +125,13 @@ class ApplicationPlanner:
 
         phases.begin("compare")
         renders = _attach_sync_rules(target, current, proposed)
-        manifest_diff = await self._compare_manifests(target, renders, proposed_query)
+        diff_config = configure_manifest_diff(target)
+        manifest_diff = await compare_manifests(
+            self._tools, renders.current, renders.proposed, diff_config
+        )
+        manifest_diff = await self._recheck_random_changes(
+            target, renders, proposed_query, manifest_diff, diff_config
+        )
         application_diff = await self._compare_application(target, renders, manifest_diff)
         outcome = _make_outcome(
             target,
@@ -152,7 +156,7 @@ class ApplicationPlanner:
         """
         if not differ_only_in_revisions(base.application, head.application):
             return None
-        if base.application.sources == head.application.sources:
+        if base.application.pinned_sources == head.application.pinned_sources:
             return EQUAL_INPUTS
 
         with translate_errors(head.secrets):
@@ -169,7 +173,7 @@ class ApplicationPlanner:
             self._render_proposed(base_target, base_query),
             self._render_proposed(head_target, head_query),
         )
-        diff_config = replace(_make_diff_config(head_target), has_findings=False)
+        diff_config = replace(make_diff_config(head_target), has_findings=False)
         diff = await compare_manifests(self._tools, base_render, head_render, diff_config)
         return Done((diff.result,), diagnostics=diff.diagnostics)
 
@@ -201,7 +205,7 @@ class ApplicationPlanner:
         if query is None:
             return None
         with translate_errors(target.side.secrets):
-            return await self._render(target, query, target.desired.sources)
+            return await self._render(target, query, target.desired.pinned_sources)
 
     async def _render(
         self, target: ApplicationTarget, query: ManifestQuery, sources: Sequence[ApplicationSource]
@@ -211,38 +215,25 @@ class ApplicationPlanner:
             return await self._renderer.render(target.server, query)
         except InvalidRequest as error:
             message = prefix_with_source(error.message, sources)
-            raise InvalidRequest(await self._mask_parameters(target, message)) from None
+            raise InvalidRequest(await mask_parameters(self._tools, target, message)) from None
         except AgentRejected as error:  # it may quote a condition in the Application's status
-            message = await self._mask_parameters(target, error.message)
+            message = await mask_parameters(self._tools, target, error.message)
             raise AgentRejected(message, reason=error.reason) from None
 
-    async def _mask_parameters(self, target: ApplicationTarget, message: str) -> str:
-        """Mask the parameters that look secret, and those that only the live Application has."""
-        secret_names = get_name_patterns(target.context.compare)
-        message = await self._tools.isolation.run(
-            mask_quoted_secrets, message, _list_all_tool_options(target), secret_names
-        )
-        return await self._tools.isolation.run(
-            mask_live_only_values,
-            message,
-            live=list_tool_options(target.live_sources),
-            desired=list_tool_options(target.desired.sources),
-            public_text=json.dumps(target.desired.document),
-        )
-
-    async def _compare_manifests(
-        self, target: ApplicationTarget, renders: _Renders, proposed_query: ManifestQuery | None
+    async def _recheck_random_changes(
+        self,
+        target: ApplicationTarget,
+        renders: _Renders,
+        proposed_query: ManifestQuery | None,
+        diff: ManifestDiff,
+        diff_config: DiffConfig,
     ) -> ManifestDiff:
-        """Compare the rendered objects. If a change looks random, check it with a second render."""
+        """If a change in `diff` looks random, render again on the server and compare again."""
         current, proposed = renders
-        # A password in a Helm parameter must also be masked wherever the chart prints it.
-        parameters = tuple(map(json.dumps, _list_all_tool_options(target)))
-        diff_config = replace(_make_diff_config(target), related=parameters)
-        diff = await compare_manifests(self._tools, current, proposed, diff_config)
         if proposed is None or proposed_query is None:
             return diff
 
-        revisions = [source.revision for source in target.desired.sources]
+        revisions = [source.revision for source in target.desired.pinned_sources]
         if current is not None:
             revisions.append(current.revision)
         if not has_random_change(diff.result, revisions):
@@ -252,7 +243,7 @@ class ApplicationPlanner:
             if not await _can_bypass_cache(target.server, proposed_query):
                 return replace(diff, warnings=(*diff.warnings, _RANDOM_VALUES_WARNING))
             second = await self._render(
-                target, proposed_query.bypass_cache(), target.desired.sources
+                target, proposed_query.bypass_cache(), target.desired.pinned_sources
             )
         proposed = replace(proposed, second_render=second.text)
         return await compare_manifests(self._tools, current, proposed, diff_config)
@@ -261,35 +252,13 @@ class ApplicationPlanner:
         self, target: ApplicationTarget, renders: _Renders, manifest_diff: ManifestDiff
     ) -> ManifestDiff:
         """Compare the Application object itself, and mask the secrets in its parameters."""
-        diff_config = _make_diff_config(target)
-        live_options = list_tool_options(target.live_sources)
-        desired_options = list_tool_options(target.desired.sources)
-
-        # A parameter with a harmless name is secret if the chart renders it as a password.
-        if live_options or desired_options:
-            manifests = tuple(render.text for render in renders.existing)
-            diff_config = replace(diff_config, related=manifests)
-
-        # A value from `argocd app set` may have been kept out of git because it's secret.
-        if live_options and live_options != desired_options:
-            public_text = json.dumps(target.desired.document) + (manifest_diff.result.diff or "")
-            live_only_values = await self._tools.isolation.run(
-                find_live_only_values, live_options, desired_options, public_text
-            )
-            diff_config = replace(diff_config, always_masked=live_only_values)
-
+        manifests = tuple(render.text for render in renders.existing)
+        diff_config = await configure_application_diff(
+            self._tools, target, manifests, manifest_diff
+        )
         desired = None if target.is_removed else target.desired.document
         with translate_errors(target.side.secrets):
             return await diff_applications(self._tools, target.live_app, desired, diff_config)
-
-
-def _make_diff_config(target: ApplicationTarget) -> DiffConfig:
-    placeholders = frozenset(target.side.placeholders)
-    return DiffConfig(target.context.compare, placeholders, subject="the Application")
-
-
-def _list_all_tool_options(target: ApplicationTarget) -> list[JsonMap]:
-    return list_tool_options([*target.live_sources, *target.desired.sources])
 
 
 async def _can_bypass_cache(server: ArgoCdServer, query: ManifestQuery) -> bool:
@@ -305,12 +274,6 @@ def _attach_sync_rules(
 ) -> _Renders:
     """Add each side's sync policy and finalizers, which decide whether objects are pruned."""
     is_same_render = current is proposed
-    live_app = target.live_app
-    if current and live_app:
-        rules = make_application_rules(live_app.spec.fields, live_app.metadata.finalizers)
-        release = ReleaseObjects(rules, deployer=f"Application/{live_app.name}")
-        current = replace(current, releases=(release,))
-
     if proposed:
         desired = target.desired
         finalizers = find_strings(get_field(desired.document, "metadata", "finalizers"))
@@ -324,6 +287,12 @@ def _attach_sync_rules(
     # even though Argo CD has redacted the values of Secrets.
     if is_same_render:
         return _Renders(proposed, proposed)
+
+    live_app = target.live_app
+    if current and live_app:
+        rules = make_application_rules(live_app.spec.fields, live_app.metadata.finalizers)
+        release = ReleaseObjects(rules, deployer=f"Application/{live_app.name}")
+        current = replace(current, releases=(release,))
     return _Renders(current, proposed)
 
 

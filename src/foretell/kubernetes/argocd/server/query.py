@@ -20,7 +20,7 @@ from foretell.kubernetes.argocd.server.build_variables import (
     TARGET_REVISION_VARIABLE,
     embed_application_name,
 )
-from foretell.kubernetes.argocd.server.models import get_argocd_namespace
+from foretell.kubernetes.argocd.server.models import Application, get_argocd_namespace
 from foretell.kubernetes.argocd.server.sources import infer_source_type, join_target_revisions
 from foretell.kubernetes.argocd.server.target import ApplicationTarget
 from foretell.kubernetes.argocd.server.template import DesiredApplication
@@ -35,13 +35,15 @@ from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec, 
 from foretell.model.digest import digest
 from foretell.model.plan import JsonObject
 
+OWN_REVISION = ""
+"""Makes Argo CD render an Application at its own `targetRevision`."""
 DetectType = Callable[[ApplicationTarget, int], Awaitable[str]]
 """Fetches the type of a desired source, such as `Helm`, from the server. Takes its index."""
 
 
 @dataclass(frozen=True, slots=True)
 class ApplicationRef:
-    """A live Application to render, at `revision` or else at its own target revision.
+    """A live Application to render at `revision`.
 
     `no_cache` bypasses the server's cache. It needs Argo CD 3.2 or newer.
     """
@@ -49,7 +51,7 @@ class ApplicationRef:
     name: str
     project: str
     namespace: str
-    revision: str = ""
+    revision: str = OWN_REVISION
     no_cache: bool = False
 
 
@@ -103,10 +105,12 @@ def make_current_query(target: ApplicationTarget) -> ManifestQuery | None:
             for source, revision in zip(sources, synced_revisions, strict=True)
         ]
 
-    if sources == live_app.spec.sources:
-        live_ref = _make_live_ref(target)
-    else:
-        live_ref = _make_live_ref(target, join_target_revisions(sources))
+    live_ref = None
+    if _can_render_directly(target, live_app):
+        if sources == live_app.spec.sources:
+            live_ref = _make_live_ref(live_app, OWN_REVISION)
+        elif can_render_revision(live_app.spec):
+            live_ref = _make_live_ref(live_app, join_target_revisions(sources))
 
     # A temporary copy is built from the name, namespace and spec, so it needs no `document`.
     namespace = live_app.metadata.namespace
@@ -130,7 +134,7 @@ async def make_proposed_query(
     if target.is_removed:
         return None
 
-    sources = target.desired.sources
+    sources = target.desired.pinned_sources
     types = [
         infer_source_type(source, index, target.live_app) for index, source in enumerate(sources)
     ]
@@ -151,19 +155,24 @@ def _reuse_live_app(
     target: ApplicationTarget, types: Sequence[str | None]
 ) -> ApplicationRef | None:
     """Return the live Application at the proposed revision, or None to use a temporary copy."""
-    # The live Application is preferred on request, or if a copy's name could change the manifests.
+    live_app = target.live_app
     needs_real_name = SourceType.PLUGIN in types or target.has_image_updater_file
-    if not (target.side.config.use_existing_application or needs_real_name):
-        return None
+    prefers_live_app = target.side.config.use_existing_application or needs_real_name
+    if (
+        live_app is not None
+        and prefers_live_app
+        and _changes_only_revision(live_app, target.desired)
+        and _can_render_directly(target, live_app)
+        and can_render_revision(live_app.spec)
+    ):
+        return _make_live_ref(live_app, join_target_revisions(target.desired.pinned_sources))
+    return None
 
-    # It can stand in for the desired Application only if nothing but the revision changes.
-    if target.live_app is None or target.is_renamed:
-        return None
-    live_inputs = _get_inputs_except_revision(target.live_app.spec)
-    if _get_inputs_except_revision(target.desired.spec) != live_inputs:
-        return None
 
-    return _make_live_ref(target, join_target_revisions(target.desired.sources))
+def _changes_only_revision(live_app: Application, desired: DesiredApplication) -> bool:
+    if live_app.name != desired.name:
+        return False
+    return _get_inputs_except_revision(live_app.spec) == _get_inputs_except_revision(desired.spec)
 
 
 def _get_inputs_except_revision(spec: ApplicationSpec) -> JsonObject:
@@ -172,18 +181,17 @@ def _get_inputs_except_revision(spec: ApplicationSpec) -> JsonObject:
     return select_render_inputs(spec, sources).normalize()
 
 
-def _make_live_ref(target: ApplicationTarget, revision: str = "") -> ApplicationRef | None:
-    """Return a reference to the live Application, or None if it can't be rendered at `revision`.
+def _can_render_directly(target: ApplicationTarget, live_app: Application) -> bool:
+    """Return whether the live Application may be rendered without a copy.
 
     An Application that contains secrets is never rendered directly, because a chart could print
     them. Nor is one with a `sourceHydrator`: Argo CD would render its `drySource` instead of the
     branch that it syncs. See `GetManifests` in server/application/application.go (Argo CD 3.5.13).
     """
-    live_app = target.live_app
-    if live_app is None or target.has_placeholders or live_app.spec.is_hydrated:
-        return None
-    if revision and not can_render_revision(live_app.spec):
-        return None
+    return not target.has_placeholders and not live_app.spec.is_hydrated
+
+
+def _make_live_ref(live_app: Application, revision: str) -> ApplicationRef:
     return ApplicationRef(
         live_app.name, live_app.spec.project, live_app.metadata.namespace, revision
     )
@@ -237,7 +245,8 @@ def _make_query(
         created_at=target.started_at,
     )
 
-    may_use_plugin = SourceType.PLUGIN in types or not all(types)
+    has_unknown_type = not all(types)
+    may_use_plugin = SourceType.PLUGIN in types or has_unknown_type
     return ManifestQuery(
         input_digest,
         app_to_render,

@@ -12,8 +12,6 @@ Errors may quote an Application's secrets outside of a Helm command. The caller 
 
 import asyncio
 import json
-import re
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -21,17 +19,15 @@ from typing import Any
 
 from prometheus_client import Counter as Metric
 
-from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, NotFound
+from foretell.errors import AgentUnavailable, InvalidRequest, NotFound
 from foretell.kubernetes.agent.manifests import Manifests
 from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.errors import (
-    CACHED_ERROR_MARKER,
     explain_forbidden,
-    mask_helm_parameters,
 )
-from foretell.kubernetes.argocd.server.models import Application, ManifestResponse
+from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.server.pool import ArgoCdServer
-from foretell.kubernetes.argocd.server.query import ApplicationRef, ManifestQuery
+from foretell.kubernetes.argocd.server.query import ManifestQuery
 from foretell.kubernetes.argocd.server.sources import prefix_with_source
 from foretell.kubernetes.argocd.server.target import ApplicationTarget
 from foretell.kubernetes.argocd.server.temporary_application import (
@@ -42,14 +38,13 @@ from foretell.kubernetes.argocd.server.temporary_application import (
     make_temporary_name,
 )
 from foretell.kubernetes.argocd.server.tracking import restore_tracking
+from foretell.kubernetes.argocd.server.verification import render_and_verify
 from foretell.model.digest import digest
 from foretell.model.plan import InvocationId
 from foretell.system.memory_cache import MemoryCache
 
 RENDERS = Metric("foretell_argocd_renders", "Render requests, by type of Application", ["of"])
 _SEPARATOR = "\n---\n"
-_COMMIT = re.compile(r"(?![0-9]{7,39}\Z)[0-9a-f]{7,64}")
-"""A commit id. A number that is shorter than a full id may be a tag, such as `20240101`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,15 +64,21 @@ class RenderedApplication(Manifests):
     objects_with_temporary_name: tuple[str, ...] = ()
 
 
+@dataclass(slots=True)
+class _TemporaryRenders:
+    """An invocation's running renders of temporary Applications."""
+
+    count: int = 0
+    is_canceled: bool = False
+
+
 class ServerRenderer:
     """Renders each query once, and deletes every temporary Application that it creates."""
 
     def __init__(self, cache: MemoryCache) -> None:
         self._cache = cache
         self._running_tasks: set[asyncio.Task[Any]] = set()
-        # The running renders of temporary Applications. A cancellation ends with the last one.
-        self._render_counts: Counter[InvocationId] = Counter()
-        self._canceled_invocations: set[InvocationId] = set()
+        self._temporary_renders: dict[InvocationId, _TemporaryRenders] = {}
 
     async def render(self, server: ArgoCdServer, query: ManifestQuery) -> RenderedApplication:
         """Return the manifests.
@@ -93,7 +94,7 @@ class ServerRenderer:
         application = target.desired
         context = target.context
         project = target.side.config.get_temporary_project(application.spec.project)
-        sources = application.sources
+        sources = application.pinned_sources
         key = digest(
             "argocd-type", target.server.url, context.plan_id, project, sources[index].fields
         )
@@ -121,8 +122,8 @@ class ServerRenderer:
         A canceled render deletes its Application and doesn't request the manifests. Renders that
         have already requested them continue. Another invocation may restart a canceled render.
         """
-        if self._render_counts[invocation_id]:
-            self._canceled_invocations.add(invocation_id)
+        if invocation_id in self._temporary_renders:
+            self._temporary_renders[invocation_id].is_canceled = True
 
     async def close(self) -> None:
         """Cancel all renders, and wait until their Applications are deleted."""
@@ -139,7 +140,7 @@ class ServerRenderer:
                     return await self._render_temporary(client, application, query)
 
             RENDERS.labels(of="original").inc()
-            response = await _render_and_verify(client, query)
+            response = await render_and_verify(client, query)
             text = _SEPARATOR.join(response.manifests)
             return RenderedApplication(text, namespace=query.namespace, revision=response.revision)
 
@@ -153,10 +154,10 @@ class ServerRenderer:
         try:
             with explain_forbidden(permission):
                 await client.create_application(application.document)
-            if application.invocation_id in self._canceled_invocations:
+            if self._temporary_renders[application.invocation_id].is_canceled:
                 raise AgentUnavailable(f"the render of {application.original_name} was canceled")
             RENDERS.labels(of="temporary").inc()
-            response = await _render_and_verify(client, query)
+            response = await render_and_verify(client, query)
         except NotFound as error:
             # `abandon` or a sweep deleted the Application before it was rendered.
             raise AgentUnavailable(f"the temporary Application {name} was deleted") from error
@@ -185,88 +186,14 @@ class ServerRenderer:
     @contextmanager
     def _allow_cancel(self, invocation_id: InvocationId) -> Iterator[None]:
         """Let `cancel` mark the invocation as canceled, until its last running render ends."""
-        self._render_counts[invocation_id] += 1
+        renders = self._temporary_renders.setdefault(invocation_id, _TemporaryRenders())
+        renders.count += 1
         try:
             yield
         finally:
-            self._render_counts[invocation_id] -= 1
-            if not self._render_counts[invocation_id]:
-                del self._render_counts[invocation_id]
-                self._canceled_invocations.discard(invocation_id)
-
-
-async def _render_and_verify(client: ArgoCD, query: ManifestQuery) -> ManifestResponse:
-    """Render the Application, and check that the server rendered the expected commit.
-
-    Retries without the server's cache after a cached error or a wrong commit. Raises AgentRejected
-    if the commit is still wrong, or if the result is empty because of an error.
-    """
-    application = query.application
-    commit = query.expected_revision
-    try:
-        response = await _request_manifests(client, application)
-    except InvalidRequest as error:
-        if CACHED_ERROR_MARKER not in error.message:
-            raise
-        response = await _request_manifests(client, application, no_cache=True)
-
-    if _is_wrong_commit(response.revision, commit):
-        response = await _request_manifests(client, application, no_cache=True)
-    if _is_wrong_commit(response.revision, commit):
-        raise AgentRejected(
-            f"Argo CD rendered the wrong commit of {application.name}: expected {commit}, got "
-            f"{response.revision}. Its cache is stale: refresh the Application and plan again",
-            reason="stale",
-        )
-
-    # An Application may really have no objects. Its conditions distinguish that from a failure.
-    if not response.manifests:
-        await _raise_on_error_conditions(client, application)
-    return response
-
-
-async def _request_manifests(
-    client: ArgoCD,
-    application: ApplicationRef | TemporaryApplication,
-    *,
-    no_cache: bool = False,
-) -> ManifestResponse:
-    revision = ""
-    if isinstance(application, ApplicationRef):
-        revision = application.revision
-        no_cache = no_cache or application.no_cache
-    return await client.render_application(
-        application.name,
-        project=application.project,
-        namespace=application.namespace,
-        revision=revision,
-        no_cache=no_cache,
-    )
-
-
-def _is_wrong_commit(rendered: str, expected: str | None) -> bool:
-    """Return whether two commit ids differ. A branch, a tag or a missing id can't be checked.
-
-    This is never true with Argo CD 3.5.13, whose `GetManifests` doesn't report the commit.
-    """
-    if not rendered or not expected or not _COMMIT.fullmatch(expected):
-        return False
-    return not (rendered.startswith(expected) or expected.startswith(rendered))
-
-
-async def _raise_on_error_conditions(
-    client: ArgoCD, application: ApplicationRef | TemporaryApplication
-) -> None:
-    """Raise AgentRejected if the Application's status has an error condition."""
-    stored_app = await client.get_application(
-        application.name, project=application.project, namespace=application.namespace
-    )
-    errors = [condition for condition in stored_app.status.conditions if condition.is_error]
-    if errors:
-        details = "; ".join(
-            f"{error.type}: {mask_helm_parameters(error.message)}" for error in errors
-        )
-        raise AgentRejected(f"Argo CD could not render {application.name}: {details}")
+            renders.count -= 1
+            if renders.count == 0:
+                del self._temporary_renders[invocation_id]
 
 
 def make_deleted_object_stubs(live_app: Application, proposed: RenderedApplication | None) -> str:
@@ -279,9 +206,10 @@ def make_deleted_object_stubs(live_app: Application, proposed: RenderedApplicati
     if proposed is not None:
         for manifest in map(json.loads, filter(None, proposed.text.split(_SEPARATOR))):
             metadata = manifest.get("metadata") or {}
-            # In the status, cluster-scoped objects have no namespace.
-            for namespace in ("", metadata.get("namespace") or proposed.namespace):
-                proposed_objects.add((manifest.get("kind"), namespace, metadata.get("name")))
+            kind = manifest.get("kind")
+            name = metadata.get("name")
+            proposed_objects.add((kind, metadata.get("namespace") or proposed.namespace, name))
+            proposed_objects.add((kind, "", name))  # in case the kind is cluster-scoped
 
     manifests = (
         {

@@ -18,7 +18,7 @@ def find_compared_revisions(
     The arguments are the commits that Argo CD reported with the two renders. As in the result,
     an unknown commit is empty. Argo CD 3.5.13 reports none.
     """
-    sources = target.desired.sources
+    sources = target.desired.pinned_sources
     index = _find_changed_source(sources, target.context.head)
     if len(sources) > 1:
         # A response has one field for the commit, so it may be that of another source.

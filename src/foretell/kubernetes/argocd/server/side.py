@@ -3,48 +3,29 @@
 A *side* is either the current or the proposed state: a version, and the variables that go with it.
 The config's template refers to these, as in `targetRevision: "{{ version.tag }}"`.
 
-On a Foretell server, versions come from API clients, who are less trusted than the config's author.
-So a version may neither inject YAML into the template, nor choose fields such as `repoURL`. Local
-runs skip both checks.
+On a Foretell server, the template must also pass the checks in `untrusted.py`.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import Final
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
-from foretell.engine.agent.protected_fields import check_protected_fields
 from foretell.inventory.secrets import MaskedSecret
 from foretell.kubernetes.argocd.inventory import BASE_BRANCH
 from foretell.kubernetes.argocd.repository import is_pinned
 from foretell.kubernetes.argocd.server.config import CONFIG, ArgoCdConfig, ProposedCommit
-from foretell.kubernetes.argocd.server.injection import has_same_structure, remove_yaml_syntax
 from foretell.kubernetes.argocd.server.template import (
     DesiredApplication,
-    JsonMap,
-    make_template_error,
-    parse_template,
     read_template,
 )
-from foretell.model.context import Side
-from foretell.model.plan import CommitRef, JsonObject, WorkspaceId
-from foretell.model.revision import choose_revision
-
-_PROTECTED_FIELDS: Final = (
-    "template.metadata.name",
-    "template.metadata.namespace",
-    "template.spec.project",
-    "template.spec.destination.name",
-    "template.spec.destination.server",
-    "template.spec.destination.namespace",
-    *(
-        f"template.spec.{source}.{name}"
-        for source in ("source", "sources", "sourceHydrator.drySource")
-        for name in ("repoURL", "path", "chart", "helm.releaseName", "helm.valueFiles")
-    ),
+from foretell.kubernetes.argocd.server.untrusted import (
+    check_template_fields,
+    parse_untrusted_template,
 )
-"""The fields that decide which Application, cluster, repositories and files Argo CD reads."""
+from foretell.model.context import Side
+from foretell.model.plan import CommitRef, WorkspaceId
+from foretell.model.revision import choose_revision
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,28 +52,28 @@ async def configure_side(
     `head` is the commit of the plan request. Raises AgentRejected for an invalid template, secret
     reference or config key.
     """
-    resolved = await _resolve_config(side, tools, workspace_id)
-    application = resolved.application
-    with mask_errors(resolved.secrets):
+    unchecked = await _read_unchecked_side(side, tools, workspace_id)
+    application = unchecked.application
+    with mask_errors(unchecked.secrets):
         if not tools.settings.is_local:
-            await _check_protected_fields(application.document, side, tools, workspace_id)
+            await check_template_fields(application.document, side, tools, workspace_id)
 
-        commits = _list_proposed_commits(resolved.config, side, head)
+        commits = _list_proposed_commits(unchecked.config, side, head)
         revisions = await _resolve_version_tag(application, side, tools, workspace_id, head=head)
 
     application = replace(application, commits=commits, version_revisions=revisions)
-    return replace(resolved, application=application)
+    return replace(unchecked, application=application)
 
 
 async def read_unchecked_application(
     side: Side, tools: AgentTools, workspace_id: WorkspaceId
 ) -> DesiredApplication:
     """Return a side's Application without checking its protected fields. Never render it."""
-    resolved = await _resolve_config(side, tools, workspace_id)
-    return resolved.application
+    unchecked = await _read_unchecked_side(side, tools, workspace_id)
+    return unchecked.application
 
 
-async def _resolve_config(
+async def _read_unchecked_side(
     side: Side, tools: AgentTools, workspace_id: WorkspaceId
 ) -> ApplicationSide:
     with mask_errors():
@@ -103,45 +84,8 @@ async def _resolve_config(
         config = CONFIG.read(resolved.value)
         template = config.template
         if isinstance(template, str) and not tools.settings.is_local:
-            template = await _parse_untrusted_template(template, side, tools, workspace_id)
+            template = await parse_untrusted_template(template, side, tools, workspace_id)
         return ApplicationSide(config, read_template(template), secrets, resolved.placeholders)
-
-
-async def _parse_untrusted_template(
-    text: str, side: Side, tools: AgentTools, workspace_id: WorkspaceId
-) -> JsonMap:
-    """Parse a rendered template. Raises AgentRejected if a value from a client injects YAML."""
-    document = await tools.isolation.run(parse_template, text)
-
-    # Render again without YAML syntax in the client's values. The structure must stay the same.
-    sanitized_side = remove_yaml_syntax(side)
-    if sanitized_side == side:
-        return document
-    sanitized_text = (await CONFIG.resolve(sanitized_side, tools, workspace_id)).value["template"]
-    if sanitized_text == text:
-        return document
-
-    sanitized_document = await tools.isolation.run(parse_template, sanitized_text)
-    if not has_same_structure(document, sanitized_document):
-        raise make_template_error(
-            "a value from the version changes the structure of the YAML. Insert the value with "
-            "`| tojson`, or write the template as a map",
-        )
-    return document
-
-
-async def _check_protected_fields(
-    document: JsonMap, side: Side, tools: AgentTools, workspace_id: WorkspaceId
-) -> None:
-    """Raise AgentRejected if the untrusted request sets a field such as `repoURL`."""
-
-    async def render(other_side: Side) -> JsonObject:
-        template = (await CONFIG.resolve(other_side, tools, workspace_id)).value["template"]
-        if isinstance(template, str):
-            template = await tools.isolation.run(parse_template, template)
-        return {"template": template}
-
-    await check_protected_fields(side, {"template": document}, _PROTECTED_FIELDS, render)
 
 
 def _list_proposed_commits(
@@ -175,9 +119,10 @@ async def _resolve_version_tag(
     sources = application.spec.sources
     # Only Argo CD can read the repository, so guess from the tag's format whether it's in git.
     revision = choose_revision(side.version, head, is_deployed=False, is_tag_in_git=is_pinned(tag))
-    if side.checkout or not revision or revision == tag:
+    if side.checkout or not revision:
         return {}
-    if all(source.revision != tag for source in sources):
+    is_tag_used = any(source.revision == tag for source in sources)
+    if revision == tag or not is_tag_used:
         return {}
 
     # A hard-coded `targetRevision` that happens to equal the tag must stay. To recognize it,

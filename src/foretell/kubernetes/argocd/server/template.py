@@ -1,7 +1,7 @@
 """Parse and validate the Application manifest in the `template` key of the agent's config.
 
 The manifest usually tracks a branch (`targetRevision: main`), while a plan previews one commit.
-`DesiredApplication` has both: `spec.sources` as written, and `sources` with the commit filled in.
+`DesiredApplication` has both: `spec.sources` as written, and `pinned_sources` at that commit.
 """
 
 import re
@@ -40,7 +40,7 @@ class DesiredApplication:
     version_revisions: Mapping[int, str] = field(default_factory=dict)
 
     @property
-    def sources(self) -> list[ApplicationSource]:
+    def pinned_sources(self) -> list[ApplicationSource]:
         """Return the Application's sources, pinned to the proposed commits that affect them."""
         sources = [self._pin_to_proposed_commit(source) for source in self.spec.sources]
         for index, revision in self.version_revisions.items():
@@ -58,7 +58,8 @@ class DesiredApplication:
             return False
         sources = self.spec.sources
         commits = [commit for commit in self.commits if any(map(commit.affects, sources))]
-        return not commits or any(not commit.branch for commit in commits)
+        targets_hydrated_branch = bool(commits) and all(commit.branch for commit in commits)
+        return not targets_hydrated_branch
 
     def _pin_to_proposed_commit(self, source: ApplicationSource) -> ApplicationSource:
         for proposed in self.commits:

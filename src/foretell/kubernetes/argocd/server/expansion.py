@@ -1,0 +1,169 @@
+"""List the children of a *parent* (an app of apps or an ApplicationSet) without and with a commit.
+
+The new children are always rendered. For the old ones, the names in the live state are used instead
+if no child remains to compare them with, or if the parent is new or is broken without the commit.
+"""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from foretell.engine.agent.errors import mask_quoted_secrets
+from foretell.errors import ForetellError, InvalidRequest
+from foretell.kubernetes.argocd.application import (
+    APPLICATION,
+    APPLICATION_SET,
+    GROUP,
+    ApplicationSummary,
+    NamespacedName,
+    has_cascade_finalizer,
+    parse_argo_objects,
+)
+from foretell.kubernetes.argocd.definitions import (
+    ChildDefinitions,
+    Documents,
+    index_documents,
+)
+from foretell.kubernetes.argocd.server.client import ArgoCD
+from foretell.kubernetes.argocd.server.config import ProposedCommit
+from foretell.kubernetes.argocd.server.models import Application
+from foretell.kubernetes.argocd.server.parents import generate_applications, render_parent
+from foretell.model.plan import JsonObject
+from foretell.secrets.names import DEFAULT_NAMES
+
+_MAX_PARALLEL_RENDERS = 16
+_KINDS = (APPLICATION, APPLICATION_SET)
+_NAME_ONLY: JsonObject = {}
+"""Stands for the manifest of an old child that wasn't rendered. It equals no real manifest."""
+
+
+class ParentChildren(NamedTuple):
+    """The old and new children of one parent."""
+
+    applications: ChildDefinitions
+    application_sets: ChildDefinitions
+
+
+class ExpansionFailure(NamedTuple):
+    """Why a parent's children are unknown. Secrets are masked."""
+
+    message: str
+
+
+class ApplicationSetChange(NamedTuple):
+    """An ApplicationSet's manifest without and with the commit. None if it doesn't exist."""
+
+    old: JsonObject | None
+    new: JsonObject | None
+
+
+class ParentExpander:
+    """Renders parents on the server. It keeps no results."""
+
+    def __init__(
+        self,
+        client: ArgoCD,
+        live_apps: Sequence[Application],
+        live_summaries: Mapping[NamespacedName, ApplicationSummary],
+        commit: ProposedCommit,
+    ) -> None:
+        self._client = client
+        self._commit = commit
+        self._live_apps = {(app.metadata.namespace, app.name): app for app in live_apps}
+        self._live_summaries = live_summaries
+        self._render_semaphore = asyncio.Semaphore(_MAX_PARALLEL_RENDERS)
+        self.live_apps_by_set = _group_by_application_set(live_apps)
+
+    def may_have_children(self, application: ApplicationSummary) -> bool:
+        """Guess from the objects in its live status whether an Application is an app of apps."""
+        key = application.key
+        current = self._live_summaries.get(key)
+        is_new_or_moved = current is None or current.path != application.path
+        if is_new_or_moved or not self._live_apps[key].status.resources:
+            return True  # there is no status that could rule it out
+        return any(self._list_children_in_status(key, kind) for kind in _KINDS)
+
+    async def expand_app(self, parent: ApplicationSummary) -> ParentChildren | ExpansionFailure:
+        """Return the children of an app of apps."""
+        name = parent.name
+        if parent.is_removed and not has_cascade_finalizer(parent.finalizers):
+            # The children outlive their parent, so none of them changes.
+            return ParentChildren(ChildDefinitions(name), ChildDefinitions(name))
+
+        old = {kind: self._list_children_in_status(parent.key, kind) for kind in _KINDS}
+        new: dict[str, Documents] = {kind: {} for kind in _KINDS}
+        live_parent = self._live_summaries.get(parent.key)
+        try:
+            if not parent.is_removed:
+                new = await self._render_children(parent, with_commit=True)
+            if live_parent is not None and any(new.values()):
+                with suppress(InvalidRequest):  # the commit may repair a broken parent
+                    old = await self._render_children(live_parent, with_commit=False)
+        except ForetellError as error:
+            return _mask_error(error, parent.spec.fields)
+
+        return ParentChildren(
+            applications=ChildDefinitions(name, old[APPLICATION], new[APPLICATION]),
+            application_sets=ChildDefinitions(name, old[APPLICATION_SET], new[APPLICATION_SET]),
+        )
+
+    async def expand_set(
+        self, key: NamespacedName, change: ApplicationSetChange
+    ) -> ParentChildren | ExpansionFailure:
+        """Return the children of an ApplicationSet."""
+        old: Documents = dict.fromkeys(self.live_apps_by_set.get(key, ()), _NAME_ONLY)
+        new: Documents = {}
+        try:
+            if change.new is not None:
+                new = await generate_applications(self._client, change.new)
+            if new and change.old is not None and change.old != _NAME_ONLY:
+                with suppress(InvalidRequest):  # the commit may repair a broken parent
+                    old = await generate_applications(self._client, change.old)
+        except ForetellError as error:
+            return _mask_error(error, change.new)
+
+        _namespace, name = key
+        return ParentChildren(
+            applications=ChildDefinitions(name, old, new), application_sets=ChildDefinitions(name)
+        )
+
+    async def _render_children(
+        self, parent: ApplicationSummary, *, with_commit: bool
+    ) -> dict[str, Documents]:
+        """Return the children of an app of apps, by kind."""
+        commit = self._commit if with_commit else None
+        live_app = self._live_apps.get(parent.key)
+        async with self._render_semaphore:
+            manifests = await render_parent(self._client, parent, live_app, commit)
+        namespace = parent.spec.destination.namespace
+        return {
+            kind: index_documents(parse_argo_objects(manifests, kind), namespace) for kind in _KINDS
+        }
+
+    def _list_children_in_status(self, parent: NamespacedName, kind: str) -> Documents:
+        """Return the children in the status of an app of apps, without their manifests."""
+        resources = self._live_apps[parent].status.resources if parent in self._live_apps else ()
+        return {
+            (resource.namespace, resource.name): _NAME_ONLY
+            for resource in resources
+            if (resource.group, resource.kind) == (GROUP, kind)
+        }
+
+
+def _mask_error(error: ForetellError, definition: JsonObject | None) -> ExpansionFailure:
+    """Mask the secrets in the parent's `definition`, which Argo CD's errors may quote."""
+    return ExpansionFailure(mask_quoted_secrets(str(error), definition, DEFAULT_NAMES))
+
+
+def _group_by_application_set(
+    live_apps: Sequence[Application],
+) -> dict[NamespacedName, list[NamespacedName]]:
+    """Return the Applications of each ApplicationSet, according to their owner references."""
+    children: dict[NamespacedName, list[NamespacedName]] = {}
+    for app in live_apps:
+        namespace = app.metadata.namespace
+        for reference in app.metadata.owner_references:
+            if reference.kind == APPLICATION_SET:
+                children.setdefault((namespace, reference.name), []).append((namespace, app.name))
+    return children
