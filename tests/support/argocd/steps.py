@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 
 from foretell.kubernetes.argocd.steps import (
     OpenRequests,
+    PlannedCheckout,
     StepAnswers,
     StepContext,
     StepRequest,
@@ -29,4 +30,4 @@ def run_step(
         result = try_step(Reads(root.resolve()), step, source, answers)
         if not isinstance(result, OpenRequests):
             return result
-        answers = (*answers, *((request, None) for request in result.requests))
+        answers = (*answers, *((request, PlannedCheckout()) for request in result.requests))

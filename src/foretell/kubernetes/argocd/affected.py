@@ -7,24 +7,18 @@ whose input paths are unknown counts as affected too.
 Plans that render without a server make this choice in `gitops/walk/`.
 """
 
-import posixpath
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from functools import partial
 
 from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.application_files import (
     UnknownPaths,
-    detect_unknown_paths,
     find_input_paths,
 )
+from foretell.kubernetes.argocd.excluded_files import remove_excluded
 from foretell.kubernetes.argocd.repository import FileTree, tracks_branch
-from foretell.kubernetes.argocd.spec import SourceType
-
-_SIMPLE_GLOB = re.compile(r"([^][{}\\]*)(?:\{([^][{}\\]*)\}([^][{}\\]*))?")
-"""A pattern with `*`, `?` and at most one list of alternatives, such as `*.{yaml,yml}`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,10 +48,11 @@ def find_affected_applications(
     applications: Iterable[ApplicationSummary], change: CommitRange
 ) -> list[AffectedApplication]:
     """Return the Applications that the change can affect, in the given order."""
-    reasons = (
-        (application, _explain_why_affected(application, change)) for application in applications
-    )
-    return [AffectedApplication(application, reason) for application, reason in reasons if reason]
+    affected = []
+    for application in applications:
+        if reason := _explain_why_affected(application, change):
+            affected.append(AffectedApplication(application, reason))
+    return affected
 
 
 def _explain_why_affected(application: ApplicationSummary, change: CommitRange) -> str | None:
@@ -75,7 +70,7 @@ def _explain_why_affected(application: ApplicationSummary, change: CommitRange) 
     if isinstance(input_paths, UnknownPaths):
         return input_paths.reason if change.files else None
 
-    for file in _remove_excluded(application, change.files, change.tree):
+    for file in remove_excluded(application, change.files, change.tree):
         for path in sorted(input_paths):
             if file == path:
                 return f"{file} changed"
@@ -84,57 +79,15 @@ def _explain_why_affected(application: ApplicationSummary, change: CommitRange) 
     return None
 
 
-def _remove_excluded(
-    application: ApplicationSummary, files: Sequence[str], tree: FileTree | None
-) -> Sequence[str]:
-    """Remove the files that `directory.include` and `directory.exclude` leave out.
-
-    Removes nothing if the Application could read an excluded file in another way, such as through
-    a second source, a symbolic link or a Jsonnet import. An override file that sets `directory`
-    needs no check here, because it makes the input paths unknown.
-    """
-    source, *other_sources = application.spec.sources
-    options = source.get_options(SourceType.DIRECTORY)
-    if not options or other_sources or tree is None:
-        return files
-    if detect_unknown_paths(source, tree) or list(tree.find_link_targets(source.directory)):
-        return files
-
-    directory = posixpath.join(source.directory, "")
-    # An unsupported pattern counts as unset, so it removes no file.
-    include = _expand_glob(str(options.get("include") or "")) or ["*"]
-    exclude = _expand_glob(str(options.get("exclude") or ""))
-
-    def is_excluded(file: str) -> bool:
-        subpath = file.removeprefix(directory)
-        # Git lists a submodule like a file, and it can contain included files.
-        may_be_submodule = not subpath.endswith((".yaml", ".yml", ".json", ".md"))
-        overrides_options = subpath.startswith(".argocd-source")
-        if not file.startswith(directory) or may_be_submodule or overrides_options:
-            return False
-
-        matches = partial(fnmatchcase, subpath)  # as in Argo CD, `*` also matches a slash
-        return any(map(matches, exclude)) or not any(map(matches, include))
-
-    return [file for file in files if not is_excluded(file)]
-
-
-def _expand_glob(pattern: str) -> list[str]:
-    """Expand `*.{yaml,json}` to a pattern per alternative. Return [] if empty or unsupported."""
-    match = _SIMPLE_GLOB.fullmatch(pattern) if pattern else None
-    if match is None:
-        return []
-    start, alternatives, end = match.groups("")
-    return [start + alternative + end for alternative in alternatives.split(",")]
-
-
 def _affects_path(file: str, path: str) -> bool:
     """Return whether a changed file affects `path`, which is a file, a directory or a pattern.
 
     Git lists a changed submodule as one file, so `vendor` also affects `vendor/charts/web`.
     """
-    is_inside = not path or file == path or file.startswith(f"{path}/")
-    return is_inside or path.startswith(f"{file}/") or _matches_pattern(file, path)
+    is_root = path == ""
+    is_inside = is_root or file == path or file.startswith(f"{path}/")
+    is_parent_submodule = path.startswith(f"{file}/")
+    return is_inside or is_parent_submodule or _matches_pattern(file, path)
 
 
 def _matches_pattern(file: str, pattern: str) -> bool:

@@ -35,6 +35,7 @@ from foretell.text.yaml import load_documents
 _CHART_FILES = ("Chart.yaml", "requirements.yaml")
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 """From `RecognizedKustomizationFileNames` in api/konfig/general.go (Kustomize 5.8.1)."""
+_OVERRIDE_PREFIX = ".argocd-source"
 _PATH_OPTIONS = ("valuefiles", "fileparameters", "components", "directory", "plugin")
 """The options that select files. They are lowercase because override files ignore case."""
 _MAX_PATHS = 10_000
@@ -79,7 +80,7 @@ def find_input_paths(
 def may_have_references(path: str) -> bool:
     """Return whether `find_input_paths` needs this file's text in its `FileTree`."""
     name = posixpath.basename(path)
-    return name in (*_CHART_FILES, *KUSTOMIZATION_FILES) or name.startswith(".argocd-source")
+    return name in (*_CHART_FILES, *KUSTOMIZATION_FILES) or name.startswith(_OVERRIDE_PREFIX)
 
 
 def _find_paths_in_options(
@@ -91,12 +92,16 @@ def _find_paths_in_options(
     file_parameters = (str(entry.get("path") or "") for entry in get_maps(helm, "fileParameters"))
     names = filter(None, (*source.values_files, *file_parameters))
     for name, instance_name in product(names, application.instance_names):
-        expanded = instance_name.join(_APP_NAME_VARIABLE.split(HELM_SECRETS.sub("", name)))
-        if file := application.spec.resolve_file(source, expanded):
-            if file.path and application.is_local(file.source):
-                paths.add(file.path)
-        elif "://" not in expanded:
+        without_scheme = HELM_SECRETS.sub("", name)
+        around_variable = _APP_NAME_VARIABLE.split(without_scheme)
+        expanded = instance_name.join(around_variable)
+        is_url = "://" in expanded
+
+        file = application.spec.resolve_file(source, expanded)
+        if file is None and not is_url:
             return UnknownPaths(f"the path of the file {name} is unknown")
+        if file and file.path and application.is_local(file.source):
+            paths.add(file.path)
 
     if application.is_local(source):
         for component in source.get_options(SourceType.KUSTOMIZE).get("components") or ():
@@ -118,10 +123,11 @@ def _find_source_paths(
     That annotation is trusted even for plug-ins and Jsonnet, whose inputs are otherwise unknown.
     """
     suffixes = ("", *(f"-{name}" for name in application.instance_names))
-    override_files = [_join(source.directory, f".argocd-source{end}.yaml") for end in suffixes]
-    for file in override_files:
-        if tree is not None and _has_path_options(_read_yaml(tree, file)):
-            return UnknownPaths(f"{file} may change which files it reads")
+    override_files = [_join(source.directory, f"{_OVERRIDE_PREFIX}{end}.yaml") for end in suffixes]
+    if tree is not None:
+        for file in override_files:
+            if _has_path_options(_read_yaml(tree, file)):
+                return UnknownPaths(f"{file} may change which files it reads")
 
     paths = _read_manifest_generate_paths(application)
     if not paths:

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import NotRenderable
-from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER
+from foretell.kubernetes.argocd.application_template import make_application, merge_templates
 from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER, has_cluster_generator
 from foretell.kubernetes.argocd.generators import GeneratorRunner, list_kinds
 from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates
@@ -26,7 +26,6 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ApplicationSet
-from foretell.model.config_merge import merge_config
 from foretell.model.diagnostic import make_suggestion
 from foretell.reasons import Reason
 from foretell.text.yaml import dump
@@ -49,7 +48,9 @@ def generate_applications(context: StepContext, source: ApplicationSet) -> Rende
     """
     templates = SetTemplates(Fields(source.spec, "spec."), context)
     inputs, problems = _run_generators(templates, source)
-    applications = map_together(lambda entry: _make_application(templates, entry), inputs)
+    applications = map_together(
+        lambda entry: make_application(templates, entry.template, entry.parameters), inputs
+    )
 
     applications, duplicate_problems = _drop_duplicate_names(applications)
     problems += duplicate_problems
@@ -68,27 +69,32 @@ def _run_generators(
 ) -> tuple[list[_ApplicationInput], list[RenderProblem]]:
     spec = templates.spec
     runner = GeneratorRunner(templates, source.clusters or ())
-    problems = []
+    are_clusters_known = source.clusters is not None
 
-    def run(generator: Fields, kind: str) -> list[_ApplicationInput]:
+    def run(generator: Fields, kind: str) -> list[_ApplicationInput] | RenderProblem:
         generator_template = generator.get_map(kind).get_map("template").value
-        template = _merge_templates(generator_template, spec.get_map("template").value)
+        template = merge_templates(generator_template, spec.get_map("template").value)
         # If the clusters are unknown, so are the labels of `in-cluster`, which may have a Secret
         # too. `_list_cluster_problems` reports that Applications are missing.
-        if source.clusters is None and _needs_cluster_metadata(generator, spec):
+        if not are_clusters_known and _needs_cluster_metadata(generator, spec):
             return []
 
         try:
             parameter_sets = runner.generate(generator, kind)
         except NotRenderable as error:
-            problems.append(RenderProblem.from_error(error))
-            return []
+            return RenderProblem.from_error(error)
         return [_ApplicationInput(template, parameters) for parameters in parameter_sets]
 
     generators = spec.get_maps("generators")
     calls = [(generator, kind) for generator in generators for kind in list_kinds(generator)]
-    results = map_together(lambda call: run(*call), calls)
-    return [entry for result in results for entry in result], problems
+    inputs = []
+    problems = []
+    for result in map_together(lambda call: run(*call), calls):
+        if isinstance(result, RenderProblem):
+            problems.append(result)
+        else:
+            inputs.extend(result)
+    return inputs, problems
 
 
 def _needs_cluster_metadata(generator: Fields, spec: Fields) -> bool:
@@ -134,61 +140,9 @@ def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
             ),
         )
     for cluster in source.clusters or ():
-        if not cluster.server:
+        if not cluster.is_readable:
             yield RenderProblem(
                 f"cannot read the name and the server of the cluster in {cluster.name}. List the "
                 "clusters under `clusters` in the inventory",
                 Reason.UNKNOWN_CLUSTERS,
             )
-
-
-def _merge_templates(override: Any, default: Any) -> Any:
-    """Fill the empty fields of a generator's template from the ApplicationSet's template.
-
-    Mirrors `mergeGeneratorTemplate` in applicationset/generators/generator_spec_processor.go.
-    """
-    if not (isinstance(override, Mapping) and isinstance(default, Mapping)):
-        return override or default
-
-    merged = {key: _merge_templates(override.get(key), value) for key, value in default.items()}
-    # Argo CD stores `valuesObject` as raw JSON, so the generator's replaces the default entirely.
-    return {**override, **merged, **Fields(override).pick("valuesObject")}
-
-
-def _make_application(templates: SetTemplates, entry: _ApplicationInput) -> dict[str, Any]:
-    # The controller drops null values while it renders a template, even in `valuesObject`.
-    without_nulls = merge_config(entry.template)
-    unrendered = {"template": without_nulls, **templates.spec.pick("templatePatch")}
-    rendered = Fields(templates.render(unrendered, entry.parameters), "spec.")
-
-    template = rendered.get_map("template")
-    metadata = template.get_map("metadata").pick("name", "labels", "annotations", "finalizers")
-    # `RenderTemplateParams` adds this finalizer too, but only if there are any parameters.
-    if not templates.spec.get_map("syncPolicy").get_bool("preserveResourcesOnDeletion"):
-        metadata.setdefault("finalizers", [RESOURCES_FINALIZER])
-    application = Fields({"metadata": metadata, "spec": template.get_map("spec").value})
-
-    patch = Fields.parse(rendered.get_str("templatePatch"), "spec.templatePatch")
-    return _apply_patch(application, patch)
-
-
-def _apply_patch(application: Fields, patch: Fields) -> dict[str, Any]:
-    """Apply `templatePatch`, a strategic merge patch that replaces every list but `finalizers`.
-
-    Mirrors `applyTemplatePatch` in applicationset/controllers/template/patch.go.
-    """
-    patch_metadata = patch.get_map("metadata")
-    finalizers = patch_metadata.get_strs("finalizers")
-    finalizers += application.get_map("metadata").get_strs("finalizers")
-    if patch_metadata.value.get("finalizers", []) is None:  # an explicit `finalizers: null`
-        finalizers = []
-
-    # A patch can't change the project or the namespace, which is always the ApplicationSet's.
-    # In `merge_config`, None removes a field.
-    enforced = {
-        "apiVersion": "argoproj.io/v1alpha1",
-        "kind": "Application",
-        "metadata": {"namespace": None, "finalizers": list(dict.fromkeys(finalizers)) or None},
-        "spec": {"project": application.get_map("spec").value.get("project")},
-    }
-    return merge_config(application.value, patch.value, enforced)

@@ -7,7 +7,7 @@ Application, and `application_set.py` reports it.
 """
 
 from base64 import b64decode
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from foretell.errors import ForetellError
@@ -24,6 +24,8 @@ from foretell.model.inventory import CLUSTER_LABEL
 from foretell.text.nested import find_maps
 
 LOCAL_CLUSTER = ArgoCluster("in-cluster", "https://kubernetes.default.svc")
+_INVENTORY_NAMESPACE = "default"
+"""The `namespace` of the clusters from Foretell's config, which have no Secret."""
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
@@ -45,19 +47,16 @@ def read_clusters(secrets: Sequence[RenderedObject]) -> list[ArgoCluster]:
 def _read_cluster(manifest: RenderedObject) -> ArgoCluster:
     """Read a cluster Secret. Compare `SecretToCluster` in util/db/cluster.go (Argo CD 3.5.13)."""
     secret = manifest.fields
-    unreadable = ArgoCluster(
-        manifest.title, server="", namespace=manifest.namespace, host=manifest.cluster
-    )
     try:
         name, server, project = (_read_data(secret, key) for key in ("name", "server", "project"))
         labels = secret.get_map("metadata").get_str_map("labels")
         annotations = secret.get_map("metadata").get_str_map("annotations")
     except (ForetellError, ValueError):  # a field has the wrong type, or isn't base64 text
-        return unreadable
+        return _make_unreadable_cluster(manifest)
 
     is_sops_encrypted = any("ENC[" in text for text in (name, server, project, *labels.values()))
     if manifest.kind != "Secret" or not server or is_sops_encrypted:
-        return unreadable
+        return _make_unreadable_cluster(manifest)
 
     annotations.pop(_LAST_APPLIED, None)  # a copy of the Secret, including its credentials
     return ArgoCluster(
@@ -69,6 +68,11 @@ def _read_cluster(manifest: RenderedObject) -> ArgoCluster:
         namespace=manifest.namespace,
         host=manifest.cluster,
     )
+
+
+def _make_unreadable_cluster(secret: RenderedObject) -> ArgoCluster:
+    """Return a cluster that isn't `is_readable`, named after its Secret for the report."""
+    return ArgoCluster(secret.title, server="", namespace=secret.namespace, host=secret.cluster)
 
 
 def _read_data(secret: Fields, key: str) -> str:
@@ -94,14 +98,18 @@ def select_clusters(
     """Return the clusters of the Argo CD instance that manages this ApplicationSet.
 
     A repository may have several instances. A cluster's `host` and `namespace` locate its Secret.
-    Clusters from Foretell's config have None and "default" there, and belong to every instance.
+    Clusters from Foretell's config belong to every instance.
     """
-    clusters = [cluster for cluster in clusters if cluster.host in (None, application_set.cluster)]
+    clusters = [
+        cluster
+        for cluster in clusters
+        if cluster.is_from_inventory or cluster.host == application_set.cluster
+    ]
 
     # If the ApplicationSet's namespace has cluster Secrets, assume that Argo CD runs there, and
     # that other namespaces belong to other instances. Otherwise, Argo CD may be in any of them.
     if any(cluster.namespace == application_set.namespace for cluster in clusters):
-        namespaces = (application_set.namespace, "default")
+        namespaces = (application_set.namespace, _INVENTORY_NAMESPACE)
         clusters = [cluster for cluster in clusters if cluster.namespace in namespaces]
 
     last_by_name = {cluster.name: cluster for cluster in clusters}
@@ -125,16 +133,17 @@ def generate_from_clusters(
     selector = generator.get_map("selector")
     # Without a Secret, the cluster that Argo CD runs in has no labels, and matches no selector.
     is_local_listed = any(cluster.server == LOCAL_CLUSTER.server for cluster in clusters)
-    if not (is_local_listed or selector.pick("matchLabels", "matchExpressions")):
+    selects_all = not selector.pick("matchLabels", "matchExpressions")
+    if selects_all and not is_local_listed:
         yield _make_parameters(LOCAL_CLUSTER)
 
     for cluster in sorted(clusters, key=lambda cluster: cluster.name):
         labels = {**cluster.labels, CLUSTER_LABEL: "cluster"}
-        if cluster.server and matches_selector(selector, labels):
-            metadata = Fields({"labels": labels, "annotations": cluster.annotations})
-            yield templates.flatten_if_plain(
-                {**_make_parameters(cluster), "metadata": metadata.pick("labels", "annotations")}
-            )
+        if cluster.is_readable and matches_selector(selector, labels):
+            metadata: dict[str, Mapping[str, str]] = {"labels": labels}
+            if cluster.annotations:
+                metadata["annotations"] = cluster.annotations
+            yield templates.flatten_if_plain({**_make_parameters(cluster), "metadata": metadata})
 
 
 def _make_parameters(cluster: ArgoCluster) -> Parameters:

@@ -43,13 +43,14 @@ def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> Deployer
     is_automated = isinstance(automated, dict) and automated.get("enabled") is not False
     prunes = is_automated and automated.get("prune") is True
     refuses_emptying = prunes and automated.get("allowEmpty") is not True
+    cascades = has_cascade_finalizer(finalizers)
     options = tuple(find_strings(get_field(spec, "syncPolicy", "syncOptions")))
 
     return DeployerRules(
         DeployTool.ARGO_CD,
-        delay="" if is_automated else "at the next manual sync",
-        no_prune="" if prunes else "until a manual sync prunes it",
-        no_cascade="" if has_cascade_finalizer(finalizers) else "its Application has no finalizer",
+        delay="at the next manual sync" if not is_automated else "",
+        no_prune="until a manual sync prunes it" if not prunes else "",
+        no_cascade="its Application has no finalizer" if not cascades else "",
         no_emptying="nothing would be left, and allowEmpty is off" if refuses_emptying else "",
         creates_namespace="CreateNamespace=true" in options,
         ignored=tuple(map(_read_ignore_rule, get_maps(spec, "ignoreDifferences"))),
@@ -69,16 +70,17 @@ def read_application_set_rules(
     spec = get_map(manifest, "spec")
     policy = get_field(spec, "syncPolicy", "applicationsSync")
     reason = f"applicationsSync: {policy}"
-    no_prune = reason if policy in ("create-only", "create-update") else ""
+    forbids_update = policy in ("create-only", "create-delete")
+    forbids_delete = policy in ("create-only", "create-update")
 
     # Kubernetes garbage-collects the Applications of a deleted ApplicationSet. A policy that
     # forbids deletion only holds if a finalizer lets the controller remove their ownerReferences.
     has_finalizer = RESOURCES_FINALIZER in _list_finalizers(manifest)
     deployer_rules = DeployerRules(
         DeployTool.APPLICATION_SET,
-        no_update=reason if policy in ("create-only", "create-delete") else "",
-        no_prune=no_prune,
-        no_cascade=no_prune if has_finalizer else "",
+        no_update=reason if forbids_update else "",
+        no_prune=reason if forbids_delete else "",
+        no_cascade=reason if forbids_delete and has_finalizer else "",
         ignored=tuple(
             _read_ignore_rule({**rule, "group": "*", "kind": "*"})
             for rule in get_maps(spec, "ignoreApplicationDifferences")
@@ -94,12 +96,17 @@ def _read_ignore_rule(rule: JsonMap) -> IgnoredFields:
     """
     patterns = {key: re.escape(str(rule[key])) for key in ("namespace", "name") if rule.get(key)}
     for key in ("group", "kind"):  # globs, in which "" is the core group
-        patterns[key] = re.escape(str(rule.get(key) or "")).replace(r"\*", ".*").replace(r"\?", ".")
+        patterns[key] = _glob_to_regex(str(rule.get(key) or ""))
     return IgnoredFields(
         pointers=tuple(find_strings(rule.get("jsonPointers"))),
         jq=tuple(find_strings(rule.get("jqPathExpressions"))),
         patterns=patterns,
     )
+
+
+def _glob_to_regex(glob: str) -> str:
+    wildcards = {"*": ".*", "?": "."}
+    return "".join(wildcards.get(character) or re.escape(character) for character in glob)
 
 
 def _list_finalizers(manifest: JsonMap) -> list[str]:

@@ -41,9 +41,9 @@ def read_directory(
     documents = []
     jsonnet_files = []
     for path in _list_files(reader, directory, recurse=options.get_bool("recurse")):
-        name = path.relative_to(directory).as_posix()
-        file = reader.relative_path(path)
-        if _matches_any(name, exclude) or not _matches_any(name, include):
+        subpath = path.relative_to(directory).as_posix()
+        repo_path = reader.relative_path(path)
+        if _matches_any(subpath, exclude) or not _matches_any(subpath, include):
             reader.record_exclusion(path)
             continue
 
@@ -51,14 +51,14 @@ def read_directory(
         content = replace(reader, reads=None).read(path)
         if _SKIP_MARKER in content:
             continue
-        if name.endswith(".jsonnet"):
+        if subpath.endswith(".jsonnet"):
             jsonnet_files.append(
-                _read_jsonnet(location, file, options.get_map("jsonnet"), environment)
+                _read_jsonnet(location, repo_path, options.get_map("jsonnet"), environment)
             )
             continue
 
         try:
-            if _has_manifests(content, file):
+            if _check_for_manifests(content, repo_path):
                 documents.append(reader.read_document(path))
         except AmbiguousYaml as error:
             reader.skip_file(RenderProblem.from_error(error), path, content, is_standalone=True)
@@ -85,7 +85,7 @@ def _matches_any(name: str, patterns: list[str]) -> bool:
     return any(fnmatchcase(name, pattern) for pattern in patterns)
 
 
-def _has_manifests(content: bytes, file: str) -> bool:
+def _check_for_manifests(content: bytes, file: str) -> bool:
     """Return whether a file contains objects. Raise an error if Argo CD would reject it.
 
     Argo CD silently skips other YAML, such as Helm values. But an invalid document is an error if
@@ -107,13 +107,18 @@ def _has_manifests(content: bytes, file: str) -> bool:
             ) from None
         return False
 
+    if not values:
+        return False
     has_kind = [isinstance(value, dict) and bool(value.get("kind")) for value in values]
-    if not all(has_kind) and (has_kind[0] or looks_like_manifest):
+    if all(has_kind):
+        return True
+    starts_with_object = has_kind[0]
+    if starts_with_object or looks_like_manifest:
         raise AgentRejected(
             f"failed to unmarshal {file}: Object 'Kind' is missing. If the file isn't a manifest, "
             "add it to directory.exclude"
         )
-    return bool(values) and all(has_kind)
+    return False
 
 
 def _read_jsonnet(

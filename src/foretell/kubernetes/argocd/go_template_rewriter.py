@@ -14,32 +14,19 @@ Mirrors `init` and `Replace` in applicationset/utils/utils.go (Argo CD 3.5.13).
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections import deque
+from collections.abc import Mapping, Sequence
+from itertools import islice
 from typing import Any, Literal
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.kubernetes.argocd.go_template_tokens import GoOperand, find_actions, parse_operand
 from foretell.text.nested import get_map
 
 MissingKey = Literal["default", "invalid", "zero", "error"]
 """The values of Go's `missingkey` option. "invalid" is the same as "default"."""
 
-_COMMENT = re.compile(r"(?s)\{\{(?:-\s)?/\*.*?\*/(?:\s-)?\}\}")
-_ACTION_START = re.compile(r"\{\{(?:-\s)?")
-_TOKEN = re.compile(
-    r"""\s*+(
-        (?<=\s)-\}\} | \}\}         # the end of the action
-        | := | [(|,=]               # punctuation
-        | \)[\w.]*+                 # a closing parenthesis with its fields, as in `(...).name`
-        | "(?>[^"\\\n]|\\.)*+"      # a string
-        | '(?>[^'\\\n]|\\.)*+'      # a character
-        | `[^`]*+`                  # a raw string
-        | [^\s"'`()|,=:}]++         # a name, number, variable or field access
-    )""",
-    re.VERBOSE,
-)
-_FIELD_ACCESS = re.compile(r"(?P<base>\$\w*+|[^\W\d]\w*+)?(?P<fields>(?>\.[^\W\d]\w*+)++)")
-"""Matches `.path.basename`, `$cluster.name` and `now.Year`."""
+_END = "<end of action>"
 _KEYWORDS = frozenset({"if", "else", "range", "with", "template"})
 _MAX_DECLARATION_TOKENS = len(("$key", ",", "$value", ":="))
 _HELM_ONLY_FUNCTION = re.compile(
@@ -78,7 +65,7 @@ def rewrite_template(text: str, missing_key: MissingKey) -> str:
     """
     pieces = []
     position = 0
-    for action in _find_actions(text):
+    for action in find_actions(text):
         body = _ActionRewriter(action.tokens, missing_key).rewrite()
         pieces.append(f"{text[position : action.body_start]} {body} {action.closing_delimiter}")
         position = action.end
@@ -88,12 +75,12 @@ def rewrite_template(text: str, missing_key: MissingKey) -> str:
 def uses_missing_key(text: str, parameters: Mapping[str, Any]) -> bool:
     """Return whether any branch of a template names a parameter that doesn't exist."""
     open_blocks: list[str] = []
-    for action in _find_actions(text):
+    for action in find_actions(text):
         # `$` always means the parameters. `.` does too, except inside `range` and `with`.
         is_dot_rebound = "range" in open_blocks or "with" in open_blocks
-        for operand in map(_parse_operand, action.tokens):
-            reads_parameters = operand.base == "$" or (not operand.base and not is_dot_rebound)
-            if operand.fields and reads_parameters:
+        parameter_names = ("$",) if is_dot_rebound else ("$", ".")
+        for operand in map(parse_operand, action.tokens):
+            if operand.fields and operand.receiver in parameter_names:
                 *parents, key = operand.fields
                 if key not in get_map(parameters, *parents):
                     return True
@@ -106,64 +93,11 @@ def uses_missing_key(text: str, parameters: Mapping[str, Any]) -> bool:
     return False
 
 
-@dataclass(frozen=True, slots=True)
-class _Action:
-    """One `{{ ... }}`. `body_start` and `end` are the offsets just after its two delimiters."""
-
-    tokens: list[str]
-    closing_delimiter: str
-    body_start: int
-    end: int
-
-
-def _find_actions(text: str) -> Iterator[_Action]:
-    position = 0
-    while opening := _ACTION_START.search(text, position):
-        if comment := _COMMENT.match(text, opening.start()):
-            position = comment.end()
-        else:
-            action = _tokenize_action(text, opening.end())
-            yield action
-            position = action.end
-
-
-def _tokenize_action(text: str, body_start: int) -> _Action:
-    tokens: list[str] = []
-    position = body_start
-    while match := _TOKEN.match(text, position):
-        token = match[1]
-        position = match.end()
-        if token.endswith("}}"):
-            return _Action(tokens, closing_delimiter=token, body_start=body_start, end=position)
-        tokens.append(token)
-    raise AgentRejected("failed to parse template: unclosed action")
-
-
-@dataclass(frozen=True, slots=True)
-class _Operand:
-    """A word or a pipeline in parentheses, and the fields to look up in it.
-
-    `$cluster.name` has the base `$cluster`, and `.name` has an empty base.
-    """
-
-    base: str
-    fields: Sequence[str] = ()
-
-    def __str__(self) -> str:
-        return ".".join((self.base, *self.fields))
-
-
-def _parse_operand(token: str) -> _Operand:
-    if access := _FIELD_ACCESS.fullmatch(token):
-        return _Operand(access["base"] or "", access["fields"].removeprefix(".").split("."))
-    return _Operand(token)
-
-
 class _ActionRewriter:
     """A recursive descent parser for one action. Each `_read_*` method consumes tokens."""
 
     def __init__(self, tokens: Sequence[str], missing_key: MissingKey) -> None:
-        self._pending = list(reversed(tokens))  # a stack, with the next token on top
+        self._pending = deque(tokens)
         self._missing_key = missing_key
 
     def rewrite(self) -> str:
@@ -173,29 +107,29 @@ class _ActionRewriter:
 
         words = []
         while self._peek() in _KEYWORDS:
-            words.append(self._pending.pop())
+            words.append(self._pending.popleft())
         words.append(self._read_pipeline())
         if self._pending:
             raise AgentRejected("failed to parse template: unexpected right paren")
         return " ".join(words)
 
     def _peek(self) -> str:
-        return self._pending[-1] if self._pending else ""
+        return self._pending[0] if self._pending else _END
 
     def _is_in_declaration(self) -> bool:
         """Return whether the next token belongs to a prefix like `$name =` or `$key, $value :=`."""
-        upcoming = self._pending[-_MAX_DECLARATION_TOKENS:]
+        upcoming = list(islice(self._pending, _MAX_DECLARATION_TOKENS))
         has_assignment = ":=" in upcoming or "=" in upcoming
         return has_assignment and self._peek().startswith(("$", ",", ":=", "="))
 
     def _read_pipeline(self) -> str:
         declaration = []
         while self._is_in_declaration():
-            declaration.append(self._pending.pop())
+            declaration.append(self._pending.popleft())
 
         commands = [self._read_command(is_piped=False)]
         while self._peek() == "|":
-            self._pending.pop()
+            self._pending.popleft()
             commands.append(self._read_command(is_piped=True))
         return " ".join((*declaration, " | ".join(commands)))
 
@@ -208,7 +142,8 @@ class _ActionRewriter:
 
         # A lone `.name` or `"text"` is a value. A lone word, such as `now`, calls a function.
         first, *arguments = operands
-        is_call = bool(arguments) or is_piped or first.base.isalpha()
+        is_function_name = first.base.isalpha()
+        is_call = bool(arguments) or is_piped or is_function_name
         if not is_call:
             return self._rewrite_access(first)
 
@@ -220,20 +155,20 @@ class _ActionRewriter:
             return f"get {argument_text}"  # for `index .metadata.labels "env"`
         return f"{function} {argument_text}"
 
-    def _read_operand(self) -> _Operand:
-        token = self._pending.pop()
+    def _read_operand(self) -> GoOperand:
+        token = self._pending.popleft()
         if _HELM_ONLY_FUNCTION.fullmatch(token):
             raise AgentRejected(f'failed to parse template: function "{token}" not defined')
         if token != "(":
-            return _parse_operand(token)
+            return parse_operand(token)
 
         pipeline = self._read_pipeline()
         if not self._pending:
             raise AgentRejected("failed to parse template: unclosed left paren")
-        _parenthesis, *fields = self._pending.pop().split(".")
-        return _Operand(f"({pipeline})", fields)
+        _parenthesis, *fields = self._pending.popleft().split(".")  # one token, as in `).name`
+        return GoOperand(f"({pipeline})", fields)
 
-    def _rewrite_access(self, operand: _Operand) -> str:
+    def _rewrite_access(self, operand: GoOperand) -> str:
         """Return an expression for the operand that treats a missing key as Argo CD does.
 
         error:    .a.b       ->  (and (include "argo.require" (list . "a" "b")) .a.b)
@@ -246,12 +181,14 @@ class _ActionRewriter:
         if self._missing_key == "error":
             # `argo.require` fails for a missing key. Otherwise, `and` returns its last argument.
             keys = " ".join(f'"{name}"' for name in operand.fields)
-            return f'(and (include "argo.require" (list {operand.base or "."} {keys})) {operand})'
+            return f'(and (include "argo.require" (list {operand.receiver} {keys})) {operand})'
 
         if self._missing_key == "zero":
             parent, _, key = str(operand).rpartition(".")
             return f'(get {parent} "{key}")' if parent.endswith(_STRING_MAPS) else str(operand)
 
         # Without parentheses, Helm fails if a parent is missing. Go's default is "no value".
-        expression = "(" * len(operand.fields) + operand.base
-        return expression + "".join(f".{name})" for name in operand.fields)
+        expression = operand.base
+        for name in operand.fields:
+            expression = f"({expression}.{name})"
+        return expression

@@ -86,7 +86,16 @@ class HelmOptions:
         )
 
     def _list_values_files(self) -> Iterator[GitPath | EncryptedValues | Mapping[str, Any]]:
-        """Yield each values file: by path if it's in git, and otherwise as parsed values.
+        """Yield each values file: by path if it's in git, and otherwise as parsed values."""
+        for name, file in self._find_values_files():
+            if isinstance(file, GitPath):
+                yield EncryptedValues(file) if HELM_SECRETS.match(name) else file
+            else:
+                description = f"a file of {self.options.prefix}valueFiles"
+                yield Fields.parse(self._read(file), description).value
+
+    def _find_values_files(self) -> Iterator[tuple[str, HelmFile]]:
+        """Yield each entry of `valueFiles` with each of its files.
 
         Each file applies once: where it's first named, or else where a glob first matches it
         (`getResolvedValueFiles`). So `["*.yaml", "a.yaml"]` applies `a.yaml` last.
@@ -105,12 +114,7 @@ class HelmOptions:
                 if file in seen or (is_from_glob and file in named):
                     continue
                 seen.add(file)
-
-                if isinstance(file, GitPath):
-                    yield EncryptedValues(file) if HELM_SECRETS.match(name) else file
-                else:
-                    description = f"a file of {self.options.prefix}valueFiles"
-                    yield Fields.parse(self._read(file), description).value
+                yield name, file
 
     def _expand_glob(self, file: HelmFile) -> list[HelmFile]:
         """Return the matching files. A URL or a plain git path is returned even if it's missing."""
@@ -135,7 +139,9 @@ class HelmOptions:
     def _list_assignments(self) -> Iterator[Assignment]:
         """Yield `--set`, `--set-string` and `--set-file`, in the order that helm applies them."""
         parameters = self.options.get_maps("parameters")
-        for entry in sorted(parameters, key=lambda entry: entry.get_bool("forceString")):
+        typed = [entry for entry in parameters if not entry.get_bool("forceString")]
+        strings = [entry for entry in parameters if entry.get_bool("forceString")]
+        for entry in typed + strings:
             value = self.environment.substitute(entry.get_str("value"))
             # Helm splits `--set` at commas. Argo CD escapes them, except in a list such as `{a,b}`
             # (`cleanSetParameters` in util/helm/cmd.go).
@@ -151,14 +157,14 @@ class HelmOptions:
 
 def locate_file(source: ArgoSource, name: str, environment: BuildEnvironment) -> HelmFile:
     """Resolve an entry of `valueFiles` or `fileParameters`, without reading it."""
-    name = HELM_SECRETS.sub("", name)
+    plain_name = HELM_SECRETS.sub("", name)
     # Split off `$values` before substituting, or it would be treated as an unset variable.
-    ref, _, path_in_ref = name.partition("/")
+    ref, _, path_in_ref = plain_name.partition("/")
     ref_location = source.refs.get(ref)
-    name = environment.substitute(f"/{path_in_ref}" if ref_location else name)
+    expanded = environment.substitute(f"/{path_in_ref}" if ref_location else plain_name)
 
-    if "://" in name:
-        url = parse_source_url(name)
+    if "://" in expanded:
+        url = parse_source_url(expanded)
         if url is None or url.scheme not in HTTP_SCHEMES:
             raise NotRenderable(f"{source.prefix}helm has a file whose URL isn't HTTP or HTTPS")
         return RemoteFile(str(url))
@@ -168,7 +174,7 @@ def locate_file(source: ArgoSource, name: str, environment: BuildEnvironment) ->
     origin = ref_location or source.location
     directory = origin.path if isinstance(origin, GitPath) else ""
     # `join` discards the directory if the name starts with a slash.
-    path = posixpath.normpath(posixpath.join(directory, name).lstrip("/"))
+    path = posixpath.normpath(posixpath.join(directory, expanded).lstrip("/"))
     return replace(origin, path=path) if isinstance(origin, GitPath) else _PackedFile(path)
 
 
@@ -180,12 +186,16 @@ def _check_ref(ref: str, origin: GitPath | RemoteChart, chart: GitPath | RemoteC
     # If the chart and the ref share a repository, Argo CD requires the same commit for both. A
     # branch such as `main` and a tag such as `v1.2.3` differ once a merge moves the branch.
     if isinstance(chart, GitPath) and is_pinned(chart.revision) != is_pinned(origin.revision):
-        urls = {url.strip().lower().removesuffix(".git") for url in (origin.url, chart.url)}
-        if len(urls) == 1:
+        is_same_repository = _normalize_url(origin.url) == _normalize_url(chart.url)
+        if is_same_repository:
             raise AgentRejected(
                 f"{ref} cannot reference a different revision of the same repository: use the "
                 "same targetRevision in both sources"
             )
+
+
+def _normalize_url(url: str) -> str:
+    return url.strip().lower().removesuffix(".git")
 
 
 def _make_assignment(entry: Fields, value: str, *, force_string: bool) -> Assignment:

@@ -27,7 +27,9 @@ TOKEN_VARIABLE = "ARGOCD_AUTH_TOKEN"
 _COMMIT_TEMPLATE = "{{ version.metadata.commit | default(version.tag) }}"
 BASE_BRANCH = "github/base"
 """The key in a version's metadata for the branch that the version will be merged into."""
-_BRANCH_TEMPLATE = f"{{{{ version.metadata['{BASE_BRANCH}'] | default('') }}}}"
+_BRANCH_TEMPLATE = "{{ version.metadata['" + BASE_BRANCH + "'] | default('') }}"
+_PROJECT_KEY = "project"
+_PATH_KEY = "path"
 _EMPTY_TREE = FileTree((), lambda _: None)
 _PATTERN_CHARACTERS = frozenset("*?[")
 _MAX_SLUG_LENGTH = 63
@@ -91,7 +93,7 @@ def _build_agent(server: str, repository: str, ca_file: str) -> dict[str, Any]:
 def _build_environment(project: str) -> dict[str, Any]:
     return {
         "name": project,
-        "resourceSelector": _format_equals_selector("resource.metadata.project", project),
+        "resourceSelector": _format_equals_selector(f"resource.metadata.{_PROJECT_KEY}", project),
     }
 
 
@@ -103,24 +105,26 @@ def _build_deployment(
     return {
         "name": path[-_MAX_NAME_LENGTH:],
         "slug": slug,
-        "resourceSelector": _format_equals_selector("resource.metadata.path", path),
+        "resourceSelector": _format_equals_selector(f"resource.metadata.{_PATH_KEY}", path),
         "jobAgentSelector": _format_equals_selector("jobAgent.name", AGENT),
         **({"metadata": {READS_LABEL: source_paths}} if source_paths else {}),
     }
 
 
-def _list_source_paths(applications: Sequence[ApplicationSummary], tree: FileTree) -> list[str]:
-    """Return the outermost paths that the Applications read, or [] if no plain list covers them."""
+def _list_source_paths(
+    applications: Sequence[ApplicationSummary], tree: FileTree
+) -> list[str] | None:
+    """Return the outermost paths that the Applications read, or None if no list covers them."""
     paths: set[str] = set()
     for application in applications:
         input_paths = find_input_paths(application, tree)
         if isinstance(input_paths, UnknownPaths):
-            return []
+            return None
         paths |= input_paths
 
     reads_root = "" in paths
     if reads_root or any(_PATTERN_CHARACTERS & set(path) for path in paths):
-        return []
+        return None
 
     directories = tuple(f"{path}/" for path in paths)
     return sorted(path for path in paths if not path.startswith(directories))
@@ -128,8 +132,8 @@ def _list_source_paths(applications: Sequence[ApplicationSummary], tree: FileTre
 
 def _build_resource(application: ApplicationSummary) -> dict[str, Any]:
     metadata = {
-        "project": application.spec.project,
-        "path": application.path,
+        _PROJECT_KEY: application.spec.project,
+        _PATH_KEY: application.path,
         "madeBy": application.parent,
         "cluster": application.spec.destination.cluster,
         "namespace": application.spec.destination.namespace,

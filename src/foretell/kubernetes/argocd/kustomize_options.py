@@ -38,14 +38,7 @@ def read_kustomize_source(
         annotations = environment.substitute_values(annotations)
     _reject_existing(options, "commonAnnotations", existing.get_map("commonAnnotations"))
 
-    components = []
-    for name in options.get_strs("components"):
-        if name in existing.get_strs("components"):
-            continue
-        is_required = not options.get_bool("ignoreMissingComponents")
-        if is_required or reader.find(f"{location.path}/{name}").exists():
-            components.append(name)
-
+    components = _read_components(reader, location, options, existing)
     overrides = {
         **options.pick("namePrefix", "nameSuffix", "namespace", "patches"),
         **_read_labels(options, existing, environment),
@@ -60,6 +53,19 @@ def read_kustomize_source(
         needs_kustomization=True,
         capabilities=options.pick("kubeVersion", "apiVersions"),
     )
+
+
+def _read_components(
+    reader: RepositoryReader, location: GitPath, options: Fields, existing: Fields
+) -> list[str]:
+    components = []
+    for name in options.get_strs("components"):
+        if name in existing.get_strs("components"):
+            continue
+        is_required = not options.get_bool("ignoreMissingComponents")
+        if is_required or reader.find(f"{location.path}/{name}").exists():
+            components.append(name)
+    return components
 
 
 def _read_labels(
@@ -104,9 +110,11 @@ def _read_images(
             )
 
         kept = current.get(image["name"], {})
-        images[image["name"]] = {
-            key: kept.get(key, "") if value == _KEEP else value for key, value in image.items()
-        }
+        edited = dict(image)
+        for key, value in image.items():
+            if value == _KEEP:
+                edited[key] = kept.get(key, "")
+        images[image["name"]] = edited  # a later entry for the same image wins
     return list(images.values())
 
 

@@ -9,10 +9,15 @@ from foretell.errors import InvalidRequest
 from foretell.text.urls import Url, parse_url_or_path, to_git_syntax
 
 _OWNER_AND_NAME = re.compile(r"[\w.-]+(?:/[\w.-]+)+")
-# A SHA-1 or SHA-256 commit id, an explicit tag, or a full version such as `v1.2.3`.
 _COMMIT_OR_TAG = re.compile(
-    r"[0-9a-f]{40}(?:[0-9a-f]{24})?|refs/tags/.+|v?[0-9]+\.[0-9]+\.[0-9]+(?:[-+].*)?", re.DOTALL
+    r"""
+    [0-9a-f]{40} | [0-9a-f]{64}               # a SHA-1 or SHA-256 commit id
+    | refs/tags/.+                            # an explicit tag
+    | v?[0-9]+\.[0-9]+\.[0-9]+ (?:[-+].*)?    # a full version, such as `v1.2.3-rc.1`
+    """,
+    re.DOTALL | re.VERBOSE,
 )
+_AFTER_SLASH = chr(ord("/") + 1)
 _CONSTRAINT = re.compile(r"[\s*~^<>=]")
 """Characters that mark a revision as a version constraint, such as `>=1.2` or `1.*`."""
 
@@ -30,7 +35,8 @@ def is_same_repository(repository: str, url: str) -> bool:
     if _OWNER_AND_NAME.fullmatch(repository):
         return path == _normalize_repo_path(repository)
     expected_host, expected_path = _split_repo_url(repository)
-    return path == expected_path and (not expected_host or expected_host == host)
+    accepts_any_host = not expected_host  # a local path, or an invalid URL
+    return path == expected_path and (accepts_any_host or expected_host == host)
 
 
 def _split_repo_url(url: str) -> tuple[str, str]:
@@ -90,8 +96,8 @@ class FileTree:
         if not directory:
             return self._sorted_files
         first = bisect_left(self._sorted_files, f"{directory}/")
-        # "0" is the next character after "/", so `directory0` sorts after every `directory/…`.
-        return self._sorted_files[first : bisect_left(self._sorted_files, f"{directory}0")]
+        end = bisect_left(self._sorted_files, directory + _AFTER_SLASH)
+        return self._sorted_files[first:end]
 
     def is_file(self, path: str) -> bool:
         """Return whether this file exists."""

@@ -11,9 +11,7 @@ automatic discovery of plug-ins. This module runs in the sandbox: see `steps.py`
 """
 
 import posixpath
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
-from typing import Literal
+from dataclasses import dataclass, replace
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd.allow_lists import SOURCE, describe_undeclared
@@ -27,18 +25,23 @@ from foretell.kubernetes.argocd.plugins import (
     check_plugin_inputs,
     find_equivalent,
 )
+from foretell.kubernetes.argocd.source_files import (
+    ArgoSourceFiles,
+    ChartSourceFiles,
+    GitSourceFiles,
+    open_files,
+)
 from foretell.kubernetes.argocd.steps import StepContext
-from foretell.kubernetes.helm.archives import read_chart_files
 from foretell.kubernetes.jsonnet.source import JsonnetSource
-from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
+from foretell.kubernetes.sources.directories import is_chart
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.specs import ArgoSource, GitPath, RemoteChart, SourceSpec
+from foretell.kubernetes.sources.specs import ArgoSource, SourceSpec
 from foretell.reasons import Reason
 
-_Tool = Literal["kustomize", "helm", "directory", "plugin", "jsonnet"]
-TOOLS: tuple[_Tool, ...] = ("kustomize", "helm", "directory", "plugin")
+TOOLS = ("kustomize", "helm", "directory", "plugin")
+"""The fields of a source that select a tool."""
 _UNKNOWN_REVISION_PROBLEM = RenderProblem(
     "it uses $ARGOCD_APP_REVISION, which is known only after the merge. The diff has "
     f"`{UNKNOWN_REVISION}` in its place",
@@ -71,7 +74,7 @@ def resolve_source(context: StepContext, source: ArgoSource) -> ResolvedSource:
         AgentRejected: Argo CD would reject the source too.
         NotRenderable: Only Argo CD can render it, for example with a plug-in.
     """
-    files = _open_files(context, source.location)
+    files = open_files(context, source.location)
     options, problems = _apply_override_files(source, files)
     environment = BuildEnvironment.for_source(source, files.revision)
     resolver = _ToolResolver(context, source, files, environment)
@@ -82,7 +85,7 @@ def resolve_source(context: StepContext, source: ArgoSource) -> ResolvedSource:
     else:
         resolved = resolver.resolve_tool(tool, options.get_map(tool))
 
-    if isinstance(files, _GitDirectory):
+    if isinstance(files, GitSourceFiles):
         problems += files.reader.problems  # collected while the resolver read files
     problems += resolved.problems
     uses_planned_commit = environment.uses_unknown_revision
@@ -96,49 +99,8 @@ def resolve_without_documents(context: StepContext, source: ArgoSource) -> Resol
     return replace(resolve_source(context, source), documents=())
 
 
-@dataclass(frozen=True, slots=True)
-class _GitDirectory:
-    location: GitPath
-    reader: RepositoryReader
-
-    @property
-    def revision(self) -> str:
-        # Only the planned checkout records reads. Any other checkout is named after its commit.
-        return UNKNOWN_REVISION if self.reader.reads else self.reader.root.name
-
-    def read_optional(self, name: str) -> bytes | None:
-        path = self.reader.find(posixpath.join(self.location.path, name))
-        return self.reader.read(path) if path.is_file() else None
-
-
-@dataclass(frozen=True, slots=True)
-class _PackedChart:
-    location: RemoteChart
-    contents: Mapping[str, bytes] = field(repr=False)
-
-    @property
-    def revision(self) -> str:
-        return self.location.version
-
-    def read_optional(self, name: str) -> bytes | None:
-        return self.contents.get(name)
-
-
-_SourceFiles = _GitDirectory | _PackedChart
-
-
-def _open_files(context: StepContext, location: GitPath | RemoteChart) -> _SourceFiles:
-    if isinstance(location, RemoteChart):
-        return _PackedChart(location, read_chart_files(context.require(location)))
-
-    reader = context.open_repository(location)
-    if not reader.resolve(reader.root, location.path).is_dir():
-        raise AgentRejected(f"{location.path}: app path is not a directory")
-    return _GitDirectory(location, reader)
-
-
 def _apply_override_files(
-    source: ArgoSource, files: _SourceFiles
+    source: ArgoSource, files: ArgoSourceFiles
 ) -> tuple[Fields, list[RenderProblem]]:
     """Return the overridden options, and a problem for each unknown field in an override file."""
     names = (
@@ -161,7 +123,7 @@ def _apply_override_files(
     return Fields(options, source.prefix), problems
 
 
-def _choose_tool(options: Fields, files: _SourceFiles) -> _Tool:
+def _choose_tool(options: Fields, files: ArgoSourceFiles) -> str:
     declared = [tool for tool in TOOLS if tool in options]
     if len(declared) > 1:
         raise AgentRejected(
@@ -171,7 +133,7 @@ def _choose_tool(options: Fields, files: _SourceFiles) -> _Tool:
     if declared:
         return declared[0]
 
-    if isinstance(files, _PackedChart):
+    if isinstance(files, ChartSourceFiles):
         return "helm"
     directory = files.reader.find(files.location.path)
     if files.reader.find_kustomization(directory):
@@ -183,7 +145,7 @@ def _choose_tool(options: Fields, files: _SourceFiles) -> _Tool:
 class _ToolResolver:
     context: StepContext
     source: ArgoSource
-    files: _SourceFiles
+    files: ArgoSourceFiles
     environment: BuildEnvironment
 
     def resolve_plugin(self, plugin: Fields) -> ResolvedSource:
@@ -191,23 +153,23 @@ class _ToolResolver:
         equivalent = find_equivalent(self.source, plugin)
         add_plugin_variables(self.environment, self.source, plugin)
 
-        tool: _Tool = "jsonnet" if "jsonnet" in equivalent else _choose_tool(equivalent, self.files)
+        tool = "jsonnet" if "jsonnet" in equivalent else _choose_tool(equivalent, self.files)
         resolved = self.resolve_tool(tool, equivalent.get_map(tool))
         # The environment has now recorded which variables the tool's options use.
-        return replace(resolved, problems=tuple(check_plugin_inputs(plugin, self.environment)))
+        problems = check_plugin_inputs(plugin, self.environment)
+        return replace(resolved, problems=(*resolved.problems, *problems))
 
-    def resolve_tool(self, tool: _Tool, options: Fields) -> ResolvedSource:
-        if isinstance(self.files, _GitDirectory):
-            return self._resolve_in_git(self.files, tool, options)
+    def resolve_tool(self, tool: str, options: Fields) -> ResolvedSource:
+        files = self.files
+        if isinstance(files, ChartSourceFiles):
+            if tool != "helm":
+                field = options.prefix.rstrip(".")
+                raise NotRenderable(f"{field} isn't supported for a packed chart")
+            helm = HelmOptions(
+                self.context, self.source, options, self.environment, packed_files=files.contents
+            )
+            return ResolvedSource((helm.read_release(files.location),))
 
-        if tool != "helm":
-            raise NotRenderable(f"{options.prefix.rstrip('.')} isn't supported for a packed chart")
-        helm = HelmOptions(
-            self.context, self.source, options, self.environment, packed_files=self.files.contents
-        )
-        return ResolvedSource((helm.read_release(self.files.location),))
-
-    def _resolve_in_git(self, files: _GitDirectory, tool: _Tool, options: Fields) -> ResolvedSource:
         reader = files.reader
         location = replace(files.location, path=posixpath.normpath(files.location.path))
         match tool:

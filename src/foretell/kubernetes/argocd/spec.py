@@ -8,11 +8,12 @@ name its Go methods, such as `GetSources`.
 
 import posixpath
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, NamedTuple
 
+from foretell.kubernetes.argocd.spec_defaults import remove_defaults
 from foretell.model.plan import JsonObject
 from foretell.text.nested import get_field, get_map, get_maps
 
@@ -20,12 +21,6 @@ HELM_SECRETS = re.compile(r"\Asecrets(?:://|\+(?:gpg|age)-import(?:-kubernetes)?
 """The schemes of the plug-in helm-secrets. Source: its wiki, "ArgoCD Integration"."""
 _IN_CLUSTER_NAMES = ("https://kubernetes.default.svc", "in-cluster")
 _SOURCE_FIELDS = ("sourceHydrator", "sources", "source")
-_KEPT_WHEN_EMPTY = frozenset({"enabled"})
-"""Fields that Argo CD saves even if they are false, because false and unset differ for them."""
-_SERVER_ADDED_MAPS = frozenset({"jsonnet"})
-"""The server adds these fields, with an empty map."""
-_FREE_FORM_FIELDS = frozenset({"valuesObject"})
-"""Fields with arbitrary user data, in which Argo CD keeps empty and false values."""
 
 
 class SourceType(StrEnum):
@@ -94,7 +89,7 @@ class ApplicationSource:
             return SourceType.HELM
         if self.ref and not self.path:
             return SourceType.REF
-        return next((tool for tool in _TOOLS if _normalize(self.get_options(tool))), None)
+        return next((tool for tool in _TOOLS if remove_defaults(self.get_options(tool))), None)
 
     @property
     def values_files(self) -> list[str]:
@@ -218,15 +213,12 @@ class ApplicationSpec:
 
         Returns None for a URL, an unknown `$ref`, or a path with a variable.
         """
-        ref, _, path = name.partition("/")
-        ref_sources = [other for other in self.sources if other.ref and ref == f"${other.ref}"]
-        if ref_sources:
-            source = ref_sources[0]
-            name = f"/{path}"  # `$values` is the repository root, even if that source has a `path`
-
-        if "://" in name or "$" in name:
-            return None
-        return FileInSource(source, normalize_path(posixpath.join(source.directory, name)))
+        ref, _, path_in_ref = name.partition("/")
+        for other in self.sources:
+            if other.ref and ref == f"${other.ref}":
+                # `$values` is the repository root, even if that source has a `path`.
+                return _locate_file(other, f"/{path_in_ref}")
+        return _locate_file(source, name)
 
     def with_sources(self, sources: Sequence[ApplicationSource]) -> "ApplicationSpec":
         """Return a copy with `sources` in place of its own sources, and without a hydrator."""
@@ -237,7 +229,7 @@ class ApplicationSpec:
 
     def normalize(self) -> JsonObject:
         """Return the fields in a form that is the same before and after Argo CD saves them."""
-        fields: JsonObject = _normalize({**self.fields, "project": self.project})
+        fields: JsonObject = remove_defaults({**self.fields, "project": self.project})
         return fields
 
 
@@ -257,22 +249,11 @@ def widen_glob(path: str) -> str:
     return posixpath.dirname(path[: wildcard.start()]) if wildcard else path
 
 
+def _locate_file(source: ApplicationSource, name: str) -> FileInSource | None:
+    if "://" in name or "$" in name:
+        return None
+    return FileInSource(source, normalize_path(posixpath.join(source.directory, name)))
+
+
 def _get_text(value: JsonObject, *path: str) -> str:
     return str(get_field(value, *path) or "")
-
-
-def _normalize(value: Any) -> Any:
-    """Remove the empty and false fields that Argo CD drops, and the `jsonnet: {}` that it adds."""
-    if isinstance(value, list):
-        return [_normalize(element) for element in value]
-    if not isinstance(value, Mapping):
-        return value
-
-    normalized = {}
-    for key, original in value.items():
-        child = original if key in _FREE_FORM_FIELDS else _normalize(original)
-        is_empty = child is None or child is False or child in ("", [])
-        is_added_by_server = key in _SERVER_ADDED_MAPS and child == {}
-        if key in _KEPT_WHEN_EMPTY or not (is_empty or is_added_by_server):
-            normalized[key] = child
-    return normalized

@@ -15,6 +15,7 @@ from foretell.kubernetes.argocd import go_templates
 from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.argocd.steps import (
     OpenRequests,
+    PlannedCheckout,
     StepAnswer,
     StepAnswers,
     StepContext,
@@ -36,8 +37,6 @@ SourceT = TypeVar("SourceT", bound=ArgoSource | ApplicationSet)
 ResultT = TypeVar("ResultT")
 _MAX_ATTEMPTS = MAX_REMOTES
 """A step may discover only one remote per attempt, so both limits are reported as remotes."""
-_NOT_FETCHED = RenderProblem("")
-"""Makes a step fail in `record_step`, which discards the message."""
 
 
 async def run_step(
@@ -71,9 +70,10 @@ async def record_step(
         inputs, outcome = await inspector.record(try_step, step, source, answers)
         return outcome  # None if the step failed, which ends `_repeat`
 
-    result: ResultT | None = None
-    with suppress(AgentRejected):
+    try:
         result = await _repeat(inspector.context, attempt, source, may_fetch=may_fetch)
+    except AgentRejected:  # from the work between two attempts, such as a helm run
+        return inputs, None
     return inputs, result
 
 
@@ -98,17 +98,17 @@ async def _repeat(
         if not isinstance(outcome, OpenRequests):
             return outcome
 
-        jobs = []
-        for request in outcome.requests:
-            if isinstance(request, GoTemplateJob):
-                jobs.append(request)
-                continue
+        jobs = [request for request in outcome.requests if isinstance(request, GoTemplateJob)]
+        remotes = [
+            request for request in outcome.requests if not isinstance(request, GoTemplateJob)
+        ]
+        for remote in remotes:
             remote_count += 1
             if remote_count > MAX_REMOTES:
                 raise NotRenderable(
                     f"it has more than {MAX_REMOTES} repositories and files", Reason.LIMIT
                 )
-            answers.append((request, await _fetch(context, request, may_fetch=may_fetch)))
+            answers.append((remote, await _fetch(context, remote, may_fetch=may_fetch)))
         if jobs:
             answers += zip(jobs, await _render_templates(context, jobs), strict=True)
 
@@ -120,11 +120,13 @@ async def _repeat(
 async def _fetch(
     context: RenderContext, remote: Remote | RemoteChart, *, may_fetch: bool
 ) -> StepAnswer:
-    """Fetch a repository, chart or file. Return None for the planned checkout, which is on disk."""
+    """Fetch a repository, chart or file."""
     with suppress(NotRenderable):  # `fetch_checkout` reports a repository that isn't allowed
         if isinstance(remote, GitPath) and context.is_in_planned_revision(remote):
-            return None
-    return await context.fetch_checkout(remote) if may_fetch else _NOT_FETCHED
+            return PlannedCheckout()
+    if not may_fetch:
+        return RenderProblem("")  # fails the step, and `record_step` discards the message
+    return await context.fetch_checkout(remote)
 
 
 async def _render_templates(

@@ -24,8 +24,15 @@ from foretell.system.reads import Reads
 
 T = TypeVar("T")
 U = TypeVar("U")
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedCheckout:
+    """The answer for the repository that is being planned, which needs no fetch."""
+
+
 StepRequest = GitPath | RemoteChart | RemoteFile | GoTemplateJob
-StepAnswer = Path | bytes | Sequence[str] | RenderProblem | None
+StepAnswer = Path | bytes | Sequence[str] | RenderProblem | PlannedCheckout
 """The result of `StepContext.require`, or a RenderProblem if the request failed."""
 StepAnswers = Sequence[tuple[StepRequest, StepAnswer]]
 
@@ -50,7 +57,7 @@ class StepContext:
         self._planned = RepositoryReader(reads.root, reads=reads)
 
     @overload
-    def require(self, request: GitPath) -> Path | None: ...  # None is the planned checkout
+    def require(self, request: GitPath) -> Path | PlannedCheckout: ...
     @overload
     def require(self, request: RemoteChart) -> Path: ...  # the chart archive
     @overload
@@ -70,7 +77,7 @@ class StepContext:
     def open_repository(self, location: GitPath) -> RepositoryReader:
         """Return a reader for the whole repository of `location`."""
         root = self.require(GitPath("", location.url, location.revision))
-        if root is None:
+        if isinstance(root, PlannedCheckout):
             return self._planned
         return RepositoryReader(root.resolve(), usage=self._planned.usage)
 

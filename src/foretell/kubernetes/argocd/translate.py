@@ -20,7 +20,6 @@ from foretell.kubernetes.argocd.source import TOOLS
 from foretell.kubernetes.argocd.spec import (
     ApplicationSource,
     ApplicationSpec,
-    Destination,
     SourceType,
     widen_glob,
 )
@@ -36,6 +35,8 @@ from foretell.kubernetes.sources.specs import (
 )
 from foretell.reasons import Reason
 
+_DEPLOYERS_CLUSTER = ""
+_REPOSITORY_ROOT = ""
 _REF = re.compile(r"[\w-]+", re.ASCII)
 
 
@@ -58,8 +59,9 @@ def read_application(deployer: RenderedObject, objects: Sequence[RenderedObject]
     undeclared += allow_lists.SOURCE.check(fields.get_map("sourceHydrator").get_map("drySource"))
 
     spec = ApplicationSpec(fields.value)
-    sources = _read_sources(spec, fields)
-    destination = _read_destination(spec, fields)
+    sources = _read_sources(fields, is_hydrated=spec.is_hydrated)
+    _check_destination(fields.get_map("destination"))
+    destination = spec.destination
     refs = _read_refs(sources)
 
     sources_to_render = tuple(
@@ -80,30 +82,31 @@ def read_application(deployer: RenderedObject, objects: Sequence[RenderedObject]
     return DeploySpec(
         sources_to_render,
         namespace=destination.namespace or "default",
-        cluster="" if destination.is_in_cluster else destination.cluster,
+        cluster=_DEPLOYERS_CLUSTER if destination.is_in_cluster else destination.cluster,
         problems=tuple(allow_lists.describe_undeclared(undeclared)),
     )
 
 
-def _read_sources(spec: ApplicationSpec, fields: Fields) -> dict[str, ApplicationSource]:
+def _read_sources(fields: Fields, *, is_hydrated: bool) -> dict[str, ApplicationSource]:
     """Return the sources by their prefix in error messages, such as `spec.sources[0].`."""
     sources = fields.get_maps("sources") or [fields.get_map("source")]
-    if spec.is_hydrated:
+    if is_hydrated:
         sources = [fields.get_map("sourceHydrator").get_map("drySource")]
     for source in sources:
-        for key in ("repoURL", "path", "chart", "ref", "targetRevision"):
-            source.get_str(key)  # rejects other types, as in an unquoted `targetRevision: 1.2`
+        _require_strings(source, "repoURL", "path", "chart", "ref", "targetRevision")
     return {source.prefix: ApplicationSource(source.value) for source in sources}
 
 
-def _read_destination(spec: ApplicationSpec, fields: Fields) -> Destination:
-    destination = fields.get_map("destination")
-    name = destination.get_str("name")
-    server = destination.get_str("server")
-    destination.get_str("namespace")  # rejects other types
-    if name and server:
+def _check_destination(destination: Fields) -> None:
+    _require_strings(destination, "name", "server", "namespace")
+    if destination.get_str("name") and destination.get_str("server"):
         raise AgentRejected("spec.destination can't have both name and server: remove one")
-    return spec.destination
+
+
+def _require_strings(fields: Fields, *keys: str) -> None:
+    """Reject other types, as in an unquoted `targetRevision: 1.2`. A field may be absent."""
+    for key in keys:
+        fields.get_str(key)
 
 
 def _read_location(source: ApplicationSource, prefix: str) -> GitPath | RemoteChart:
@@ -172,7 +175,7 @@ def _has_content(options: Any) -> bool:
 def _list_watched_paths(application: Fields, source: ApplicationSource) -> tuple[str, ...]:
     """Return the paths in which a change makes Argo CD render the source again.
 
-    That is the whole repository (""), unless the annotation `manifest-generate-paths` lists paths.
+    That is the whole repository, unless the annotation `manifest-generate-paths` lists paths.
     """
     annotation = application.get_map("metadata").get_map("annotations").get_str(GENERATE_PATHS)
-    return tuple(map(widen_glob, source.resolve_generate_paths(annotation))) or ("",)
+    return tuple(map(widen_glob, source.resolve_generate_paths(annotation))) or (_REPOSITORY_ROOT,)

@@ -230,6 +230,16 @@ class ArgoCluster:
     namespace: str = "default"
     host: str | None = None
 
+    @property
+    def is_readable(self) -> bool:
+        """Return whether the cluster's name and server are known."""
+        return bool(self.server)
+
+    @property
+    def is_from_inventory(self) -> bool:
+        """Return whether the inventory lists the cluster, instead of a Secret."""
+        return self.host is None
+
 
 @dataclass(frozen=True, slots=True)
 class ApplicationSet:
