@@ -39,11 +39,7 @@ from foretell.model.diagnostic import (
     is_unknown,
 )
 from foretell.model.plan import JsonObject
-from foretell.model.result import (
-    Done,
-    KindResult,
-    Outcome,
-)
+from foretell.model.result import Done, KindResult, Outcome
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer

@@ -15,12 +15,7 @@ from functools import partial
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
-from foretell.kubernetes.agent.manifests import (
-    DiffConfig,
-    ManifestDiff,
-    Manifests,
-    make_cache_key,
-)
+from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests, make_cache_key
 from foretell.kubernetes.diff import (
     CompareOptions,
     collect_secrets,

@@ -13,10 +13,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from foretell.kubernetes.argocd.application import ApplicationSummary
-from foretell.kubernetes.argocd.application_files import (
-    UnknownPaths,
-    find_input_paths,
-)
+from foretell.kubernetes.argocd.application_files import UnknownPaths, find_input_paths
 from foretell.kubernetes.argocd.excluded_files import remove_excluded
 from foretell.kubernetes.argocd.repository import FileTree, tracks_branch
 

@@ -7,9 +7,7 @@ from fnmatch import fnmatchcase
 from functools import partial
 
 from foretell.kubernetes.argocd.application import ApplicationSummary
-from foretell.kubernetes.argocd.application_files import (
-    detect_unknown_paths,
-)
+from foretell.kubernetes.argocd.application_files import detect_unknown_paths
 from foretell.kubernetes.argocd.repository import FileTree
 from foretell.kubernetes.argocd.spec import SourceType
 

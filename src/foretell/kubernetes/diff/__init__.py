@@ -18,11 +18,7 @@ from foretell.kubernetes.diff.comparison import (
     compare,
     make_kind_result,
 )
-from foretell.kubernetes.diff.options import (
-    CompareOptions,
-    IgnoreRule,
-    ManifestInput,
-)
+from foretell.kubernetes.diff.options import CompareOptions, IgnoreRule, ManifestInput
 from foretell.kubernetes.diff.secret_values import collect_secrets
 
 __all__ = [

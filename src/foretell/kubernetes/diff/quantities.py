@@ -8,12 +8,7 @@ from decimal import Decimal
 from typing import Any
 
 from foretell.kubernetes.diff.identity import GroupKind
-from foretell.text.nested import (
-    FieldPath,
-    find_by_pointer,
-    get_at,
-    replace_at,
-)
+from foretell.text.nested import FieldPath, find_by_pointer, get_at, replace_at
 
 _QUANTITY = re.compile(
     r"(?P<number>[+-]?(?:[0-9]{1,40}(?:\.[0-9]{0,40})?|\.[0-9]{1,40}))"

@@ -18,13 +18,7 @@ from foretell.errors import (
 )
 from foretell.system.network import Network
 from foretell.system.output import tail
-from foretell.system.process import (
-    CompletedProcess,
-    Limits,
-    OutputTooLarge,
-    ProcessError,
-    run,
-)
+from foretell.system.process import CompletedProcess, Limits, OutputTooLarge, ProcessError, run
 from foretell.system.toolchain import HELM
 
 MAX_OUTPUT_BYTES = 20 * 1024 * 1024

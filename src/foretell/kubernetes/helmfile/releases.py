@@ -7,9 +7,7 @@ from typing import Any, Self
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.specs import (
-    DeploySpec,
-)
+from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.reasons import Reason
 
 NO_RELEASE = RenderProblem(

@@ -20,10 +20,7 @@ from foretell.kubernetes.helm.failures import TemplateFailure
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import ChartTemplates, list_subcharts
 from foretell.kubernetes.releases.ci_commands import sets_value
-from foretell.kubernetes.sources.problems import (
-    MissingValue,
-    ValueOrigin,
-)
+from foretell.kubernetes.sources.problems import MissingValue, ValueOrigin
 from foretell.text.nested import get_field
 
 _VALUE = re.compile(r"\.Values((?>\.\w++)++)")

@@ -24,13 +24,7 @@ from foretell.kubernetes.sources.fetching import SourceFetcher
 from foretell.kubernetes.sources.includes import copy_with_includes, find_includes
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.specs import (
-    ArgoCluster,
-    Directory,
-    GitPath,
-    Release,
-    SourceSpec,
-)
+from foretell.kubernetes.sources.specs import ArgoCluster, Directory, GitPath, Release, SourceSpec
 from foretell.model.digest import digest
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
 from foretell.system.scratch import get_scratch_directory

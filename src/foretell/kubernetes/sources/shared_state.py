@@ -9,9 +9,7 @@ from typing import Any, Protocol
 from foretell.kubernetes.helm.render import HelmRenderer
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderResult
-from foretell.kubernetes.sources.specs import (
-    SourceSpec,
-)
+from foretell.kubernetes.sources.specs import SourceSpec
 from foretell.system.memory_cache import MemoryCache
 
 _MAX_CACHED_FETCHES = 10_000

@@ -20,11 +20,7 @@ from foretell.kubernetes.argocd.application import (
     has_cascade_finalizer,
     parse_argo_objects,
 )
-from foretell.kubernetes.argocd.definitions import (
-    ChildDefinitions,
-    Documents,
-    index_documents,
-)
+from foretell.kubernetes.argocd.definitions import ChildDefinitions, Documents, index_documents
 from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.config import ProposedCommit
 from foretell.kubernetes.argocd.server.models import Application

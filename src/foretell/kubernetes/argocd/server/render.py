@@ -22,9 +22,7 @@ from prometheus_client import Counter as Metric
 from foretell.errors import AgentUnavailable, InvalidRequest, NotFound
 from foretell.kubernetes.agent.manifests import Manifests
 from foretell.kubernetes.argocd.server.client import ArgoCD
-from foretell.kubernetes.argocd.server.errors import (
-    explain_forbidden,
-)
+from foretell.kubernetes.argocd.server.errors import explain_forbidden
 from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.server.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.query import ManifestQuery

@@ -15,10 +15,7 @@ from foretell.inventory.secrets import MaskedSecret
 from foretell.kubernetes.argocd.inventory import BASE_BRANCH
 from foretell.kubernetes.argocd.repository import is_pinned
 from foretell.kubernetes.argocd.server.config import CONFIG, ArgoCdConfig, ProposedCommit
-from foretell.kubernetes.argocd.server.template import (
-    DesiredApplication,
-    read_template,
-)
+from foretell.kubernetes.argocd.server.template import DesiredApplication, read_template
 from foretell.kubernetes.argocd.server.untrusted import (
     check_template_fields,
     parse_untrusted_template,

@@ -11,11 +11,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.protected_fields import check_protected_fields
 from foretell.kubernetes.argocd.server.config import CONFIG
 from foretell.kubernetes.argocd.server.injection import has_same_structure, remove_yaml_syntax
-from foretell.kubernetes.argocd.server.template import (
-    JsonMap,
-    make_template_error,
-    parse_template,
-)
+from foretell.kubernetes.argocd.server.template import JsonMap, make_template_error, parse_template
 from foretell.model.context import Side
 from foretell.model.plan import JsonObject, WorkspaceId
 

@@ -4,15 +4,11 @@ import re
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.argocd.server.client import ArgoCD
-from foretell.kubernetes.argocd.server.errors import (
-    CACHED_ERROR_MARKER,
-)
+from foretell.kubernetes.argocd.server.errors import CACHED_ERROR_MARKER
 from foretell.kubernetes.argocd.server.helm_command import mask_helm_parameters
 from foretell.kubernetes.argocd.server.models import ManifestResponse
 from foretell.kubernetes.argocd.server.query import OWN_REVISION, ApplicationRef, ManifestQuery
-from foretell.kubernetes.argocd.server.temporary_application import (
-    TemporaryApplication,
-)
+from foretell.kubernetes.argocd.server.temporary_application import TemporaryApplication
 
 _COMMIT = re.compile(r"(?![0-9]{7,39}\Z)[0-9a-f]{7,64}")
 """A commit id. A number that is shorter than a full id may be a tag, such as `20240101`."""

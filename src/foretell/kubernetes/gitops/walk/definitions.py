@@ -8,9 +8,7 @@ differ, the Flux objects that have used them must be read again too.
 from collections import Counter
 from typing import NamedTuple
 
-from foretell.kubernetes.flux.references import (
-    FluxReference,
-)
+from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.gitops.walk.node import Node
 from foretell.kubernetes.sources.objects import RenderedObject
 
