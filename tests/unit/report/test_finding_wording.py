@@ -53,8 +53,8 @@ class Cluster:
         compared = compare_application(
             [*self.old, *self.unchanged],
             [*self.new, *self.unchanged],
-            current_releases=self.old_releases,
-            releases=self.new_releases,
+            old_releases=self.old_releases,
+            new_releases=self.new_releases,
         )
         return run_checks(ClusterInput([compared]), self.validation).get("", ())
 

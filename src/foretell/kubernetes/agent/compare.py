@@ -101,8 +101,8 @@ async def _diff_and_add_findings(
     application = ComparedApplication(
         result.resources,
         result.unmasked,
-        releases=proposed.releases if proposed else (),
-        current_releases=current.releases if current else (),
+        new_releases=proposed.releases if proposed else (),
+        old_releases=current.releases if current else (),
     )
     cluster = ClusterInput(
         [application],

@@ -24,8 +24,8 @@ class ChildDefinitions:
     """The Applications or ApplicationSets that a parent defines before and after the commit."""
 
     parent: str
-    before: Documents = field(default_factory=dict)
-    after: Documents = field(default_factory=dict)
+    old: Documents = field(default_factory=dict)
+    new: Documents = field(default_factory=dict)
 
 
 def index_documents(documents: Iterable[JsonObject], namespace: str = "") -> Documents:
@@ -52,14 +52,14 @@ def apply_definitions(
     applications = dict(existing)
     for definitions in parents:
         reason = f"removed by its parent {definitions.parent}"
-        removed_keys = definitions.before.keys() - definitions.after.keys()
+        removed_keys = definitions.old.keys() - definitions.new.keys()
         for key in removed_keys & existing.keys():
             applications[key] = replace(existing[key], definition_change=reason, is_removed=True)
 
     # Add only after all removals, so that an Application that moves to another parent is kept.
     for definitions in parents:
-        for key, document in definitions.after.items():
-            if document != definitions.before.get(key):
+        for key, document in definitions.new.items():
+            if document != definitions.old.get(key):
                 verb = "changed" if key in existing else "added"
                 applications[key] = replace(
                     read_application(document["metadata"], document.get("spec") or {}, repository),

@@ -105,15 +105,13 @@ class Differ:
     def diff(self, original: Pair) -> ObjectDiff:
         """Compare both versions of an object."""
         identity = original.identity
-        if original.before is original.after:  # identical documents share one parsed dict
+        if original.old is original.new:  # identical documents share one parsed dict
             masked_object, _ = self._mask(original)
             text = self._dump(masked_object)
             return ObjectDiff(identity, old_yaml=text, new_yaml=text, unmasked=original)
 
-        filtered = apply_ignore_rules(
-            original.before, original.after, identity, self._options.ignore
-        )
-        unmasked = replace(original, before=filtered.before, after=filtered.after)
+        filtered = apply_ignore_rules(original.old, original.new, identity, self._options.ignore)
+        unmasked = replace(original, old=filtered.old, new=filtered.new)
         masked = self._dump_pair(*self._mask(unmasked))
         result = ObjectDiff(
             identity,
@@ -152,7 +150,7 @@ class Differ:
     ) -> tuple[Action, list[str]] | None:
         """Return the object's action and notes, or None if there is nothing to report."""
         if masked.old_yaml == masked.new_yaml:
-            if not is_equal(unmasked.before, unmasked.after):
+            if not is_equal(unmasked.old, unmasked.new):
                 return Action.MODIFY, [_MASKED_NOTE]
             if has_ignored_changes or self._unstable.make_notes(unmasked.identity):
                 return Action.NO_OP, []  # the report lists ignored and random differences
@@ -172,14 +170,14 @@ class Differ:
             return Action.MODIFY, notes
 
         # Confirm a no-op with the real values, because two different keys can have the same mask.
-        if has_no_effect(classify_minor_changes(kind, unmasked.before or {}, unmasked.after or {})):
+        if has_no_effect(classify_minor_changes(kind, unmasked.old or {}, unmasked.new or {})):
             return Action.NO_OP, notes
         return Action.MODIFY, [_MASKED_NOTE]
 
     def _make_change(self, pair: Pair, action: Action, notes: list[str]) -> ResourceChange:
         """Return a change without YAML or diff. Names and notes can hold secrets, so mask them."""
         notes = [*notes, *_list_lifecycle_notes(pair), *self._unstable.make_notes(pair.identity)]
-        manifest = pair.after or pair.before or {}
+        manifest = pair.new or pair.old or {}
         mask = self._secrets.mask_title
         return ResourceChange(
             kind=pair.identity.kind,
@@ -244,11 +242,9 @@ class Differ:
 
     def _mask(self, pair: Pair) -> tuple[KubeObject | None, KubeObject | None]:
         """Return the masked old and new version. The new one marks each secret that changed."""
-        old = self._secrets.mask_manifest(pair.before)
-        new = self._secrets.mask_manifest(pair.after)
-        new = annotate_changes(
-            self._secrets, pair.before, pair.after, masked_old=old, masked_new=new
-        )
+        old = self._secrets.mask_manifest(pair.old)
+        new = self._secrets.mask_manifest(pair.new)
+        new = annotate_changes(self._secrets, pair.old, pair.new, masked_old=old, masked_new=new)
 
         if pair.identity.title in self._options.unrendered_inputs:
             old, new = omit_unchanged_inputs(old, new)
@@ -269,8 +265,8 @@ def list_immutable_paths(change: ResourceChange) -> list[tuple[str, ...]]:
 def _find_immutable(pair: Pair) -> tuple[str, ...]:
     """Return the changed fields of an update that Kubernetes refuses to change."""
     kind = pair.identity.group_kind
-    old = pair.before or {}
-    new = pair.after or {}
+    old = pair.old or {}
+    new = pair.new or {}
     # Hooks and objects with `generateName` are created anew, so immutable fields don't matter.
     if read_hook_phases(new) or has_generated_name(pair.identity):
         return ()
@@ -296,7 +292,7 @@ def _assess_impact(change: ResourceChange, pair: Pair) -> ResourceChange:
     change = assess_change(change)
     # A new load balancer makes a workload reachable from outside the cluster.
     is_new_service = change.action is Action.ADD and pair.identity.kind == "Service"
-    if is_new_service and get_map(pair.after, "spec").get("type") == "LoadBalancer":
+    if is_new_service and get_map(pair.new, "spec").get("type") == "LoadBalancer":
         return replace(change, impact=Impact.ACCESS)
     return change
 

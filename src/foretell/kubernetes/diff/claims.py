@@ -38,11 +38,11 @@ def find_claims(
 ) -> dict[Identity, ObjectClaims]:
     """Return the claims on the object of each diff."""
     base = _DeployerIndex(
-        {deployer: deployer.current for deployer in deployers if deployer.current},
+        {deployer: deployer.old for deployer in deployers if deployer.old},
         sides.old_identities,
     )
     head = _DeployerIndex(
-        {deployer: deployer.proposed for deployer in deployers if deployer.proposed},
+        {deployer: deployer.new for deployer in deployers if deployer.new},
         sides.new_identities,
     )
 

@@ -175,8 +175,8 @@ def _collect_changes(
         change_values.append(deployed)
 
     unmasked = Unmasked(
-        current=[diff.deployed.before for diff in diffs if diff.is_in_base],
-        proposed=[diff.deployed.after for diff in diffs if diff.is_in_head],
+        current=[diff.deployed.old for diff in diffs if diff.is_in_base],
+        proposed=[diff.deployed.new for diff in diffs if diff.is_in_head],
         changes=tuple(change_values),
         secrets=sides.secrets.list_values(),
         variants=tuple(
@@ -189,14 +189,14 @@ def _collect_changes(
 
 def _make_change_values(pair: Pair, change: ResourceChange) -> ChangeValues:
     fields: tuple[FieldChange, ...] = ()
-    if pair.before and pair.after:
+    if pair.old and pair.new:
         immutable = list_immutable_paths(change)
-        fields = find_field_changes(LocatedValue(pair.before), LocatedValue(pair.after), immutable)
+        fields = find_field_changes(LocatedValue(pair.old), LocatedValue(pair.new), immutable)
     return ChangeValues(
         pair.identity.name,
         pair.identity.namespace,
-        before=[pair.before] if pair.before else [],
-        after=[pair.after] if pair.after else [],
+        before=[pair.old] if pair.old else [],
+        after=[pair.new] if pair.new else [],
         fields=fields,
     )
 

@@ -17,17 +17,17 @@ class DeployerChange:
     """One deployer at both revisions. Instances are compared and hashed by object identity.
 
     Attributes:
-        current: The base revision, or None if the deployer is new.
-        proposed: The head revision, or None if the deployer is removed.
+        old: The base revision, or None if the deployer is new.
+        new: The head revision, or None if the deployer is removed.
     """
 
-    current: ReleaseObjects | None
-    proposed: ReleaseObjects | None
+    old: ReleaseObjects | None
+    new: ReleaseObjects | None
 
     @property
     def latest(self) -> ReleaseObjects:
         """The head revision, or the base revision of a removed deployer."""
-        release = self.proposed or self.current
+        release = self.new or self.old
         assert release is not None
         return release
 
@@ -53,8 +53,8 @@ class DeployerChange:
         New files and new settings reach it in either order. If one commit removes a file and sets
         `prune: false`, Flux may prune the object before the Kustomization is updated.
         """
-        if self.current and self.proposed and self.proposed.has_changed_files:
-            return self.current.deployer_rules
+        if self.old and self.new and self.new.has_changed_files:
+            return self.old.deployer_rules
         return self.rules
 
     @property
@@ -75,10 +75,10 @@ class DeployerChange:
     @property
     def is_resumed(self) -> bool:
         """Whether its suspension, or that of its Flux source, ends."""
-        if not (self.current and self.proposed):
+        if not (self.old and self.new):
             return False
-        old = self.current.deployer_rules
-        new = self.proposed.deployer_rules
+        old = self.old.deployer_rules
+        new = self.new.deployer_rules
         was_suspended = bool(old.suspension or old.source_suspension)
         is_suspended = bool(new.suspension or new.source_suspension)
         return was_suspended and not is_suspended and not self.blocker
@@ -90,8 +90,8 @@ class DeployerChange:
         For `reconcileStrategy: ChartVersion`, see helmcharts.md (source-controller 1.10.3). A chart
         edit marks all changes as delayed, although Flux applies new `spec.values` at once.
         """
-        if self.current and self.rules.needs_new_chart_version:
-            old = self.current.chart
+        if self.old and self.rules.needs_new_chart_version:
+            old = self.old.chart
             new = self.latest.chart
             is_edited = old.content_digest != new.content_digest
             if is_edited and (old.name, old.version) == (new.name, new.version):
@@ -101,12 +101,12 @@ class DeployerChange:
     @property
     def releases_earlier_edits(self) -> bool:
         """Whether a new chart version also deploys edits merged without one (see `delay`)."""
-        if not (self.current and self.proposed):
+        if not (self.old and self.new):
             return False
-        old = self.current.chart.version
-        new = self.proposed.chart.version
+        old = self.old.chart.version
+        new = self.new.chart.version
         has_new_version = bool(old and new) and old != new
-        return has_new_version and self.current.deployer_rules.needs_new_chart_version
+        return has_new_version and self.old.deployer_rules.needs_new_chart_version
 
     @property
     def changed_release_setting(self) -> ReleaseSetting | None:
@@ -114,10 +114,10 @@ class DeployerChange:
 
         Mirrors `ReleaseTargetChanged` in internal/action/verify.go (helm-controller 1.7.3).
         """
-        if not (self.current and self.proposed):
+        if not (self.old and self.new):
             return None
-        old = self.current.release_settings
-        new = self.proposed.release_settings
+        old = self.old.release_settings
+        new = self.new.release_settings
         settings: list[ReleaseSetting] = ["namespace", "name", *self.rules.reinstalls_for]
         for setting in settings:
             are_both_known = old[setting] and new[setting]
@@ -136,22 +136,22 @@ class DeployerChange:
     @property
     def is_deleted(self) -> bool:
         """Whether the deployer itself is deleted, even if it's created again."""
-        return self.proposed is None or self.proposed.is_recreated
+        return self.new is None or self.new.is_recreated
 
     @property
     def own_effect(self) -> Effect:
         """Whether the deployer itself is DELETED for good, RECREATED, or neither (NONE)."""
         if not self.is_deleted:
             return Effect.NONE
-        comes_back = self.proposed is not None and not self.proposed.hold
+        comes_back = self.new is not None and not self.new.hold
         return Effect.RECREATED if comes_back else Effect.DELETED
 
     @property
     def is_install(self) -> bool:
         """Whether Helm installs a release, instead of upgrading one."""
-        if self.current is None or self.changed_release_setting:
+        if self.old is None or self.changed_release_setting:
             return True
-        uninstalls_when_deleted = not self.current.deployer_rules.no_cascade
+        uninstalls_when_deleted = not self.old.deployer_rules.no_cascade
         return self.is_deleted and uninstalls_when_deleted
 
 

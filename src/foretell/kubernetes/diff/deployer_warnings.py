@@ -28,8 +28,8 @@ class PredictedObject:
 
 def list_deployer_warnings(deployer: DeployerChange) -> Iterator[str]:
     """Yield warnings about changes to the deployer's own settings."""
-    old = deployer.current
-    new = deployer.proposed
+    old = deployer.old
+    new = deployer.new
     if not (old and new):
         return
 
@@ -117,7 +117,7 @@ def _describe_existing_conflict(case: ObjectCase) -> str | None:
     new = _list_titles(case.new_claims)
     stays_shared = len(old) > 1 and len(new) > 1
     is_affected = case.is_changed or old != new
-    is_hook = case.after is not None and read_hook_phases(case.after)
+    is_hook = case.new is not None and read_hook_phases(case.new)
     if stays_shared and is_affected and not is_hook:
         return f"{join_names(new[:-1])} and {new[-1]} both deploy this, and overwrite each other"
     return None

@@ -97,9 +97,9 @@ class Deployers:
         self._scopes = scopes
         self._jq_filters = jq_filters or {}
         self._moves = {
-            deployer: find_moves(deployer.current, deployer.proposed)
+            deployer: find_moves(deployer.old, deployer.new)
             for deployer in self._deployers
-            if deployer.current and deployer.proposed and _may_move_helm_objects(deployer)
+            if deployer.old and deployer.new and _may_move_helm_objects(deployer)
         }
 
         all_moves = self._moves.values()
@@ -138,8 +138,8 @@ class Deployers:
         for deployer in self._deployers:
             if deployer.changed_release_setting or deployer.releases_earlier_edits:
                 return True
-        base = [deployer.current for deployer in self._deployers if deployer.current]
-        head = [deployer.proposed for deployer in self._deployers if deployer.proposed]
+        base = [deployer.old for deployer in self._deployers if deployer.old]
+        head = [deployer.new for deployer in self._deployers if deployer.new]
         return any(find_release_moves(base, head))
 
     def list_diagnostics(self) -> list[Diagnostic]:
@@ -158,8 +158,8 @@ class Deployers:
             return _ComparedObject(diff, absent)
 
         case = ObjectCase(
-            before=old,
-            after=new,
+            old=old,
+            new=new,
             old_claims=claims.old,
             new_claims=claims.new,
             is_changed=is_changed,
@@ -186,7 +186,7 @@ class Deployers:
         synced = {deployer for deployer in self._deployers if deployer.latest.has_other_changes}
         for obj in objects:
             case = obj.case
-            manifests = [manifest for manifest in (case.before, case.after) if manifest]
+            manifests = [manifest for manifest in (case.old, case.new) if manifest]
             is_regular_object = any(not read_hook_phases(manifest) for manifest in manifests)
             if case.is_ignored or not is_regular_object:
                 continue  # neither ignored fields nor hooks put an Application out of sync
@@ -206,9 +206,9 @@ class Deployers:
             return scopes
 
         for obj in objects:
-            if obj.case.before and obj.diff.identity.group_kind in (NAMESPACE, CRD):
+            if obj.case.old and obj.diff.identity.group_kind in (NAMESPACE, CRD):
                 effect = _decide(obj, scopes, synced).effect
-                if scope := DeletedScope.find(obj.case.before, effect):
+                if scope := DeletedScope.find(obj.case.old, effect):
                     scopes.append(scope)
         return scopes
 
@@ -226,7 +226,7 @@ class Deployers:
 
 def _may_move_helm_objects(deployer: DeployerChange) -> bool:
     """Return whether Helm deploys both revisions, and the old release isn't uninstalled first."""
-    ran_helm = deployer.current is not None and deployer.current.deployer_rules.runs_helm
+    ran_helm = deployer.old is not None and deployer.old.deployer_rules.runs_helm
     if not (ran_helm and deployer.rules.runs_helm):
         return False
     return not (deployer.is_install and deployer.rules.uninstalls_old_release)
@@ -240,19 +240,19 @@ def _apply_ignore_rules(
     if ignores_nothing:
         return _Update(immutable_fields)
 
-    applied_paths = set(find_differences(applied.before, applied.after))
+    applied_paths = set(find_differences(applied.old, applied.new))
     if not applied_paths:
         return _Update(immutable_fields, is_ignored=True)
     if not respects_ignored_fields(rules):
         return _Update(immutable_fields)
 
-    changed_paths = find_differences(pair.before, pair.after)
+    changed_paths = find_differences(pair.old, pair.new)
     return _Update(
         skipped_paths=[path for path in changed_paths if not _overlaps(path, applied_paths)],
         immutable_fields=tuple(
             dotted
             for dotted in immutable_fields
-            if get_dotted(applied.before, dotted) != get_dotted(applied.after, dotted)
+            if get_dotted(applied.old, dotted) != get_dotted(applied.new, dotted)
         ),
     )
 

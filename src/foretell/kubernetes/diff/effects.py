@@ -70,7 +70,7 @@ class ObjectCase:
     """Everything that the effect on one object depends on.
 
     Attributes:
-        before, after: The manifest at the base and at the head, or None if it's not rendered.
+        old, new: The manifest at the base and at the head, or None if it's not rendered.
         old_claims, new_claims: At least one for each revision that renders the object. A direct
             deployment comes first, because a Flux or Argo CD deployer overrides it.
         is_ignored: The deployer ignores all fields that change.
@@ -80,8 +80,8 @@ class ObjectCase:
         scope: The object's Namespace or CRD, if that is deleted.
     """
 
-    before: KubeObject | None = field(repr=False)
-    after: KubeObject | None = field(repr=False)
+    old: KubeObject | None = field(repr=False)
+    new: KubeObject | None = field(repr=False)
     old_claims: Sequence[Claim]
     new_claims: Sequence[Claim]
     is_changed: bool = True
@@ -99,8 +99,8 @@ class ObjectCase:
 
 def decide_effect(case: ObjectCase) -> Prediction:
     """Return the effect on the object. If that depends on timing, return the worse effect."""
-    removal = Prediction(Effect.NONE) if case.before is None else _decide_removal(case, case.before)
-    if case.after is None:
+    removal = Prediction(Effect.NONE) if case.old is None else _decide_removal(case, case.old)
+    if case.new is None:
         return removal
 
     # Deletion and replacement come first, because they also affect unchanged objects.
@@ -109,7 +109,7 @@ def decide_effect(case: ObjectCase) -> Prediction:
             return Prediction(Effect.DELETED, removal.reason)
         return Prediction(Effect.RECREATED, removal.reason, removal.move)
 
-    exists = case.before is not None
+    exists = case.old is not None
     skip_reason = _find_skip_by_all(case, exists=exists)
     if exists and not skip_reason and (reason := _find_replacement_reason(case)):
         return Prediction(Effect.RECREATED, reason)
@@ -152,7 +152,7 @@ def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Pred
     if deployer in new_deployers and not (deployer.is_deleted or deployer.is_reinstalled):
         return Prediction(Effect.NONE)
 
-    base = deployer.current
+    base = deployer.old
     assert base is not None
     if deployer.is_deleted:
         removal = _decide_cascade(claim, base, live)
@@ -221,13 +221,13 @@ def _find_skip_by_all(case: ObjectCase, *, exists: bool) -> str:
 
 def _find_skip_reason(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
     """Return why one deployer doesn't apply the new manifest, or "" if it does."""
-    assert case.after is not None
+    assert case.new is not None
     deployer = claim.deployer
     if deployer.is_direct and len(case.new_claims) > 1:
         return "another deployer deploys the configured path"
 
     # Flux also skips a live object that has `reconcile: disabled`, which isn't predicted.
-    rules = claim.read_rules(deployer.rules, case.after)
+    rules = claim.read_rules(deployer.rules, case.new)
     if reason := deployer.blocker or rules.no_apply:
         return reason
     if exists and rules.no_update:
@@ -249,15 +249,15 @@ def _find_skip_reason(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
 
 def _find_replacement_reason(case: ObjectCase) -> str:
     """Return why the deployer deletes the object in order to apply it, or "" if it doesn't."""
-    assert case.before is not None
-    assert case.after is not None
+    assert case.old is not None
+    assert case.new is not None
     if case.helm_move is Effect.RECREATED:
         return _HOOK_REASON
 
     claim = case.new_claims[-1]
     deployer_rules = claim.deployer.rules
-    live = claim.read_rules(deployer_rules, case.before)
-    desired = claim.read_rules(deployer_rules, case.after)
+    live = claim.read_rules(deployer_rules, case.old)
+    desired = claim.read_rules(deployer_rules, case.new)
     if desired.is_sync_hook and not live.is_sync_hook:
         return _HOOK_REASON
 

@@ -14,10 +14,10 @@ _CIPHERTEXT = re.compile(r"ENC\[AES256_GCM,|Ag[A-D][A-Za-z0-9+/]{680}")
 
 def exposes_secret(pair: Pair, secrets: Secrets) -> bool:
     """Return whether the new version has an unencrypted secret that the old one lacks."""
-    if is_secret_manifest(pair.after):
+    if is_secret_manifest(pair.new):
         return False
-    new_secrets = _list_plaintext_secrets(pair.after, secrets)
-    return bool(new_secrets and new_secrets - _list_plaintext_secrets(pair.before, secrets))
+    new_secrets = _list_plaintext_secrets(pair.new, secrets)
+    return bool(new_secrets and new_secrets - _list_plaintext_secrets(pair.old, secrets))
 
 
 def _list_plaintext_secrets(manifest: KubeObject | None, secrets: Secrets) -> set[str]:

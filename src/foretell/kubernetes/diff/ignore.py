@@ -34,8 +34,8 @@ SUPPRESSED = "<suppressed>"
 class FilteredPair:
     """Both versions of an object without their ignored differences."""
 
-    before: KubeObject | None
-    after: KubeObject | None
+    old: KubeObject | None
+    new: KubeObject | None
     has_ignored_changes: bool = False
 
 

@@ -28,11 +28,11 @@ _REQUIREMENT = re.compile(r"(!?)\s*+([\w./-]++)\s*+(?:(==?|!=|in\b|notin\b)(.*))
 
 def remove_ignored_fields(pair: Pair, deployer_rules: DeployerRules, jq_filters: JqFilters) -> Pair:
     """Remove the differences that the deployer ignores. Return `pair` itself if there are none."""
-    rules = tuple(list_ignore_rules(deployer_rules, pair.after, jq_filters)) if pair.after else ()
-    filtered = apply_ignore_rules(pair.before, pair.after, pair.identity, rules)
+    rules = tuple(list_ignore_rules(deployer_rules, pair.new, jq_filters)) if pair.new else ()
+    filtered = apply_ignore_rules(pair.old, pair.new, pair.identity, rules)
     if not filtered.has_ignored_changes:
         return pair
-    return replace(pair, before=filtered.before, after=filtered.after)
+    return replace(pair, old=filtered.old, new=filtered.new)
 
 
 def respects_ignored_fields(deployer_rules: DeployerRules) -> bool:

@@ -50,12 +50,12 @@ _LinesByIdentity = dict[Identity, Lines]
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """The old and new version of an object. `before` or `after` is None if it doesn't exist.
+    """The old and new version of an object. `old` or `new` is None if it doesn't exist.
 
     Kubernetes can't rename an object, so a rename from `a` to `b` is a deletion and an addition:
 
-        Pair(a, before=old, after=None, renamed_to=b)
-        Pair(b, before=old, after=new, renamed_from=a)
+        Pair(a, old=old, new=None, renamed_to=b)
+        Pair(b, old=old, new=new, renamed_from=a)
 
     Attributes:
         prerequisites: For a new resource of a new CRD, the objects that must be created before it
@@ -63,8 +63,8 @@ class Pair:
     """
 
     identity: Identity
-    before: KubeObject | None
-    after: KubeObject | None
+    old: KubeObject | None
+    new: KubeObject | None
     renamed_from: Identity | None = None
     renamed_to: Identity | None = None
     prerequisites: tuple[str, ...] = ()
@@ -94,8 +94,8 @@ def pair_objects(old: Objects, new: Objects, uncertain: Set[Identity]) -> list[P
     return [
         Pair(
             identity,
-            before=old.get(renamed_from.get(identity, identity)),
-            after=new.get(identity),
+            old=old.get(renamed_from.get(identity, identity)),
+            new=new.get(identity),
             renamed_from=renamed_from.get(identity),
             renamed_to=renamed_to.get(identity),
             prerequisites=list_prerequisites(identity),

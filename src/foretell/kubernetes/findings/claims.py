@@ -46,7 +46,7 @@ def check_blocked_rollouts(cluster: Transition) -> Iterator[RawFinding]:
         if workload.replicas not in (None, 1):
             continue  # `find_shared_claims` reports this if it's new
 
-        for link, mode in _list_exclusive_claims(cluster.after, workload):
+        for link, mode in _list_exclusive_claims(cluster.head, workload):
             message = f"The rolling update of {workload} can hang: {link.target} is `{mode}`"
             yield workload.report(Severity.NOTE, Check.SHARED_CLAIM, link.path, message)
 
@@ -87,7 +87,7 @@ def check_lost_claims(cluster: Transition) -> Iterator[RawFinding]:
     has the reclaim policy `Retain`.
     """
     for old in cluster.removed:
-        if old.identity.kind == "PersistentVolumeClaim" and not _is_retained(cluster.before, old):
+        if old.identity.kind == "PersistentVolumeClaim" and not _is_retained(cluster.base, old):
             message = f"Deleting {old} deletes its data, unless its volume has the policy `Retain`"
             yield old.report(Severity.NOTE, Check.LOST_DATA, (), message)
 

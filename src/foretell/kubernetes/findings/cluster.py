@@ -56,31 +56,33 @@ class ComparedApplication:
     Attributes:
         unmasked: All its current and proposed manifests, with their real values.
         name: Empty if the plan doesn't divide the cluster into applications.
-        releases: The proposed releases. Empty if the deployers are unknown.
+        new_releases: The proposed releases. Empty if the deployers are unknown.
     """
 
     changes: Sequence[ResourceChange]
     unmasked: Unmasked
     name: str = ""
-    releases: Sequence[ReleaseObjects] = ()
-    current_releases: Sequence[ReleaseObjects] = ()
+    new_releases: Sequence[ReleaseObjects] = ()
+    old_releases: Sequence[ReleaseObjects] = ()
 
     @property
     def changes_deployers(self) -> bool:
         """Whether a release gets other charts, values or objects, even if no object changes."""
-        old = [(release.name, release.charts, release.members) for release in self.current_releases]
-        new = [(release.name, release.charts, release.members) for release in self.releases]
+        old = [(release.name, release.charts, release.members) for release in self.old_releases]
+        new = [(release.name, release.charts, release.members) for release in self.new_releases]
         return old != new
 
     def find_release(self, identity: Identity) -> ReleaseObjects | None:
         """Return the release that deploys a proposed object."""
-        return self.releases[0] if len(self.releases) == 1 else self._by_member.get(identity)
+        return (
+            self.new_releases[0] if len(self.new_releases) == 1 else self._by_member.get(identity)
+        )
 
     @cached_property
     def _by_member(self) -> Mapping[Identity, ReleaseObjects]:
         # If several releases have the same object, one with a named deployer wins.
         by_member: dict[Identity, ReleaseObjects] = {}
-        for release in self.releases:
+        for release in self.new_releases:
             for identity in release.members or ():
                 other = by_member.get(identity)
                 if release.deployer or other is None or not other.deployer:

@@ -124,8 +124,8 @@ def check_lost_variables(cluster: Transition) -> Iterator[RawFinding]:
                 continue
 
             old_container = old_containers.get(str(container.get("name")), {})
-            old_variables = _read_variables(cluster.before, old.identity.namespace, old_container)
-            new_variables = _read_variables(cluster.after, new.identity.namespace, container)
+            old_variables = _read_variables(cluster.base, old.identity.namespace, old_container)
+            new_variables = _read_variables(cluster.head, new.identity.namespace, container)
             if not new_variables.is_complete:
                 continue
 
@@ -233,15 +233,15 @@ def check_trailing_newlines(cluster: Transition) -> Iterator[RawFinding]:
 
     The newline becomes part of the password.
     """
-    for secret in filter(cluster.is_changed, cluster.after.list_kind(("", "Secret"))):
-        old = cluster.before.objects.get(secret.identity)
+    for secret in filter(cluster.is_changed, cluster.head.list_kind(("", "Secret"))):
+        old = cluster.base.objects.get(secret.identity)
         old_data = get_map(old.value, "data") if old else {}
         for key, value in get_map(secret.value, "data").items():
             if not _is_line_with_newline(value) or _is_line_with_newline(old_data.get(key)):
                 continue
 
             # A newline is normal in a file, so a new key counts only if it becomes a variable.
-            if key in old_data or _is_read_as_variable(cluster.after, secret.address, key):
+            if key in old_data or _is_read_as_variable(cluster.head, secret.address, key):
                 message = f"The value of `{key}` in {secret} ends with a newline"
                 yield secret.report(Severity.NOTE, Check.TRAILING_NEWLINE, ("data", key), message)
 

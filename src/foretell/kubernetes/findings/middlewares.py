@@ -19,16 +19,16 @@ def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
     The full name of `auth` in the namespace `edge` is `edge-auth@kubernetescrd`, so Traefik doesn't
     find it, and drops the Ingress's routes. Source: Traefik's docs, "Provider Namespace".
     """
-    old_middlewares = _index_middlewares(cluster.before)
-    middlewares = _index_middlewares(cluster.after)
+    old_middlewares = _index_middlewares(cluster.base)
+    middlewares = _index_middlewares(cluster.head)
     namespaces = {middleware.identity.namespace for middleware in middlewares.values()}
     if "" in namespaces or is_unresolved(list(middlewares)):
         return  # the full name of some Middleware is unknown
 
     known_prefixes = tuple(f"{namespace}-" for namespace in namespaces)
     sees_all_sources = not cluster.input.lacks_related_sources
-    for ingress in cluster.after.list_kind(("networking.k8s.io", "Ingress")):
-        old = cluster.before.objects.get(ingress.identity)
+    for ingress in cluster.head.list_kind(("networking.k8s.io", "Ingress")):
+        old = cluster.base.objects.get(ingress.identity)
         for name in list_middlewares(ingress):
             was_missing = old and name in list_middlewares(old) and name not in old_middlewares
             if name in middlewares or was_missing or is_unresolved(name):

@@ -103,7 +103,7 @@ def check_host_names(cluster: Transition) -> Iterator[RawFinding]:
         if service.identity.group_kind != SERVICE or may_be_generated(cluster, service.address):
             continue
 
-        for client in cluster.after.list_kind(SERVICE, ("", "ConfigMap"), *POD_PATHS):
+        for client in cluster.head.list_kind(SERVICE, ("", "ConfigMap"), *POD_PATHS):
             alias = get_field(client.value, "spec", "externalName")
             texts = find_strings([alias, client.value.get("data"), list_settings(client.pod)])
             if any(_has_host(text, service.address, client.identity.namespace) for text in texts):

@@ -75,10 +75,10 @@ def check_isolated_pods(cluster: Transition) -> Iterator[RawFinding]:
 
     The pods accepted all traffic before. Now every other port is blocked.
     """
-    already_isolated = _map_isolated_workloads(cluster.before, _Direction.INGRESS)
+    already_isolated = _map_isolated_workloads(cluster.base, _Direction.INGRESS)
     workloads_by_policy = defaultdict(list)
-    for workload, policies in _map_isolated_workloads(cluster.after, _Direction.INGRESS).items():
-        was_open = workload.identity in cluster.before.objects and workload not in already_isolated
+    for workload, policies in _map_isolated_workloads(cluster.head, _Direction.INGRESS).items():
+        was_open = workload.identity in cluster.base.objects and workload not in already_isolated
         rules = (rule for policy in policies for rule in get_maps(policy.value, "spec", "ingress"))
         if was_open and {} not in rules:  # an empty rule allows everything
             workloads_by_policy[policies[0]].append(workload)
@@ -97,12 +97,12 @@ def check_lost_policies(cluster: Transition) -> Iterator[RawFinding]:
     only policy, the pods accept all traffic. If another one isolates them, port 3000 may close.
     """
     for direction in _Direction:
-        new_policies = _map_isolated_workloads(cluster.after, direction)
+        new_policies = _map_isolated_workloads(cluster.head, direction)
         workloads_by_loss = defaultdict(list)
-        for workload, old_policies in _map_isolated_workloads(cluster.before, direction).items():
+        for workload, old_policies in _map_isolated_workloads(cluster.base, direction).items():
             remaining = new_policies.get(workload, [])
             has_replacement = any(map(cluster.is_changed, remaining))
-            if has_replacement or workload.identity not in cluster.after.objects:
+            if has_replacement or workload.identity not in cluster.head.objects:
                 continue
 
             effect = "may lose traffic that it allowed" if remaining else "is unrestricted"
@@ -129,7 +129,7 @@ def check_allowed_ports(cluster: Transition) -> Iterator[RawFinding]:
         if not moved:
             continue
 
-        policies = _map_isolated_workloads(cluster.after, _Direction.INGRESS).get(new, [])
+        policies = _map_isolated_workloads(cluster.head, _Direction.INGRESS).get(new, [])
         policy_by_port = _map_allowed_ports(policies)
         if policy_by_port is None:
             continue

@@ -52,15 +52,15 @@ def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
     if not dangling:
         return
 
-    already_used = _list_link_targets(cluster.before)
+    already_used = _list_link_targets(cluster.base)
     for referrer, link in dangling:
         target = link.target
         if target in already_used or _may_be_created_elsewhere(cluster, referrer, target):
             continue
 
-        defined = _list_defined(cluster.after, target.kind)
+        defined = _list_defined(cluster.head, target.kind)
         intended = _guess_intended(cluster, target, defined)
-        if not intended and not _is_expected_in_manifests(cluster.after, target, defined):
+        if not intended and not _is_expected_in_manifests(cluster.head, target, defined):
             continue
 
         message = f"{referrer} {link.verb} {target}, which the manifests don't have"
@@ -84,7 +84,7 @@ def _list_dangling_links(cluster: Transition) -> Iterator[tuple[ClusterObject, L
     old_versions = {new: old for old, new in cluster.successors}
     for _, referrer in cluster.list_written():
         old_links = list_links(old_versions[referrer]) if referrer in old_versions else ()
-        working_paths = {link.path for link in old_links if cluster.before.find(link.target)}
+        working_paths = {link.path for link in old_links if cluster.base.find(link.target)}
         for link in list_checkable_links(referrer):
             if link.part or link.path in working_paths:
                 continue  # checked in `references.py`
@@ -92,7 +92,7 @@ def _list_dangling_links(cluster: Transition) -> Iterator[tuple[ClusterObject, L
                 continue  # a StatefulSet works without its Service
 
             target = link.target
-            is_known = cluster.after.find(target) or cluster.before.find(target)
+            is_known = cluster.head.find(target) or cluster.base.find(target)
             is_provided = target.kind in PROVIDED_KINDS or _PROVIDED_NAMES.fullmatch(target.name)
             if not is_known and not is_provided:
                 yield referrer, link
@@ -122,7 +122,7 @@ def _guess_intended(
 
     # If a change refers to Secret/database, and adds an unused Secret/db, it probably means `db`.
     if target.kind in ("Secret", "ConfigMap"):
-        used = _list_link_targets(cluster.after)
+        used = _list_link_targets(cluster.head)
         for candidate in _list_defined(ClusterState(cluster.added), target.kind):
             if candidate.is_sibling(target) and candidate not in used:
                 return candidate

@@ -33,7 +33,7 @@ def may_be_generated(cluster: Transition, address: Address) -> bool:
     if address.name == "default" and address.kind in ("ServiceAccount", "AppProject"):
         return True
 
-    for creator in cluster.after.objects.values():
+    for creator in cluster.head.objects.values():
         if address.namespace and creator.identity.namespace not in ("", address.namespace):
             continue
 
@@ -62,7 +62,7 @@ def may_exist_elsewhere(cluster: Transition, namespace: str, names: Collection[s
     if cluster.input.has_render_problems:
         return True
 
-    for creator in cluster.after.objects.values():
+    for creator in cluster.head.objects.values():
         identity = creator.identity
         operates_here = _has_creating_operator(creator) and identity.namespace in ("", namespace)
         is_unrendered = (

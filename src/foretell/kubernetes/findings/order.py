@@ -67,7 +67,7 @@ def check_early_workloads(cluster: Transition) -> Iterator[RawFinding]:
     if not providers:
         return
 
-    for workload in cluster.after.objects.values():
+    for workload in cluster.head.objects.values():
         # A CronJob's pods start later. An object without an application isn't part of the change.
         starts_pods = workload.pod and not workload.is_idle and workload.identity.kind != "CronJob"
         if not starts_pods or workload.application is None:
@@ -94,7 +94,7 @@ def _list_new_requirements(cluster: Transition, workload: ClusterObject) -> Iter
 
     If the old version had the same reference, the cluster must have that object from elsewhere.
     """
-    old = cluster.before.objects.get(workload.identity)
+    old = cluster.base.objects.get(workload.identity)
     already_needed = {(link.target, link.part) for link in list_links(old)} if old else set()
     for link in list_checkable_links(workload):
         if link.verb is not LinkVerb.PULLS_WITH and (link.target, link.part) not in already_needed:
@@ -106,7 +106,7 @@ def _is_added(cluster: Transition, link: Link, provider: ClusterObject) -> bool:
 
     The keys of a new object don't count, because there is also a link to that object as a whole.
     """
-    old_target = cluster.before.find(link.target)
+    old_target = cluster.base.find(link.target)
     if not link.part:
         return old_target is None
     return old_target is not None and link.part in list_parts(provider) - list_parts(old_target)
@@ -121,7 +121,7 @@ def _is_applied_before(workload: ClusterObject, provider: ClusterObject) -> bool
 
     if release and tool is DeployTool.HELM:
         assert workload.application
-        old_releases = workload.application.current_releases
+        old_releases = workload.application.old_releases
         is_upgrade = any(old.deployer == release.deployer for old in old_releases)
         rules = release.deployer_rules
         runs_hooks = rules.runs_upgrade_hooks if is_upgrade else rules.runs_install_hooks
@@ -175,10 +175,10 @@ def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
     Example: add HelmRelease/zoo-operator, whose chart has the CRD for Cage, and Cage/lions to one
     Flux Kustomization. The unknown kind fails the whole apply, so the CRD is never installed.
     """
-    existing_kinds = {identity.group_kind for identity in cluster.before.objects}
-    existing_kinds |= read_crd_scopes(crd.value for crd in cluster.before.list_kind(CRD)).keys()
+    existing_kinds = {identity.group_kind for identity in cluster.base.objects}
+    existing_kinds |= read_crd_scopes(crd.value for crd in cluster.base.list_kind(CRD)).keys()
     crd_by_kind = {
-        kind: crd for crd in cluster.after.list_kind(CRD) for kind in read_crd_scopes([crd.value])
+        kind: crd for crd in cluster.head.list_kind(CRD) for kind in read_crd_scopes([crd.value])
     }
     changed_deployers = [new for _, new in cluster.list_written() if is_gitops_object(new)]
 
@@ -250,12 +250,12 @@ def _guess_installer(
         identity = deployer.identity
         if identity.kind not in ("HelmRelease", "Application"):
             continue
-        if identity in cluster.before.objects or identity.title in cluster.input.rendered_deployers:
+        if identity in cluster.base.objects or identity.title in cluster.input.rendered_deployers:
             continue
 
         spec = deployer.value.get("spec")
         chart = get_field(spec, "chart", "spec", "chart") or get_field(spec, "source", "chart")
         if any(word in f"{identity.name} {chart}" for word in guess_chart_names(group)):
-            is_new_group = all(old.group != group for old in cluster.before.objects)
+            is_new_group = all(old.group != group for old in cluster.base.objects)
             return deployer if is_new_group else None
     return None

@@ -52,8 +52,8 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
 
     The pods start, but the API server denies the requests that the role allowed.
     """
-    old_bindings = _index_bindings(cluster.before)
-    new_bindings = _index_bindings(cluster.after)
+    old_bindings = _index_bindings(cluster.base)
+    new_bindings = _index_bindings(cluster.head)
     # `successors` includes moves to another namespace, and `list_lasting` unchanged workloads.
     for old, new in dict.fromkeys((*cluster.successors, *cluster.list_lasting(*POD_PATHS))):
         if not new.pod or new.is_idle:
@@ -64,7 +64,7 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
             continue
 
         for old_binding in old_bindings.get(old_account, ()):
-            binding = cluster.after.objects.get(old_binding.identity)
+            binding = cluster.head.objects.get(old_binding.identity)
             if binding and binding in new_bindings.get(old_account, ()):
                 # The workload has switched to another account, and the binding hasn't.
                 cause = new
@@ -77,7 +77,7 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
                 # The binding is removed, or has other subjects.
                 cause = old_binding
                 added = _list_subjects(binding) - _list_subjects(old_binding) if binding else set()
-                is_accident = _misnames_account(cluster.after, added, new_account)
+                is_accident = _misnames_account(cluster.head, added, new_account)
                 message = (
                     f"{old_binding} no longer grants its role to {old_account}, which {new} used"
                 )
@@ -89,7 +89,7 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
 
 
 def _is_removed(cluster: Transition, address: Address) -> bool:
-    return cluster.before.find(address) is not None and cluster.after.find(address) is None
+    return cluster.base.find(address) is not None and cluster.head.find(address) is None
 
 
 def _misnames_account(state: ClusterState, subjects: set[Address], account: Address) -> bool:
@@ -112,8 +112,8 @@ def check_renamed_subjects(cluster: Transition) -> Iterator[RawFinding]:
     if not removed:
         return
 
-    bindings = _index_bindings(cluster.after)
-    workload_accounts = set(map(find_account, cluster.before.list_kind(*POD_PATHS)))
+    bindings = _index_bindings(cluster.head)
+    workload_accounts = set(map(find_account, cluster.base.list_kind(*POD_PATHS)))
     for old in removed:
         if old.address in workload_accounts:
             continue  # left to `check_lost_permissions`
@@ -141,11 +141,11 @@ def check_lost_verbs(cluster: Transition) -> Iterator[RawFinding]:
     if not changed_roles:
         return
 
-    bindings = _index_bindings(cluster.after)
+    bindings = _index_bindings(cluster.head)
 
     @cache
     def list_losses(account: Address) -> list[tuple[ClusterObject, list[str]]]:
-        held_roles = list(_list_roles(cluster.after, bindings.get(account, ())))
+        held_roles = list(_list_roles(cluster.head, bindings.get(account, ())))
         losses = []
         for old_role, role in changed_roles:
             # A controller fills in the rules of an aggregated role.

@@ -48,13 +48,13 @@ def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
     # An application that the plan has skipped may have another backend with the port.
     severity = Severity.NOTE if cluster.input.lacks_related_sources else Severity.BREAKS
     for old, service in cluster.list_lasting(SERVICE):
-        backends = list_backends(cluster.after, service)
+        backends = list_backends(cluster.head, service)
         changed_backend = next(filter(cluster.is_changed, backends), None)
         if not backends or not (changed_backend or cluster.is_changed(service)):
             continue
 
         old_targets = _map_target_ports(old)
-        old_declared = _list_declared_ports(list_backends(cluster.before, old))
+        old_declared = _list_declared_ports(list_backends(cluster.base, old))
         declared = _list_declared_ports(backends)
         has_new_number = any(port.isdigit() for port in declared - old_declared)
         for index, (port, target) in enumerate(_map_target_ports(service).items()):
@@ -85,7 +85,7 @@ def check_new_target_ports(cluster: Transition) -> Iterator[RawFinding]:
     for service in cluster.added:
         if service.identity.group_kind != SERVICE:
             continue
-        backends = list_backends(cluster.after, service)
+        backends = list_backends(cluster.head, service)
         declared = _list_declared_ports(backends)
         targets = list(_map_target_ports(service).values())
         if not backends or is_unresolved([*targets, *declared]):
@@ -119,8 +119,8 @@ def check_protocols(cluster: Transition) -> Iterator[RawFinding]:
     still work, and gets a note.
     """
     for old, service in cluster.list_lasting(SERVICE):
-        backends = list_backends(cluster.after, service)
-        worked_before = _list_working_targets(old, list_backends(cluster.before, old))
+        backends = list_backends(cluster.head, service)
+        worked_before = _list_working_targets(old, list_backends(cluster.base, old))
         broken_targets = worked_before - _list_working_targets(service, backends)
         for index, (port, target) in enumerate(_map_target_ports(service).items()):
             if target not in broken_targets:
@@ -171,9 +171,9 @@ def check_monitored_ports(cluster: Transition) -> Iterator[RawFinding]:
     """
     for kind, endpoint_field in _ENDPOINT_FIELDS.items():
         for old, monitor in cluster.list_lasting(kind):
-            monitored = list_monitored(cluster.after, monitor)
+            monitored = list_monitored(cluster.head, monitor)
             ports = _list_scrapable_ports(monitored)
-            lost_ports = _list_scrapable_ports(list_monitored(cluster.before, old)) - ports
+            lost_ports = _list_scrapable_ports(list_monitored(cluster.base, old)) - ports
             if not monitored or not lost_ports or is_unresolved(list(ports)):
                 continue
 

@@ -37,7 +37,7 @@ def check_new_privileges(cluster: Transition) -> Iterator[RawFinding]:
             yield from _report_gains(new, ("webhooks",), "adds the admission webhook", gains)
         elif new.identity.group == "rbac.authorization.k8s.io":
             role = _read_role_ref(new)
-            if role and _is_known_powerful(role, cluster.after):
+            if role and _is_known_powerful(role, cluster.head):
                 gains = _list_new_subjects(old, new)
                 yield from _report_gains(new, ("subjects",), f"grants {role} to", gains)
             elif "rules" in new.value:

@@ -82,9 +82,9 @@ def check_project_sources(cluster: Transition) -> Iterator[RawFinding]:
     Argo CD refuses to sync the Application.
     """
     # If the project's Applications use such a repository today, something else permits it.
-    in_use = {(source.project, source.url) for source in _list_unpermitted_sources(cluster.before)}
+    in_use = {(source.project, source.url) for source in _list_unpermitted_sources(cluster.base)}
 
-    for application, project, url, url_path in _list_unpermitted_sources(cluster.after):
+    for application, project, url, url_path in _list_unpermitted_sources(cluster.head):
         if (project, url) not in in_use:
             message = f"{project} doesn't permit the repository `{url}` of {application}"
             yield application.report(
@@ -161,10 +161,10 @@ def check_project_objects(cluster: Transition) -> Iterator[RawFinding]:
     if not cluster.added:
         return
 
-    # Argo CD can run in another cluster, so its objects aren't taken from `cluster.after`.
+    # Argo CD can run in another cluster, so its objects aren't taken from `cluster.head`.
     argo_state = ClusterState(read_related_objects(cluster.input.argo_objects))
     cluster_scoped_by_kind = dict.fromkeys(CLUSTER_SCOPED, True)
-    cluster_scoped_by_kind |= read_crd_scopes(crd.value for crd in cluster.after.list_kind(CRD))
+    cluster_scoped_by_kind |= read_crd_scopes(crd.value for crd in cluster.head.list_kind(CRD))
     for application in argo_state.list_kind(APPLICATION):
         project = _find_project(argo_state, application)
         if project is None:

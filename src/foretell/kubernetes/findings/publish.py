@@ -55,7 +55,7 @@ def _choose_application(finding: RawFinding, cluster: Transition) -> str:
     if finding.application is not None:
         return finding.application
     for identity in filter(None, (finding.cause, finding.subject)):
-        resource = cluster.after.objects.get(identity) or cluster.before.objects.get(identity)
+        resource = cluster.head.objects.get(identity) or cluster.base.objects.get(identity)
         if resource and resource.application and cluster.is_changed(resource):
             return resource.application.name
 

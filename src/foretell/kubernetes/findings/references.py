@@ -45,9 +45,9 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
     cause_by_address = {old.address: old for old in cluster.removed}
     # Editing or deleting an ExternalSecret can remove its Secret. `may_be_generated` below rules
     # out the Secrets that are still generated.
-    old_versions = (change.before for change in cluster.changes if change.before)
+    old_versions = (change.old for change in cluster.changes if change.old)
     cause_by_address |= operators.map_secret_generators(old_versions)
-    undeclared = {address for address in cause_by_address if not cluster.after.find(address)}
+    undeclared = {address for address in cause_by_address if not cluster.head.find(address)}
     if not undeclared:
         return
 
@@ -79,13 +79,13 @@ def _explain_harmless_removal(
 ) -> str | None:
     """Return a message suffix with the reason why a removal may be harmless, if there is one."""
     is_claim = referrer.identity.kind == "PersistentVolumeClaim"
-    is_existing_claim = is_claim and referrer.identity in cluster.before.objects
+    is_existing_claim = is_claim and referrer.identity in cluster.base.objects
     if link.target.kind == "StorageClass" and is_existing_claim:
         return ". A bound claim keeps its volume"
 
     if link.verb is LinkVerb.PULLS_WITH:
         pull_secrets = (other.target for other in list_links(referrer) if other.verb is link.verb)
-        if any(map(cluster.after.find, pull_secrets)):
+        if any(map(cluster.head.find, pull_secrets)):
             return ". Its other pull secrets may suffice"
 
     is_flux_object = cause.identity.group.endswith("toolkit.fluxcd.io")
@@ -106,12 +106,12 @@ def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
         old_targets = {link.path: link.target for link in list_links(old) if not link.part}
         for link in list_checkable_links(new):
             old_target = old_targets.get(link.path)
-            if link.part or old_target is None or not cluster.before.find(old_target):
+            if link.part or old_target is None or not cluster.base.find(old_target):
                 continue
             target = link.target
             if target in old_targets.values():
                 continue  # unchanged, or only moved within the object
-            is_known = cluster.after.find(target) or cluster.before.find(target)
+            is_known = cluster.head.find(target) or cluster.base.find(target)
             if is_known or operators.may_be_generated(cluster, target):
                 continue
 
@@ -132,8 +132,8 @@ def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
 
 def _guess_intended(cluster: Transition, old: Address, new: Address) -> ClusterObject | None:
     """Guess the intended object of a reference that changes from `old` to the unknown `new`."""
-    old_object = cluster.before.find(old)
-    remaining = cluster.after.find(old)
+    old_object = cluster.base.find(old)
+    remaining = cluster.head.find(old)
     if old_object and not remaining:
         return find_renamed(cluster, old_object)
 
@@ -143,7 +143,7 @@ def _guess_intended(cluster: Transition, old: Address, new: Address) -> ClusterO
     if only_namespace_differs or is_service_variant:
         return remaining
 
-    for address, candidate in cluster.after.by_address.items():
+    for address, candidate in cluster.head.by_address.items():
         if address.is_sibling(new) and is_typo(address.name, new.name):
             return candidate
     return None
@@ -157,11 +157,11 @@ def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
     The object is deleted from `billing`, and is refused or ends up in the wrong namespace. An
     entirely new object gets only a note, because Helm or Argo CD may create its namespace.
     """
-    old_names = _list_namespaces(cluster.before)
-    new_names = _list_namespaces(cluster.after)
+    old_names = _list_namespaces(cluster.base)
+    new_names = _list_namespaces(cluster.head)
     lasting_names = sorted(old_names & new_names)
     for name in sorted(new_names - old_names - {""}):
-        if is_unresolved(name) or cluster.after.find(Address("Namespace", "", name)):
+        if is_unresolved(name) or cluster.head.find(Address("Namespace", "", name)):
             continue
         intended = next((other for other in lasting_names if is_typo(name, other)), None)
         if intended is None:
@@ -172,7 +172,7 @@ def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
         is_move = any(new.identity._replace(namespace=intended) in removed for new in misplaced)
         is_certain = (
             is_move
-            and cluster.after.find(Address("Namespace", "", intended))
+            and cluster.head.find(Address("Namespace", "", intended))
             and not operators.may_exist_elsewhere(cluster, name, [name])
         )
 
@@ -199,13 +199,13 @@ def check_missing_parts(cluster: Transition) -> Iterator[RawFinding]:
     for referrer, link in _list_needed_links(cluster):
         if not link.part:
             continue
-        target = cluster.after.find(link.target)
+        target = cluster.head.find(link.target)
         if target is None or not (cluster.is_changed(referrer) or cluster.is_changed(target)):
             continue
-        if not _lacks_part(target, link.part) or _was_missing(cluster.before, referrer, link.part):
+        if not _lacks_part(target, link.part) or _was_missing(cluster.base, referrer, link.part):
             continue
 
-        old_target = cluster.before.find(link.target)
+        old_target = cluster.base.find(link.target)
         is_removed = old_target is not None and link.part in list_parts(old_target)
         # A leftover `subPath` may never have matched a key, and controllers fill empty objects.
         if not is_removed and (link.is_implied or not list_parts(target)):
@@ -257,12 +257,12 @@ def check_dependency_cycles(cluster: Transition) -> Iterator[RawFinding]:
     Each waits for the other, so neither is deployed.
     """
     for _, new in cluster.list_written():
-        old = cluster.before.objects.get(new.identity)
+        old = cluster.base.objects.get(new.identity)
         old_dependencies = [link.target for link in _list_dependencies(old)]
         for link in _list_dependencies(new):
             if link.target in old_dependencies:
                 continue
-            if new.address in _list_reachable(cluster.after, link.target):
+            if new.address in _list_reachable(cluster.head, link.target):
                 message = f"{new} and {link.target} depend on each other, so neither is deployed"
                 yield new.report(Severity.BREAKS, Check.DEPENDENCY_CYCLE, link.path, message)
 
@@ -302,7 +302,7 @@ def check_deleted_scopes(cluster: Transition) -> Iterator[RawFinding]:
             lost = [kept for kept in cluster.declared if kept.identity.group_kind == kind]
         else:
             continue
-        if lost and not cluster.after.find(scope.address):
+        if lost and not cluster.head.find(scope.address):
             names = join_objects(lost)
             message = f"Deleting {scope} also deletes {names}, which the manifests still have"
             severity = Severity.NOTE if cluster.input.has_render_problems else Severity.BREAKS
@@ -311,7 +311,7 @@ def check_deleted_scopes(cluster: Transition) -> Iterator[RawFinding]:
 
 def _list_needed_links(cluster: Transition) -> Iterator[tuple[ClusterObject, Link]]:
     """Yield the links that must work after the change, each with its referrer."""
-    for referrer in cluster.after.objects.values():
+    for referrer in cluster.head.objects.values():
         # An unchanged Job has already run, unless it's a hook.
         is_one_off = referrer.identity.kind == "Job" and not referrer.is_hook
         if is_one_off and not cluster.is_changed(referrer):

@@ -135,13 +135,13 @@ def check_removed_apis(cluster: Transition) -> Iterator[RawFinding]:
     Since Kubernetes 1.25, the API server doesn't serve this version, so the apply fails.
     """
     cluster_minor = read_minor_version(cluster.input.kube_version)
-    types_in_use = {_read_type(old) for old in cluster.before.objects.values()}
+    types_in_use = {_read_type(old) for old in cluster.base.objects.values()}
     for _, new in cluster.list_written():
         new_type = _read_type(new)
         removed_in = _REMOVED_APIS.get(new_type)
         if removed_in is None or (cluster_minor and cluster_minor < removed_in):
             continue
-        old = cluster.before.objects.get(new.identity)
+        old = cluster.base.objects.get(new.identity)
         if old and _read_type(old) == new_type:
             continue
 
@@ -168,7 +168,7 @@ def check_crd_versions(cluster: Transition) -> Iterator[RawFinding]:
         if not dropped_types:
             continue
 
-        for resource in cluster.after.objects.values():
+        for resource in cluster.head.objects.values():
             if _read_type(resource) in dropped_types:
                 api_version = resource.value["apiVersion"]
                 message = f"{resource} uses `{api_version}`, which {crd} no longer serves"
@@ -198,8 +198,8 @@ def check_misspelled_kinds(cluster: Transition) -> Iterator[RawFinding]:
 
     No CRD defines that kind, so the apply fails.
     """
-    known_kinds = {identity.group_kind for identity in cluster.before.objects}
-    known_kinds |= read_crd_scopes(crd.value for crd in cluster.after.list_kind(CRD)).keys()
+    known_kinds = {identity.group_kind for identity in cluster.base.objects}
+    known_kinds |= read_crd_scopes(crd.value for crd in cluster.head.list_kind(CRD)).keys()
     for new in cluster.added:
         group, kind = new.identity.group_kind
         if (group, kind) in known_kinds:
@@ -213,7 +213,7 @@ def check_misspelled_kinds(cluster: Transition) -> Iterator[RawFinding]:
                 continue
 
             # Real kinds can be this similar (Route and Router), so a typo alone gets a note.
-            old = cluster.before.objects.get(new.identity._replace(kind=intended))
+            old = cluster.base.objects.get(new.identity._replace(kind=intended))
             only_kind_changes = (
                 old is not None
                 and old in cluster.removed
@@ -233,8 +233,8 @@ def check_default_classes(cluster: Transition) -> Iterator[RawFinding]:
     The API server refuses the PriorityClass. For the other kinds, the newer default wins.
     """
     for kind, path in DEFAULT_MARKS.items():
-        old_defaults = _list_defaults(cluster.before, kind)
-        new_defaults = _list_defaults(cluster.after, kind)
+        old_defaults = _list_defaults(cluster.base, kind)
+        new_defaults = _list_defaults(cluster.head, kind)
         if len(old_defaults) > 1 or len(new_defaults) <= 1:
             continue
 

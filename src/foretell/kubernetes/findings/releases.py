@@ -63,12 +63,12 @@ def check_several_deployers(cluster: Transition) -> Iterator[RawFinding]:
     Both deployers apply the objects in `common`, and each overwrites the other's version.
     """
     for application in cluster.input.applications:
-        old_deployers = _map_deployers(application.current_releases)
-        for identity, deployers in _map_deployers(application.releases).items():
+        old_deployers = _map_deployers(application.old_releases)
+        for identity, deployers in _map_deployers(application.new_releases).items():
             was_shared = len(old_deployers.get(identity, ())) > 1
             if was_shared or len(deployers) == 1:
                 continue
-            resource = cluster.after.objects.get(identity)
+            resource = cluster.head.objects.get(identity)
             if resource and not resource.is_hook:
                 names = " and ".join(sorted(deployers))
                 message = f"{resource} is deployed by {names}, which overwrite each other"
@@ -100,7 +100,7 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
     for application in cluster.input.applications:
         refused = defaultdict[tuple[str, str, str], list[ClusterObject]](list)
         for move in _list_moves(cluster, application):
-            resource = cluster.after.objects.get(move.identity)
+            resource = cluster.head.objects.get(move.identity)
             rules = move.new.deployer_rules
             if resource is None or resource.is_hook or rules.takes_ownership:
                 continue
@@ -121,8 +121,8 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
 
 
 def _list_moves(cluster: Transition, application: ComparedApplication) -> Iterator[_Move]:
-    base = [_add_members(old, application, cluster.before) for old in application.current_releases]
-    head = [_add_members(new, application, cluster.after) for new in application.releases]
+    base = [_add_members(old, application, cluster.base) for old in application.old_releases]
+    head = [_add_members(new, application, cluster.head) for new in application.new_releases]
     return (_Move(*move) for move in find_release_moves(base, head))
 
 
@@ -147,7 +147,7 @@ def _is_in_crds_directory(identity: Identity, release: ReleaseObjects) -> bool:
 
 def _is_given_up_first(move: _Move, application: ComparedApplication) -> bool:
     """Return whether the old release deletes the object in an upgrade that comes first."""
-    for upgraded in application.releases:
+    for upgraded in application.new_releases:
         if upgraded.name == move.old.name:
             is_dropped = move.identity not in (upgraded.members or ())
             name_without_namespace = move.old.release_settings["name"]
@@ -157,12 +157,12 @@ def _is_given_up_first(move: _Move, application: ComparedApplication) -> bool:
 
 def _is_uninstalled(release: ReleaseObjects, application: ComparedApplication) -> bool:
     """Return whether the deployer uninstalls a current release before it installs others."""
-    deployers = pair_deployers(application.current_releases, application.releases)
+    deployers = pair_deployers(application.old_releases, application.new_releases)
     # `release` is one of `current_releases`, so it has a pair.
     deployer = next(
         deployer
         for deployer in deployers
-        if deployer.current and deployer.current.deployer == release.deployer
+        if deployer.old and deployer.old.deployer == release.deployer
     )
     deletes_its_objects = deployer.is_deleted and not release.deployer_rules.no_cascade
     return deployer.is_reinstalled or deletes_its_objects

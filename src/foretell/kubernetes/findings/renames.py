@@ -26,7 +26,7 @@ def find_successor(cluster: Transition, old: ClusterObject) -> ClusterObject | N
 
     Unlike `find_renamed`, this recognizes a workload whose pod labels change with its name.
     """
-    if same := cluster.after.objects.get(old.identity):
+    if same := cluster.head.objects.get(old.identity):
         return same
     if not old.pod:
         return None

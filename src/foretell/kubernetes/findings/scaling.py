@@ -56,7 +56,7 @@ def check_dropped_replicas(cluster: Transition) -> Iterator[RawFinding]:
         is_unset = get_field(new.value, *_REPLICAS) is None
         if new.identity.group_kind in ROLLING_KINDS and is_unset and (old.replicas or 0) > 1:
             message = f"Without `replicas`, {new} can drop from {old.replicas} pods to 1"
-            if scalers := _map_autoscalers(cluster.after).get(new):
+            if scalers := _map_autoscalers(cluster.head).get(new):
                 message += f", until {scalers[0]} reacts"
             yield new.report(Severity.NOTE, Check.REPLICAS, _REPLICAS, message)
 
@@ -86,12 +86,12 @@ def check_autoscaler_requests(cluster: Transition) -> Iterator[RawFinding]:
     Example: remove `requests: {cpu: 1}` from a Deployment that is scaled on CPU. Utilization is
     usage divided by the request, so the autoscaler stops scaling.
     """
-    preexisting = {(old.scaler, old.resource) for old in _list_missing_requests(cluster.before)}
-    for scaler, workload, resource in _list_missing_requests(cluster.after):
+    preexisting = {(old.scaler, old.resource) for old in _list_missing_requests(cluster.base)}
+    for scaler, workload, resource in _list_missing_requests(cluster.head):
         if (scaler, resource) in preexisting:
             continue
 
-        has_worked = scaler.identity in cluster.before.objects
+        has_worked = scaler.identity in cluster.base.objects
         severity = Severity.BREAKS if has_worked else Severity.NOTE
         message = f"{scaler} can't scale {workload}: a container has no `requests.{resource}`"
         path = ("spec", "metrics")
@@ -136,9 +136,9 @@ def check_lost_autoscalers(cluster: Transition) -> Iterator[RawFinding]:
     Example: delete the HorizontalPodAutoscaler of Deployment/api, and change nothing else. The
     Deployment stays at whatever number of pods it has at that moment.
     """
-    still_scaled = _map_autoscalers(cluster.after)
-    for old, (scaler, *_) in _map_autoscalers(cluster.before).items():
-        new = cluster.after.objects.get(old.identity)
+    still_scaled = _map_autoscalers(cluster.head)
+    for old, (scaler, *_) in _map_autoscalers(cluster.base).items():
+        new = cluster.head.objects.get(old.identity)
         if new and new not in still_scaled and new.replicas is None:
             message = f"{scaler} no longer scales {new}, which keeps its current number of pods"
             yield new.report(Severity.NOTE, Check.AUTOSCALER, (), message, cause=scaler)
@@ -210,14 +210,14 @@ def check_budgets(cluster: Transition) -> Iterator[RawFinding]:
     """
     # Match on either object, so that renaming the other doesn't make an old problem look new.
     already_blocked = set[ClusterObject]()
-    for blocked in _list_blocked_evictions(cluster.before):
+    for blocked in _list_blocked_evictions(cluster.base):
         already_blocked.update((blocked.budget, blocked.workload))
 
-    for budget, workload, reason in _list_blocked_evictions(cluster.after):
+    for budget, workload, reason in _list_blocked_evictions(cluster.head):
         if budget in already_blocked or workload in already_blocked:
             continue
 
-        old = cluster.before.objects.get(workload.identity)
+        old = cluster.base.objects.get(workload.identity)
         severity = Severity.BREAKS if old and not old.is_idle else Severity.NOTE
         message = f"{reason}, so draining a node hangs"
         yield budget.report(severity, Check.DISRUPTION_BUDGET, ("spec",), message, cause=workload)

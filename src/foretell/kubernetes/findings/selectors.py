@@ -89,9 +89,9 @@ def check_service_selectors(cluster: Transition) -> Iterator[RawFinding]:
         # This includes the leftover selector of a Service that becomes an `ExternalName`.
         selector = get_map(service.value, *_SELECTOR)
         old_backends = [
-            backend for backend in list_backends(cluster.before, old) if not backend.is_idle
+            backend for backend in list_backends(cluster.base, old) if not backend.is_idle
         ]
-        if not old_backends or not selector or list_backends(cluster.after, service):
+        if not old_backends or not selector or list_backends(cluster.head, service):
             continue
         if is_unresolved(selector) or _has_unresolved_labels(cluster, old_backends):
             continue
@@ -119,12 +119,10 @@ def check_new_services(cluster: Transition) -> Iterator[RawFinding]:
         if service.identity.group_kind != SERVICE:
             continue
         selector = _read_active_selector(service)
-        if selector is None or list_backends(cluster.after, service, _WORKLOAD_KINDS):
+        if selector is None or list_backends(cluster.head, service, _WORKLOAD_KINDS):
             continue
 
-        for workload in cluster.after.select(
-            service.identity.namespace, _SELECT_ALL, SERVING_KINDS
-        ):
+        for workload in cluster.head.select(service.identity.namespace, _SELECT_ALL, SERVING_KINDS):
             labels = workload.selectable_labels
             wrong_keys = [key for key, value in selector.items() if labels.get(key) != value]
             if not wrong_keys:  # the selector has a null, as a missing Helm value leaves it
@@ -152,8 +150,8 @@ def check_added_backends(cluster: Transition) -> Iterator[RawFinding]:
     sends some of its requests to the workers.
     """
     for old, service in cluster.list_lasting(SERVICE):
-        old_backends = set(list_backends(cluster.before, old, _WORKLOAD_KINDS))
-        backends = list_backends(cluster.after, service, _WORKLOAD_KINDS)
+        old_backends = set(list_backends(cluster.base, old, _WORKLOAD_KINDS))
+        backends = list_backends(cluster.head, service, _WORKLOAD_KINDS)
         added = [new for new in backends if new not in old_backends and not new.is_hook]
         if added and old_backends.intersection(backends):
             message = f"{service} now also selects the pods of {join_objects(added)}"
@@ -182,8 +180,8 @@ def _check_selector_field(
 ) -> Iterator[RawFinding]:
     namespace = new.identity.namespace
     for path, old_selector, selector in _pair_selectors(old, new, field):
-        old_matches = cluster.before.select(namespace, old_selector, field.selected_kinds)
-        if not old_matches or cluster.after.select(namespace, selector, field.selected_kinds):
+        old_matches = cluster.base.select(namespace, old_selector, field.selected_kinds)
+        if not old_matches or cluster.head.select(namespace, selector, field.selected_kinds):
             continue
 
         lost = _list_lost_matches(cluster, new, field, old_matches)
@@ -233,7 +231,7 @@ def _list_lost_matches(
     """Return the matches that remain, but that no rule of `subject` or its replacement selects."""
     namespace = subject.identity.namespace
     selected = set[ClusterObject]()
-    for peer in cluster.after.list_kind(subject.identity.group_kind):
+    for peer in cluster.head.list_kind(subject.identity.group_kind):
         may_replace_subject = cluster.is_changed(peer) and peer.identity.namespace == namespace
         if peer != subject and not may_replace_subject:
             continue
@@ -241,7 +239,7 @@ def _list_lost_matches(
         for path in find_by_pointer(peer.value, field.pointer):
             selector = get_at(peer.value, path)
             if isinstance(selector, dict):
-                selected.update(cluster.after.select(namespace, selector, field.selected_kinds))
+                selected.update(cluster.head.select(namespace, selector, field.selected_kinds))
 
     successors = (find_successor(cluster, match) for match in old_matches)
     return [successor for successor in successors if successor and successor not in selected]
@@ -259,7 +257,7 @@ def check_selected_versions(cluster: Transition) -> Iterator[RawFinding]:
     findings: list[RawFinding] = []
     for old, new, _ in cluster.updates:
         if new.pod:
-            findings.extend(_find_outdated_selectors(cluster.after, old, new))
+            findings.extend(_find_outdated_selectors(cluster.head, old, new))
     if not findings:
         return
 
@@ -340,12 +338,12 @@ def takes_over_traffic(cluster: Transition, service: ClusterObject) -> bool:
         old_targets = {link.path: link.target for link in list_links(old)}
         paths = (link.path for link in list_links(new) if link.target == service.address)
         replaced = {old_targets[path] for path in paths if path in old_targets} - {service.address}
-        if any(map(cluster.before.find, replaced)):
+        if any(map(cluster.base.find, replaced)):
             return True
     return False
 
 
 def _has_unresolved_labels(cluster: Transition, objects: Sequence[ClusterObject]) -> bool:
     """Return whether the new version of any of these objects has a variable in its labels."""
-    successors = (cluster.after.objects.get(resource.identity) for resource in objects)
+    successors = (cluster.head.objects.get(resource.identity) for resource in objects)
     return any(resource and is_unresolved(resource.selectable_labels) for resource in successors)

@@ -92,7 +92,7 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
         size = _classify_release(objects)
         if size is _ReleaseSize.SAFE:
             continue
-        old_objects = filter(None, (cluster.before.objects.get(new.identity) for new in objects))
+        old_objects = filter(None, (cluster.base.objects.get(new.identity) for new in objects))
         if _classify_release(old_objects) >= size:
             continue  # pre-existing
 

@@ -77,8 +77,8 @@ def _only_new(find: Callable[[ClusterState], Iterable[RawFinding]]) -> CheckFunc
     identify = attrgetter("check", "subject", "field")
 
     def check(cluster: Transition) -> Iterator[RawFinding]:
-        findings = list(find(cluster.after))
-        old_findings = find(cluster.before) if findings else ()
+        findings = list(find(cluster.head))
+        old_findings = find(cluster.base) if findings else ()
         preexisting = {identify(old) for old in old_findings}
         return (new for new in findings if identify(new) not in preexisting)
 

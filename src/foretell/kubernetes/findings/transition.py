@@ -3,7 +3,7 @@
 The state afterwards can differ from the proposed manifests, because it depends on the *deployer*:
 the Flux Kustomization, HelmRelease or Argo CD Application that deploys an object. For example, a
 ConfigMap that is removed from a Kustomization with `prune: false` stays in the cluster. It's
-still in `Transition.after`, so no check reports the pods that mount it.
+still in `Transition.head`, so no check reports the pods that mount it.
 """
 
 from collections.abc import Iterable, Iterator
@@ -28,13 +28,13 @@ class ObjectChange:
     """The change of one object.
 
     Attributes:
-        before: None for a new object.
-        after: None if the object is deleted, or removed from the manifests.
+        old: None for a new object.
+        new: None if the object is deleted, or removed from the manifests.
         facts: The masked diff and its predicted effect, as the report shows them.
     """
 
-    before: ClusterObject | None
-    after: ClusterObject | None
+    old: ClusterObject | None
+    new: ClusterObject | None
     facts: ResourceChange
 
     @property
@@ -47,9 +47,9 @@ class Transition:
     """A cluster before and after the deployment.
 
     Attributes:
-        before: The objects in the current manifests, which the cluster is assumed to have.
+        base: The objects in the current manifests, which the cluster is assumed to have.
         declared: The objects in the proposed manifests.
-        after: The objects in the cluster afterwards. Unlike `declared`, it has the old version of
+        head: The objects in the cluster afterwards. Unlike `declared`, it has the old version of
             each object that the deployer doesn't prune or update.
         related_objects: Unchanged objects of other applications. The three above include them.
         changes: Only the changes that the deployers carry out.
@@ -69,7 +69,7 @@ class Transition:
             all_changes += _read_changes(application)
 
         self.changes = [change for change in all_changes if change.is_made]
-        versions = (version for change in self.changes for version in (change.before, change.after))
+        versions = (version for change in self.changes for version in (change.old, change.new))
         self._changed = {version.identity for version in versions if version}
 
         # A fixed order gives the same findings whether an unchanged object is in a compared
@@ -79,8 +79,8 @@ class Transition:
                 key=lambda resource: (resource.identity in self._changed, resource.identity)
             )
         self.declared = proposed
-        self.before = ClusterState(current)
-        self.after = ClusterState(_apply_effects(proposed, all_changes))
+        self.base = ClusterState(current)
+        self.head = ClusterState(_apply_effects(proposed, all_changes))
 
     def is_changed(self, resource: ClusterObject) -> bool:
         """Return whether the deployer creates, updates or deletes the object."""
@@ -88,8 +88,8 @@ class Transition:
 
     def list_lasting(self, *kinds: GroupKind) -> list[tuple[ClusterObject, ClusterObject]]:
         """Return `(old, new)` for each object of these kinds that stays, changed or not."""
-        old = self.before.objects
-        objects = self.after.list_kind(*kinds)
+        old = self.base.objects
+        objects = self.head.list_kind(*kinds)
         return [(old[new.identity], new) for new in objects if new.identity in old]
 
     @cached_property
@@ -108,17 +108,17 @@ class Transition:
 
     def list_written(self) -> list[tuple[ClusterObject | None, ClusterObject]]:
         """Return `(old, new)` for each created or updated object. A created one has no `old`."""
-        return [(change.before, change.after) for change in self.changes if change.after]
+        return [(change.old, change.new) for change in self.changes if change.new]
 
     @cached_property
     def added(self) -> list[ClusterObject]:
         """The objects that exist only afterwards."""
-        return [new for key, new in self.after.objects.items() if key not in self.before.objects]
+        return [new for key, new in self.head.objects.items() if key not in self.base.objects]
 
     @cached_property
     def removed(self) -> list[ClusterObject]:
         """The objects that the change deletes."""
-        return [old for key, old in self.before.objects.items() if key not in self.after.objects]
+        return [old for key, old in self.base.objects.items() if key not in self.head.objects]
 
     @cached_property
     def successors(self) -> list[tuple[ClusterObject, ClusterObject]]:
@@ -135,9 +135,9 @@ class Transition:
     def updates(self) -> list[tuple[ClusterObject, ClusterObject, ResourceChange]]:
         """`(old, new, facts)` for each changed object that keeps its identity."""
         return [
-            (change.before, change.after, change.facts)
+            (change.old, change.new, change.facts)
             for change in self.changes
-            if change.before and change.after and change.before.identity == change.after.identity
+            if change.old and change.new and change.old.identity == change.new.identity
         ]
 
 
@@ -154,8 +154,8 @@ def _apply_effects(
     """Return the objects that the cluster has after the deployment."""
     objects = {resource.identity: resource for resource in declared}
     for change in changes:
-        old = change.before
-        new = change.after
+        old = change.old
+        new = change.new
         if old and change.facts.effect is Effect.DELETED:
             # Deleting a Namespace or CRD also deletes objects that their application still
             # declares. If another application declares the object, it has moved there, and stays.

@@ -216,14 +216,14 @@ class SourceAgent(KubernetesAgent[C]):
         pairs = rendered.pairs
         left_out = find_left_out_objects(pairs)
         failing = set()  # the error of such a deployer already explains its missing objects
-        for render in pairs.proposed:
+        for render in pairs.head:
             if any(problem.is_error and not problem.flux_check for problem in render.problems):
                 failing.add(render.source.title)
         diagnostics = [*diagnostics, *diagnose_duplicate_objects(pairs)]
         diagnostics += diagnose_left_out_objects(pairs, left_out, failing)
 
         # A left-out Secret `db-7h2k5m9c4t` is just `db` in the other side's references to it.
-        if left_out.current or left_out.proposed:
+        if left_out.base or left_out.head:
             pairs, reverted = await self.tools.isolation.run(align_references, pairs, left_out)
             diagnostics += reverted
             left_out = find_left_out_objects(pairs)
@@ -326,7 +326,7 @@ def _raise_error_of_root(pairs: SourcePairs) -> None:
     This is only for versions. Between revisions, an error may be reported as pre-existing instead.
     """
     root = pairs.root
-    for render, prefix in ((root.after, ""), (root.before, CURRENT_ERROR_PREFIX)):
+    for render, prefix in ((root.head, ""), (root.base, CURRENT_ERROR_PREFIX)):
         if render is None:
             continue
         for problem in render.problems:

@@ -50,16 +50,16 @@ class Cascade:
     """The effects of a change on all deployers of a target.
 
     Attributes:
-        current: The rules of each deployer in the base, with the consequences added.
-        proposed: The same for the head.
+        base: The rules of each deployer in the base, with the consequences added.
+        head: The same for the head.
         deleted_scopes: By cluster, the Namespaces and CRDs that are deleted or recreated.
         disturbed: The deployers that are deleted, reinstalled or resumed. They may change objects
             even if their files stay the same.
         installs: The Helm releases that are installed, and not upgraded.
     """
 
-    current: Mapping[DeployerKey, ReleaseObjects]
-    proposed: Mapping[DeployerKey, ReleaseObjects]
+    base: Mapping[DeployerKey, ReleaseObjects]
+    head: Mapping[DeployerKey, ReleaseObjects]
     deleted_scopes: Mapping[str, tuple[DeletedScope, ...]]
     disturbed: frozenset[DeployerKey]
     installs: frozenset[DeployerKey]
@@ -78,8 +78,7 @@ async def follow_cascade(pairs: SourcePairs, isolation: Isolation) -> Cascade:
         return _compute_cascade(pairs)
 
     small_pairs = [
-        replace(pair, before=_shrink(pair.before), after=_shrink(pair.after))
-        for pair in pairs.pairs
+        replace(pair, base=_shrink(pair.base), head=_shrink(pair.head)) for pair in pairs.pairs
     ]
     return await isolation.run(_compute_cascade, replace(pairs, pairs=small_pairs))
 
@@ -97,7 +96,7 @@ def _compute_cascade(pairs: SourcePairs) -> Cascade:
     sources = {render.source.key: render.source for render in pairs.renders if render.source.rules}
     declared = _read_deployers(pairs, objects.find_changes_compared_elsewhere(sources.values()))
     parents_first = sorted(sources.values(), key=lambda source: len(source.deployers))
-    head_titles = {title for (_, title), deployer in declared.items() if deployer.proposed}
+    head_titles = {title for (_, title), deployer in declared.items() if deployer.new}
 
     state = CascadeState(declared, deleted_scopes={})
     for _ in range(_MAX_ROUNDS):
@@ -126,9 +125,9 @@ def _read_deployers(
     pairs: SourcePairs, with_other_changes: Collection[DeployerKey]
 ) -> dict[DeployerKey, DeployerChange]:
     """Return the deployers as their specs declare them, without the effects of other deployers."""
-    base = {render.source.key: render for render in pairs.current if render.source.rules}
-    head = {render.source.key: render for render in pairs.proposed if render.source.rules}
-    non_empty = {get_deployer_key(obj) for obj in list_objects(pairs.proposed) if not obj.is_hook}
+    base = {render.source.key: render for render in pairs.base if render.source.rules}
+    head = {render.source.key: render for render in pairs.head if render.source.rules}
+    non_empty = {get_deployer_key(obj) for obj in list_objects(pairs.head) if not obj.is_hook}
     with_changed_files = {
         pair.source.title for pair in pairs.pairs if pair.changed_files or not pairs.tracks_files
     }
@@ -180,8 +179,8 @@ def _add_consequences(
         is_in_head: The head has the manifest, although it may deploy to another cluster.
     """
     prediction = objects.predict(manifest.key, state)
-    old = deployer.current
-    new = deployer.proposed
+    old = deployer.old
+    new = deployer.new
     if new is None:
         removed = _qualify_removal(deployer.latest, prediction.effect, is_in_head=is_in_head)
         return DeployerChange(removed, None)
@@ -225,7 +224,7 @@ def _list_changed_inputs(
     state: CascadeState,
     manifest_effect: Effect,
 ) -> Iterator[_ChangedInput]:
-    old = deployer.current
+    old = deployer.old
     new = deployer.latest
     if manifest_effect is Effect.NOT_APPLIED:
         yield _ChangedInput(hold=f"the change of its {new.kind} isn't applied")
@@ -259,10 +258,10 @@ def _summarize(state: CascadeState) -> Cascade:
     head: dict[DeployerKey, ReleaseObjects] = {}
     disturbed = set()
     for key, deployer in state.deployers.items():
-        if deployer.current:
-            base[key] = deployer.current
-        if deployer.proposed:
-            head[key] = deployer.proposed
+        if deployer.old:
+            base[key] = deployer.old
+        if deployer.new:
+            head[key] = deployer.new
         if deployer.is_deleted or deployer.is_reinstalled or deployer.is_resumed:
             disturbed.add(key)
 
@@ -270,7 +269,7 @@ def _summarize(state: CascadeState) -> Cascade:
     installs = set()
     for cluster in {cluster for cluster, _ in head}:
         for deployer in pair_deployers(_in_cluster(base, cluster), _in_cluster(head, cluster)):
-            release = deployer.proposed
+            release = deployer.new
             if release and release.deployer_rules.runs_helm and deployer.is_install:
                 installs.add((cluster, release.deployer))
 

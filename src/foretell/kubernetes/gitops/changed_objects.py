@@ -42,7 +42,7 @@ class CascadeState:
         """Compare two states of the same deployers. `==` would compare them by identity."""
         for key, deployer in self.deployers.items():
             theirs = other.deployers[key]
-            if (deployer.current, deployer.proposed) != (theirs.current, theirs.proposed):
+            if (deployer.old, deployer.new) != (theirs.old, theirs.new):
                 return False
         return self.deleted_scopes == other.deleted_scopes
 
@@ -61,8 +61,8 @@ class ChangedObjects:
 
     def __init__(self, pairs: SourcePairs) -> None:
         left_out = find_left_out_objects(pairs)
-        self._old = _index_objects(pairs.current, left_out.current)
-        self._new = _index_objects(pairs.proposed, left_out.proposed)
+        self._old = _index_objects(pairs.base, left_out.base)
+        self._new = _index_objects(pairs.head, left_out.head)
 
         self._edited_or_moved: dict[_ObjectKey, list[RenderedObject]] = {}
         self.changed_inputs: list[RenderedObject] = []
@@ -127,7 +127,7 @@ class ChangedObjects:
             rules = new_claims[-1].deployer.latest.deployer_rules
             pair = Pair(latest.identity, old_value, new_value)
             pair = remove_ignored_fields(pair, rules, jq_filters={})
-            is_ignored = is_equal(pair.before, pair.after)
+            is_ignored = is_equal(pair.old, pair.new)
 
         case = ObjectCase(
             old_value,

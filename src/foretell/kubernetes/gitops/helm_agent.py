@@ -176,7 +176,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         """Add the live release as the current side, if the config has a kubeconfig."""
         side = sides.existing[-1]
         (pair,) = pairs.pairs
-        if side.config.kubeconfig is None or pair.after is None:
+        if side.config.kubeconfig is None or pair.head is None:
             return pairs
 
         with mask_errors(prefix=CURRENT_ERROR_PREFIX):
@@ -186,8 +186,8 @@ class HelmAgent(SourceAgent[HelmConfig]):
         if live is None:
             return pairs
 
-        pair = await pair_with_live_release(pair.after, live, side, context)
-        return replace(pairs, pairs=[pair], has_current=True)
+        pair = await pair_with_live_release(pair.head, live, side, context)
+        return replace(pairs, pairs=[pair], has_base=True)
 
     async def add_results(
         self, diff: Done, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig]
@@ -196,7 +196,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         (pair,) = pairs.pairs
         diff = _flag_deployers(diff, pair.latest)
         # Without a current side, only `add_deployed` can have supplied a current render.
-        is_live = pair.before is not None and sides.current is None
+        is_live = pair.base is not None and sides.current is None
         if is_live or not pair.latest.charts:
             return diff
         return replace(diff, results=(*diff.results, await self._compare_values(pair, sides)))
@@ -207,8 +207,8 @@ class HelmAgent(SourceAgent[HelmConfig]):
         names = get_name_patterns(sides.context.compare)
         hmac_key = derive_key_with_id(self.tools.secret_key, "content")
         values = ComparedValues(
-            current=pair.before.merged_values if pair.before else None,
-            proposed=pair.after.merged_values if pair.after else None,
+            current=pair.base.merged_values if pair.base else None,
+            proposed=pair.head.merged_values if pair.head else None,
             manifests=[join_documents(render.objects) for render in pair.renders],
             related=[layer for render in pair.renders for layer in render.other_values],
             placeholders=sorted(sides.placeholders),

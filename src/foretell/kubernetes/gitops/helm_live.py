@@ -58,7 +58,7 @@ async def pair_with_live_release(
         deployer=None, spec=DeploySpec((), side.config.namespace), rules=proposed.source.rules
     )
     current = await _parse_render(context, live_source, masked_text)
-    return SourcePair(before=replace(current, values=(live.values,)), after=proposed)
+    return SourcePair(base=replace(current, values=(live.values,)), head=proposed)
 
 
 async def _render_with_other_placeholders(

@@ -29,10 +29,10 @@ from foretell.reasons import Reason
 
 @dataclass(frozen=True, slots=True)
 class LeftOut:
-    """The incomparable objects of the base (`current`) and of the head (`proposed`)."""
+    """The incomparable objects of the base (`base`) and of the head (`head`)."""
 
-    current: frozenset[RenderedObject] = frozenset()
-    proposed: frozenset[RenderedObject] = frozenset()
+    base: frozenset[RenderedObject] = frozenset()
+    head: frozenset[RenderedObject] = frozenset()
 
 
 class _Generator(NamedTuple):
@@ -49,7 +49,7 @@ class _Generator(NamedTuple):
 
 def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
     """Return the objects whose difference may only be due to an incomplete render."""
-    if not (pairs.has_current and pairs.has_proposed):
+    if not (pairs.has_base and pairs.has_head):
         return LeftOut()
 
     incomplete_in_base = set[str]()
@@ -77,11 +77,11 @@ def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
         return LeftOut()
 
     select = partial(_select_incomparable, refused_by_flux=refused_by_flux, generators=generators)
-    old_objects = select(pairs.current, pairs.proposed, incomplete_in_other=incomplete_in_head)
-    new_objects = select(pairs.proposed, pairs.current, incomplete_in_other=incomplete_in_base)
+    old_objects = select(pairs.base, pairs.head, incomplete_in_other=incomplete_in_head)
+    new_objects = select(pairs.head, pairs.base, incomplete_in_other=incomplete_in_base)
     return LeftOut(
-        current=old_objects | {old for old, _ in toggled},
-        proposed=new_objects | {new for _, new in toggled},
+        base=old_objects | {old for old, _ in toggled},
+        head=new_objects | {new for _, new in toggled},
     )
 
 
@@ -95,10 +95,10 @@ def diagnose_left_out_objects(
             because the error already explains why those are missing.
     """
     failing = set(failing)
-    unexplained = [obj for obj in left_out.current if failing.isdisjoint(obj.deployers)]
+    unexplained = [obj for obj in left_out.base if failing.isdisjoint(obj.deployers)]
     for objects, other_revision, action_if_missing in (
-        (left_out.proposed, pairs.current, "added"),
-        (unexplained, pairs.proposed, "deleted"),
+        (left_out.head, pairs.base, "added"),
+        (unexplained, pairs.head, "deleted"),
     ):
         if not objects:
             continue
@@ -116,17 +116,15 @@ def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, 
     But the scope of a custom kind is in its CRD, which may exist only in the cluster.
     """
     is_applied_by_flux = pair.source.title.startswith(("Kustomization/", "ResourceSet/"))
-    if not (pair.before and pair.after and is_applied_by_flux):
+    if not (pair.base and pair.head and is_applied_by_flux):
         return
 
-    new_keys = {new.key for new in pair.after.objects}
+    new_keys = {new.key for new in pair.head.objects}
     removed = {
-        (obj.group, obj.kind, obj.name): obj
-        for obj in pair.before.objects
-        if obj.key not in new_keys
+        (obj.group, obj.kind, obj.name): obj for obj in pair.base.objects if obj.key not in new_keys
     }
 
-    for new in pair.after.objects:
+    for new in pair.head.objects:
         old = removed.get((new.group, new.kind, new.name))
         if old is None or (new.group, new.kind) in CLUSTER_SCOPED:
             continue
@@ -172,9 +170,9 @@ def _find_replaced_generators(pair: SourcePair) -> Iterator[str]:
     For example, a pull request removes a `secretGenerator` entry, and adds a generator plug-in.
     Foretell doesn't run the plug-in, so the Secret would wrongly show as deleted.
     """
-    if not (pair.before and pair.after):
+    if not (pair.base and pair.head):
         return
-    old, new = pair.before, pair.after
+    old, new = pair.base, pair.head
     old_plugins, new_plugins = _list_plugin_digests(old), _list_plugin_digests(new)
     if new_plugins - old_plugins:  # an added plug-in may replace the removed generators
         yield from Counter(old.generators) - Counter(new.generators)

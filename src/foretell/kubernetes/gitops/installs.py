@@ -25,7 +25,7 @@ def list_installs(
     """Return the new Helm releases that may render differently as an install."""
     installs = []
     for pair in pairs.pairs:
-        render = pair.after
+        render = pair.head
         if not (render and render.source.helm_release and render.source.key in cascade.installs):
             continue
 
@@ -54,9 +54,7 @@ async def render_installs(
             values=(*install.values, *upgrade.values),
         )
 
-    updated = [
-        replace(pair, after=replacements.get(pair.source, pair.after)) for pair in pairs.pairs
-    ]
+    updated = [replace(pair, head=replacements.get(pair.source, pair.head)) for pair in pairs.pairs]
     return replace(pairs, pairs=updated)
 
 

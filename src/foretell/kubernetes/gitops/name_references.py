@@ -28,8 +28,8 @@ from foretell.text.yaml import dump
 
 def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs, list[Diagnostic]]:
     """Return the pairs with the old names restored in the head, and diagnostics for those edits."""
-    old_objects = {obj.key: obj for obj in list_objects(pairs.current)}
-    incomparable = left_out.current | left_out.proposed
+    old_objects = {obj.key: obj for obj in list_objects(pairs.base)}
+    incomparable = left_out.base | left_out.head
     diagnostics = []
 
     def align(new: RenderedObject) -> RenderedObject:
@@ -47,14 +47,14 @@ def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs
 
     aligned = []
     for pair in pairs.pairs:
-        head = pair.after
+        head = pair.head
         if head:
             head = replace(
                 head,
                 objects=[align(obj) for obj in head.objects],
                 second_render=[align(obj) for obj in head.second_render],
             )
-        aligned.append(replace(pair, after=head))
+        aligned.append(replace(pair, head=head))
     return replace(pairs, pairs=aligned), diagnostics
 
 

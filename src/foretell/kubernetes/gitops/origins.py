@@ -26,15 +26,15 @@ async def add_origins(pairs: SourcePairs, context: RenderContext) -> SourcePairs
 class _OriginFinder:
     def __init__(self, pairs: SourcePairs, context: RenderContext) -> None:
         self._context = context
-        self._renders_by_deployers = {render.source.deployers: render for render in pairs.proposed}
+        self._renders_by_deployers = {render.source.deployers: render for render in pairs.head}
         self._files_by_source: dict[ObjectSource, Mapping[tuple[str, ...], str]] = {}
 
     async def add_files(self, pair: SourcePair) -> SourcePair:
-        render = pair.after
+        render = pair.head
         if not (render and pair.is_affected):
             return pair
 
-        old_objects = pair.before.objects if pair.before else ()
+        old_objects = pair.base.objects if pair.base else ()
         unchanged = {(manifest.key, manifest.text) for manifest in old_objects}
         objects = []
         for manifest in render.objects:
@@ -44,7 +44,7 @@ class _OriginFinder:
 
         # Later steps skip the second render if it's the same list as `objects`, so preserve that.
         second_render = render.second_render if render.has_second_render else objects
-        return replace(pair, after=replace(render, objects=objects, second_render=second_render))
+        return replace(pair, head=replace(render, objects=objects, second_render=second_render))
 
     async def _find_file(self, manifest: RenderedObject, render: Render) -> str:
         """Return the object's file, or else that of its nearest deployer with one, or else ""."""

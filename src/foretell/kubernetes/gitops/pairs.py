@@ -5,7 +5,6 @@ Kustomization, HelmRelease, Argo CD Application or helmfile release that deploys
 *title* such as `HelmRelease/shop/web`. The *root* is the source that the target's config names. It
 has no deployer, and its title is `_ROOT_TITLE`.
 
-`before` and `current` belong to the base revision, `after` and `proposed` to the head.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -174,8 +173,8 @@ class SourcePair:
             its raw files must be masked.
     """
 
-    before: Render | None
-    after: Render | None
+    base: Render | None
+    head: Render | None
     is_affected: bool = True
     changed_files: frozenset[str] = frozenset()
     excluded_files: frozenset[str] = frozenset()
@@ -189,14 +188,14 @@ class SourcePair:
     @property
     def has_same_spec(self) -> bool:
         """Whether both revisions have the source, and deploy it with the same settings."""
-        old = self.before
-        new = self.after
+        old = self.base
+        new = self.head
         return bool(old and new and old.source.spec == new.source.spec)
 
     @property
     def renders(self) -> list[Render]:
         """The one or two renders that exist, the base first."""
-        return [render for render in (self.before, self.after) if render]
+        return [render for render in (self.base, self.head) if render]
 
     @property
     def latest(self) -> Render:
@@ -219,8 +218,8 @@ class SourcePairs:
 
     Attributes:
         pairs: The outermost sources come first, starting with the root.
-        has_current: False if the target is new, or its deployed version is unknown.
-        has_proposed: False if the target is removed.
+        has_base: False if the target is new, or its deployed version is unknown.
+        has_head: False if the target is removed.
         tracks_files: The changed files are known, so `SourcePair.changed_files` is meaningful.
         has_admission_policies: A source seems to have Kyverno or Gatekeeper policies.
         skipped_related_sources: By cluster, the number of remote charts that the checks could have
@@ -230,8 +229,8 @@ class SourcePairs:
     """
 
     pairs: Sequence[SourcePair]
-    has_current: bool = True
-    has_proposed: bool = True
+    has_base: bool = True
+    has_head: bool = True
     tracks_files: bool = False
     has_admission_policies: bool = False
     skipped_related_sources: Mapping[str, int] = field(default_factory=dict)
@@ -242,17 +241,17 @@ class SourcePairs:
         return self.pairs[0]
 
     @cached_property
-    def current(self) -> list[Render]:
-        return _sort_renders(pair.before for pair in self.pairs if pair.before)
+    def base(self) -> list[Render]:
+        return _sort_renders(pair.base for pair in self.pairs if pair.base)
 
     @cached_property
-    def proposed(self) -> list[Render]:
-        return _sort_renders(pair.after for pair in self.pairs if pair.after)
+    def head(self) -> list[Render]:
+        return _sort_renders(pair.head for pair in self.pairs if pair.head)
 
     @property
     def renders(self) -> list[Render]:
         """The renders of the base, followed by those of the head."""
-        return [*self.current, *self.proposed]
+        return [*self.base, *self.head]
 
     @property
     def affected(self) -> list[SourcePair]:
@@ -263,10 +262,10 @@ class SourcePairs:
     def sides(self) -> list[list[Render]]:
         """The renders of each revision that has the target, the base first."""
         sides = []
-        if self.has_current:
-            sides.append(self.current)
-        if self.has_proposed:
-            sides.append(self.proposed)
+        if self.has_base:
+            sides.append(self.base)
+        if self.has_head:
+            sides.append(self.head)
         return sides
 
 

@@ -12,12 +12,12 @@ from foretell.kubernetes.sources.problems import RenderProblem
 
 def list_added_problems(pair: SourcePair) -> list[RenderProblem]:
     """Return the problems that this source has only in the head."""
-    return _subtract_problems(pair.after, pair.before)
+    return _subtract_problems(pair.head, pair.base)
 
 
 def list_removed_problems(pair: SourcePair) -> list[RenderProblem]:
     """Return the problems that this source has only in the base."""
-    return _subtract_problems(pair.before, pair.after)
+    return _subtract_problems(pair.base, pair.head)
 
 
 def list_differing_problems(pair: SourcePair) -> list[RenderProblem]:
@@ -35,14 +35,14 @@ def list_new_problems(pair: SourcePair, pairs: SourcePairs) -> list[RenderProble
         return added
 
     old_failures = set[object]()
-    for render in pairs.current:
+    for render in pairs.base:
         old_failures.update(problem.identity for problem in render.problems if problem.flux_check)
     return [problem for problem in added if problem.identity not in old_failures]
 
 
 def is_repaired(pair: SourcePair) -> bool:
     """Return whether the source can't be deployed in the base, but fully renders in the head."""
-    if pair.after is None or pair.after.lacks_objects:
+    if pair.head is None or pair.head.lacks_objects:
         return False
 
     has_failed = False

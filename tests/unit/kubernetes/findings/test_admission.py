@@ -82,7 +82,7 @@ def test_an_empty_project_only_adopts_the_one_of_argo_cd() -> None:
 )
 def test_new_object(added: KubeObject, spec: KubeObject, expected: list[str]) -> None:
     release = ReleaseObjects(DeployerRules(DeployTool.ARGO_CD), deployer="Application/shop")
-    compared = compare_application([], [added], releases=[release])
+    compared = compare_application([], [added], new_releases=[release])
     cluster = ClusterInput([compared], argo_objects=[project("app", **spec), application()])
     assert summarize(run_checks(cluster).get("", ())) == expected
 

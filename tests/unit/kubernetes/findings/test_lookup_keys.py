@@ -134,8 +134,8 @@ async def test_a_related_object_deploys_into_the_namespace(
 
 def check_queue_size(cluster: Transition) -> Iterator[RawFinding]:
     """An example of a new check, which relates a custom resource to a workload."""
-    for queue in cluster.after.list_kind(("example.test", "Queue")):
-        if queue.value["spec"]["size"] > 1 and cluster.after.list_kind(("apps", "Deployment")):
+    for queue in cluster.head.list_kind(("example.test", "Queue")):
+        if queue.value["spec"]["size"] > 1 and cluster.head.list_kind(("apps", "Deployment")):
             yield queue.report(Severity.NOTE, Check.REPLICAS, (), "too large")
 
 

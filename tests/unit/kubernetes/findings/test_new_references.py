@@ -52,7 +52,9 @@ def test_new_reference(existing: list[KubeObject], added: KubeObject, expected: 
 @pytest.mark.parametrize(("has_render_problems", "expected"), [(False, BREAKS), (True, NOTE)])
 def test_new_dependency(has_render_problems: bool, expected: list[str]) -> None:
     releases = [ReleaseObjects(DeployerRules(DeployTool.FLUX))]
-    application = compare_application([flux("shop")], [flux("shop", "queue")], releases=releases)
+    application = compare_application(
+        [flux("shop")], [flux("shop", "queue")], new_releases=releases
+    )
     assert (
         summarize(
             run_checks(ClusterInput([application], has_render_problems=has_render_problems))[""]

@@ -26,7 +26,7 @@ CRD = make(
 def check(
     before: Sequence[KubeObject], after: Sequence[KubeObject], *releases: ReleaseObjects
 ) -> list[str]:
-    application = compare_application(before, after, releases=releases, current_releases=releases)
+    application = compare_application(before, after, new_releases=releases, old_releases=releases)
     return summarize(run_checks(ClusterInput([application])).get("", ()))
 
 

@@ -91,7 +91,7 @@ def test_release_that_helm_cannot_store() -> None:
     ]
     changes = [ResourceChange("ConfigMap", "d", Action.ADD)]  # comparing that much noise is slow
     unmasked = Unmasked(objects[:3], objects, (ChangeValues("d", "", [], objects[3:]),))
-    application = ComparedApplication(changes, unmasked, releases=[ReleaseObjects(HELM)])
+    application = ComparedApplication(changes, unmasked, new_releases=[ReleaseObjects(HELM)])
     assert summarize(run_checks(ClusterInput([application]))[""]) == ["fails too-large"]
 
 
@@ -125,7 +125,7 @@ def test_a_large_object_can_opt_out_of_server_side_apply(options: str, expected:
     metadata = {"annotations": {"argocd.argoproj.io/sync-options": options}}
     large = make("v1/ConfigMap", "large", metadata, data={"text": "word " * 56_000})
     rules = DeployerRules(DeployTool.ARGO_CD, sync_options=("ServerSideApply=true",))
-    application = compare_application([], [large], releases=[ReleaseObjects(rules)])
+    application = compare_application([], [large], new_releases=[ReleaseObjects(rules)])
 
     assert summarize(run_checks(ClusterInput([application])).get("", ())) == expected
 
@@ -134,7 +134,7 @@ def test_an_object_can_opt_in_to_server_side_apply() -> None:
     metadata = {"annotations": {"argocd.argoproj.io/sync-options": "ServerSideApply=true"}}
     typo = make("v1/ConfigMap", "typo", metadata, dtaa={"a": "b"})
     rules = DeployerRules(DeployTool.ARGO_CD, sync_options=("ServerSideApply=false",))
-    cluster = ClusterInput([compare_application([], [typo], releases=[ReleaseObjects(rules)])])
+    cluster = ClusterInput([compare_application([], [typo], new_releases=[ReleaseObjects(rules)])])
     failure = StepFailure(server_side='{"message": "field not declared in schema"}')
 
     (finding,) = run_checks(cluster, Validation(DryRunResult("1.34.3", {0: failure})))[""]

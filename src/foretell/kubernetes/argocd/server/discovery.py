@@ -212,8 +212,8 @@ class _ApplicationFinder:
         old_sets: dict[NamespacedName, JsonObject] = {}
         new_sets: dict[NamespacedName, JsonObject] = {}
         for children in self._children.values():
-            old_sets.update(children.application_sets.before)
-            new_sets.update(children.application_sets.after)
+            old_sets.update(children.application_sets.old)
+            new_sets.update(children.application_sets.new)
         # An ApplicationSet that no expanded parent defines keeps its live manifest.
         for key in live_sets.keys() - old_sets.keys():
             old_sets[key] = live_sets[key]

@@ -70,8 +70,8 @@ def list_candidates(cluster: Transition) -> list[Candidate]:
     """Return the objects to validate, always in the same order for the same input."""
     changed = []
     for change in cluster.changes:
-        old = change.before
-        new = change.after
+        old = change.old
+        new = change.new
         if new and (old is None or not is_equal(old.value, new.value)):
             changed.append(Candidate(old, new, change.facts))
 
@@ -85,7 +85,7 @@ def list_candidates(cluster: Transition) -> list[Candidate]:
 def needs_server(cluster: Transition) -> bool:
     """Return whether an API server could refuse a part of the change."""
     return not all(
-        is_harmless(candidate.old, candidate.new, cluster.after)
+        is_harmless(candidate.old, candidate.new, cluster.head)
         for candidate in list_candidates(cluster)
     )
 
@@ -96,11 +96,11 @@ def _list_affected(cluster: Transition, changed: Sequence[Candidate]) -> Iterato
         candidate.new.identity.group_kind in POLICY_AND_BINDING for candidate in changed
     )
     redefined_kinds = read_crd_scopes(candidate.new.value for candidate in changed)
-    versions = (version for change in cluster.changes for version in (change.before, change.after))
+    versions = (version for change in cluster.changes for version in (change.old, change.new))
     namespaces = {read_restricted_namespace(version) for version in versions if version}
 
-    for identity, new in cluster.after.objects.items():
-        old = cluster.before.objects.get(identity)
+    for identity, new in cluster.head.objects.items():
+        old = cluster.base.objects.get(identity)
         if not old or cluster.is_changed(new):
             continue
         has_changed_crd = identity.group_kind in redefined_kinds

@@ -31,7 +31,7 @@ class ObjectType(NamedTuple):
 def list_types_without_crd(cluster_input: ClusterInput) -> set[ObjectType]:
     """Return the types of the changed custom resources that no known CRD defines."""
     cluster = Transition(cluster_input)
-    defined = read_crd_scopes(crd.value for crd in cluster.after.list_kind(CRD))
+    defined = read_crd_scopes(crd.value for crd in cluster.head.list_kind(CRD))
     return {
         ObjectType(new.value["apiVersion"], new.identity.kind)
         for _, new in cluster.list_written()

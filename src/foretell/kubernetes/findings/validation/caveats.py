@@ -37,7 +37,7 @@ def list_caveats(
     """
     resource = refusal.resource
     problem = refusal.problem
-    if mutator := find_mutating_policy(cluster.after, resource, problem):
+    if mutator := find_mutating_policy(cluster.head, resource, problem):
         yield f"{mutator} may add what is missing"
     if resource.identity.group_kind in read_crd_scopes(cluster.input.catalog_crds):
         yield "The catalog's schema may describe another version"
@@ -52,7 +52,7 @@ def list_caveats(
     if _needs_feature_gate(refusal):
         yield "A feature gate of your cluster may allow it"
 
-    yield from _list_missing_input(refusal, candidate, cluster.after)
+    yield from _list_missing_input(refusal, candidate, cluster.head)
 
 
 def _list_missing_input(

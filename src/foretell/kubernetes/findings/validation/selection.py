@@ -71,7 +71,7 @@ def plan_dry_run(cluster_input: ClusterInput) -> DryRun:
     ]
     services = [new for _, new in pairs if new.identity.group_kind == SERVICE]
     conflicting = _list_conflicting_services(services, cluster)
-    return _make_dry_run(pairs, cluster_input, cluster.after, conflicting_services=conflicting)
+    return _make_dry_run(pairs, cluster_input, cluster.head, conflicting_services=conflicting)
 
 
 def match_results(cluster: Transition, result: DryRunResult) -> Iterator[CandidateResult]:
@@ -84,7 +84,7 @@ def plan_baseline(cluster_input: ClusterInput, result: DryRunResult) -> DryRun:
     """Return the baseline for the refusals in `result`. Read it with `match_baseline_failures`."""
     cluster = Transition(cluster_input)
     pairs = [(old, old) for old in _list_baseline(cluster, result)]
-    return _make_dry_run(pairs, cluster_input, cluster.before)
+    return _make_dry_run(pairs, cluster_input, cluster.base)
 
 
 def match_baseline_failures(
@@ -107,7 +107,7 @@ def _list_baseline(cluster: Transition, result: DryRunResult) -> list[ClusterObj
         if candidate.old:
             objects.append(candidate.old)
         identity = candidate.new.identity
-        peers = cluster.before.list_kind(identity.group_kind)
+        peers = cluster.base.list_kind(identity.group_kind)
         peers.sort(key=lambda peer: peer.identity.namespace != identity.namespace)  # nearest first
         objects += peers[:_MAX_PEERS]
     return [old for old in dict.fromkeys(objects) if not is_encrypted(old)]
@@ -203,11 +203,11 @@ def _list_conflicting_services(
 ) -> list[ClusterObject]:
     """Return the other current Services that hold a node port or address which these request."""
     conflicting = []
-    for other in cluster.before.list_kind(SERVICE):
+    for other in cluster.base.list_kind(SERVICE):
         if other in services:
             continue
         for service in services:
-            remains = other.identity in cluster.after.objects or _is_pruned_after(other, service)
+            remains = other.identity in cluster.head.objects or _is_pruned_after(other, service)
             if remains and list_allocations(other) & list_allocations(service):
                 conflicting.append(other)
                 break

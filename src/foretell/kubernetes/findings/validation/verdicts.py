@@ -150,7 +150,7 @@ class _ResultReader:
 
     def list_limitations(self) -> Iterator[RawFinding]:
         """Yield the "not checked" notes that apply to the whole cluster."""
-        if policies := list(filter(depends_on_user, self.cluster.after.list_kind(POLICY))):
+        if policies := list(filter(depends_on_user, self.cluster.head.list_kind(POLICY))):
             yield report_unchecked(f"{join_objects(policies)}: it's unknown who applies the change")
         if self._version_skew is not _Skew.NONE_KNOWN:
             yield report_unchecked(
@@ -207,7 +207,7 @@ class _ResultReader:
         old = candidate.old
         new = candidate.new
         # The pods run today, so a policy that may repair them most likely does.
-        is_repaired = find_mutating_policy(self.cluster.after, new, refusal.problem)
+        is_repaired = find_mutating_policy(self.cluster.head, new, refusal.problem)
         replaces_pods = old is not None and old.pod != new.pod and not new.is_idle
         return refusal.problem.is_in_pod and replaces_pods and not is_repaired
 
@@ -223,7 +223,7 @@ class _ResultReader:
             return _Verdict(skip_reason=None if is_flux_or_argo else "no CRD in the manifests")
 
         api_version = new.value["apiVersion"]
-        peers = self.cluster.before.list_kind(new.identity.group_kind)
+        peers = self.cluster.base.list_kind(new.identity.group_kind)
         is_in_use = any(peer.value["apiVersion"] == api_version for peer in peers)
         server = f"kube-apiserver {self.result.version}"
         versions_differ = self._version_skew is not _Skew.NONE_KNOWN
@@ -277,7 +277,7 @@ def _is_random_collision(refusal: ObjectRefusal, cluster: Transition) -> bool:
     if "already allocated" not in refusal.problem.detail:
         return False
     requested = list_allocations(refusal.resource)
-    services = cluster.before.list_kind(SERVICE) + cluster.after.list_kind(SERVICE)
+    services = cluster.base.list_kind(SERVICE) + cluster.head.list_kind(SERVICE)
     others = (service for service in services if service != refusal.resource)
     return not any(requested & list_allocations(other) for other in others)
 

@@ -52,7 +52,7 @@ def choose_application_names(
 
     # If an app of apps fails to render, it's unknown whether its children remain. They stay in the
     # parent's diff.
-    incomparable = left_out.current | left_out.proposed
+    incomparable = left_out.base | left_out.head
     comparable = {obj.title: obj for obj in manifests if obj not in incomparable}
     if len(comparable) > _MAX_APPLICATIONS:
         return ApplicationNames({})

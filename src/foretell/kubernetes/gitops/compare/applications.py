@@ -122,11 +122,11 @@ def group_by_application(
     applications = _create_applications(objects, name_by_key, names)
     index = _ApplicationIndex(applications.values(), names, name_by_key)
 
-    if pairs.has_current:
-        for name, revision in index.split_revision(pairs.current, cascade.current).items():
+    if pairs.has_base:
+        for name, revision in index.split_revision(pairs.base, cascade.base).items():
             applications[name].base = revision
-    if pairs.has_proposed:
-        for name, revision in index.split_revision(pairs.proposed, cascade.proposed).items():
+    if pairs.has_head:
+        for name, revision in index.split_revision(pairs.head, cascade.head).items():
             applications[name].head = revision
 
     for pair in pairs.pairs:
@@ -238,10 +238,10 @@ def _list_enclosing_applications(obj: RenderedObject, names: ApplicationNames) -
 
 def _list_changed_definitions(pairs: SourcePairs) -> list[RenderedObject]:
     """Return the objects that a deployer adds or changes."""
-    if not (pairs.has_current and pairs.has_proposed):
+    if not (pairs.has_base and pairs.has_head):
         return []
-    old_definitions = set(map(_identify_definition, list_objects(pairs.current)))
-    deployed = (obj for obj in list_objects(pairs.proposed) if obj.deployers[-1] != _ROOT_TITLE)
+    old_definitions = set(map(_identify_definition, list_objects(pairs.base)))
+    deployed = (obj for obj in list_objects(pairs.head) if obj.deployers[-1] != _ROOT_TITLE)
     return [obj for obj in deployed if _identify_definition(obj) not in old_definitions]
 
 

@@ -88,8 +88,8 @@ class ClusterComparer:
             result.resources,
             result.unmasked,
             application.name,
-            releases=new_releases,
-            current_releases=old_releases,
+            new_releases=new_releases,
+            old_releases=old_releases,
         )
 
         if target.links_files and application.head:
@@ -146,12 +146,10 @@ class ClusterComparer:
         # The other revision decides which duplicate to show. Without one, the last is shown.
         old = new = None
         if base:
-            old = _select_objects(base, cluster, self.left_out.current, other_revision=head or base)
+            old = _select_objects(base, cluster, self.left_out.base, other_revision=head or base)
             old = replace(old, name=name, is_partial=is_partial)
         if head:
-            new = _select_objects(
-                head, cluster, self.left_out.proposed, other_revision=base or head
-            )
+            new = _select_objects(head, cluster, self.left_out.head, other_revision=base or head)
             deleted_scopes = self.cascade.deleted_scopes.get(cluster, ())
             new = replace(new, name=name, is_partial=is_partial, deleted_scopes=deleted_scopes)
         return old, new

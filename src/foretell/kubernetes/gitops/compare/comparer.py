@@ -176,9 +176,9 @@ def _list_masked_remote_changes(
     application: ApplicationObjects, mask: Mask
 ) -> Iterator[RemoteChange]:
     for pair in application.pairs:
-        if pair.after and pair.is_affected:
-            old_remotes = pair.before.remotes if pair.before else frozenset()
-            for change in list_remote_changes(old_remotes, pair.after.remotes):
+        if pair.head and pair.is_affected:
+            old_remotes = pair.base.remotes if pair.base else frozenset()
+            for change in list_remote_changes(old_remotes, pair.head.remotes):
                 old_version = change.before and mask(change.before)
                 yield replace(change, before=old_version, after=mask(change.after))
 

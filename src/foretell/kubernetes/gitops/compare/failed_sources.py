@@ -51,12 +51,8 @@ class FailedSources:
             return frozenset()
 
         titles = self.failed_input_titles
-        old = {
-            obj.key: obj.value for obj in list_objects(self.pairs.current) if obj.title in titles
-        }
-        new = {
-            obj.key: obj.value for obj in list_objects(self.pairs.proposed) if obj.title in titles
-        }
+        old = {obj.key: obj.value for obj in list_objects(self.pairs.base) if obj.title in titles}
+        new = {obj.key: obj.value for obj in list_objects(self.pairs.head) if obj.title in titles}
         objects = {str(key): (old.get(key, {}), new.get(key, {})) for key in old | new}
 
         inputs = self._collect_changed_inputs(self._failed_pairs, self.target.placeholders)
@@ -126,8 +122,8 @@ class FailedSources:
             else:
                 files |= pair.changed_files
 
-            old_settings = pair.before.source.settings if pair.before else {}
-            new_settings = pair.after.source.settings if pair.after else {}
+            old_settings = pair.base.source.settings if pair.base else {}
+            new_settings = pair.head.source.settings if pair.head else {}
             if old_settings != new_settings:
                 settings[pair.source.title or "the agent's config"] = (old_settings, new_settings)
 

@@ -44,11 +44,11 @@ async def add_findings(
             unaffected_by_cluster[obj.cluster].append(obj.value)
 
     # Only affected sources count, so that `--all`, which renders the others too, finds the same.
-    lacks_objects = any(pair.after and pair.after.lacks_objects for pair in pairs.affected)
-    fully_rendered = {render.source.title for render in pairs.proposed if not render.lacks_objects}
+    lacks_objects = any(pair.head and pair.head.lacks_objects for pair in pairs.affected)
+    fully_rendered = {render.source.title for render in pairs.head if not render.lacks_objects}
     argo_objects = [
         obj.value
-        for obj in list_objects(pairs.proposed)
+        for obj in list_objects(pairs.head)
         if obj.identity.group_kind in (APPLICATION, PROJECT)
     ]
 

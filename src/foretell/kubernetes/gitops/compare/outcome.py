@@ -98,9 +98,9 @@ def _only_repairs_yaml(
     """
     if reasons not in ({Reason.MALFORMED_YAML}, {Reason.MALFORMED_YAML, Reason.ONE_SIDE}):
         return False
-    if left_out.current:
+    if left_out.base:
         return False
-    head_renders = (pair.after for pair in application.pairs if pair.after and pair.is_affected)
+    head_renders = (pair.head for pair in application.pairs if pair.head and pair.is_affected)
     return not any(render.problems for render in head_renders)
 
 

@@ -106,7 +106,7 @@ def is_unknown_only_by_unfollowed_deployers(application: ApplicationObjects, out
 
     unfollowed = set()
     for pair in application.pairs:
-        problems_differ = pair.before and pair.after and list_differing_problems(pair)
+        problems_differ = pair.base and pair.head and list_differing_problems(pair)
         if _find_blocking_problem(pair) and not problems_differ:
             unfollowed.add(pair.source.title)
 

@@ -31,12 +31,12 @@ class TargetChange:
 
     @cached_property
     def current_objects(self) -> dict[tuple[str, ...], RenderedObject]:
-        return {obj.key: obj for obj in list_objects(self.pairs.current)}
+        return {obj.key: obj for obj in list_objects(self.pairs.base)}
 
     @cached_property
     def edited_objects(self) -> list[RenderedObject]:
         """The objects whose text occurs in only one revision."""
-        old, new = list_objects(self.pairs.current), list_objects(self.pairs.proposed)
+        old, new = list_objects(self.pairs.base), list_objects(self.pairs.head)
         texts = {obj.text for obj in old} ^ {obj.text for obj in new}
         return [obj for obj in (*old, *new) if obj.text in texts]
 

@@ -59,7 +59,7 @@ def _diagnose_new_root_kustomization(pair: SourcePair) -> Iterator[Diagnostic]:
     Its render replaces that of the plain directory, and lacks the files that Flux skips. A pull
     request could add such a Kustomization to hide files from the policy rules.
     """
-    base, head = pair.before, pair.after
+    base, head = pair.base, pair.head
     if base is None or head is None or pair.source.deployer:
         return
     if head.replaced_by and not base.replaced_by:
@@ -69,12 +69,12 @@ def _diagnose_new_root_kustomization(pair: SourcePair) -> Iterator[Diagnostic]:
 
 def _list_render_notes(pair: SourcePair) -> Iterator[Diagnostic]:
     """Yield the renderer's notes, and those about remote charts or bases that aren't pinned."""
-    if pair.after is None:
+    if pair.head is None:
         return
-    old_notes = pair.before.notes if pair.before else ()
-    for note in pair.after.notes:
+    old_notes = pair.base.notes if pair.base else ()
+    for note in pair.head.notes:
         yield replace(note, subject=pair.source.title, is_preexisting=note in old_notes)
 
-    old_remotes = pair.before.remotes if pair.before else frozenset()
-    for note in diagnose_unpinned_remotes(old_remotes, pair.after.remotes):
+    old_remotes = pair.base.remotes if pair.base else frozenset()
+    for note in diagnose_unpinned_remotes(old_remotes, pair.head.remotes):
         yield replace(note, subject=pair.source.title)

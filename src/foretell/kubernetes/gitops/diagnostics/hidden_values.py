@@ -24,20 +24,20 @@ _CHART_FILE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values\.yaml\Z)|\.
 
 def diagnose_hidden_values(pair: SourcePair, change: TargetChange) -> Iterator[Diagnostic]:
     """Yield the diagnostics for one directory, chart or file, and for its objects."""
-    head = pair.after
+    head = pair.head
     if head is None:
         return
 
-    if change.pairs.has_current:
+    if change.pairs.has_base:
         for obj in head.objects:
             yield from _diagnose_object(obj, change)
-        yield from _diagnose_chart_values(pair.before, head, change)
+        yield from _diagnose_chart_values(pair.base, head, change)
 
     # A pull request could evade a blocking policy rule by taking a field from a hidden value.
     if change.has_mandatory_rules:
         if change.compares_revisions:
-            yield from _diagnose_new_cluster_queries(pair.before, head, pair.changed_files)
-        if change.pairs.has_current:
+            yield from _diagnose_new_cluster_queries(pair.base, head, pair.changed_files)
+        if change.pairs.has_base:
             yield from _diagnose_new_placeholder_uses(head, change)
 
 

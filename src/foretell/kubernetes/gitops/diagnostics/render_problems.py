@@ -59,8 +59,8 @@ def diagnose_render_problems(pair: SourcePair, change: TargetChange) -> Iterator
     for problem in new_problems:
         yield _diagnose_new_problem(problem, pair, change)
 
-    if pair.after:
-        remaining = [problem for problem in pair.after.problems if problem not in new_problems]
+    if pair.head:
+        remaining = [problem for problem in pair.head.problems if problem not in new_problems]
         yield from _diagnose_remaining_problems(remaining, pair, change)
 
     yield from _diagnose_removed_problems(pair)
@@ -73,7 +73,7 @@ def _diagnose_new_problem(
     if _is_error_of_change(problem, pair, change):
         is_certain = is_certain_error(problem, pair, assumes_sources=change.assumes_sources)
         return Diagnostic(Reason.NEW_ERROR, problem.message, title, is_certain=is_certain)
-    if problem.has_placeholder and (problem.missing_input or pair.before is None):
+    if problem.has_placeholder and (problem.missing_input or pair.base is None):
         return _describe_placeholder(problem, pair)
     return Diagnostic(
         _get_blameless_reason(problem), problem.message, title, suggestion=problem.suggestion
@@ -96,7 +96,7 @@ def _may_come_from_ci(problem: RenderProblem, pair: SourcePair) -> bool:
     """
     if isinstance(problem.cause, MissingValue) and problem.cause.origin is ValueOrigin.UNKNOWN:
         return False
-    return problem.has_placeholder and pair.before is None and not pair.source.deployer
+    return problem.has_placeholder and pair.base is None and not pair.source.deployer
 
 
 def _uses_guessed_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
@@ -186,9 +186,9 @@ def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange
 
 def _has_same_post_processing(pair: SourcePair) -> bool:
     """Return whether both revisions apply the same variables, metadata and namespace."""
-    if not (pair.before and pair.after):
+    if not (pair.base and pair.head):
         return False
-    old, new = pair.before.source.spec, pair.after.source.spec
+    old, new = pair.base.source.spec, pair.head.source.spec
     if not (isinstance(old, DeploySpec) and isinstance(new, DeploySpec)):
         return False
     has_same_edits = old.variables == new.variables and old.metadata == new.metadata

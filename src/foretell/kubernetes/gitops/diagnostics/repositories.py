@@ -54,7 +54,7 @@ def diagnose_oci_artifacts(pair: SourcePair) -> Iterator[Diagnostic]:
     The registry has only the old artifact, so the render can't show the change.
     """
     spec = pair.source.spec
-    if not (pair.after and pair.changed_files and isinstance(spec, DeploySpec)):
+    if not (pair.head and pair.changed_files and isinstance(spec, DeploySpec)):
         return
     for entry in spec.sources:
         if isinstance(entry, Directory) and entry.location.archive:

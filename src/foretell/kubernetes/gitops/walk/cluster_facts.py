@@ -108,9 +108,9 @@ def _find_variables_to_hide(pairs: SourcePairs) -> dict[str, list[str]]:
     """
     moved = defaultdict[str, list[str]](list)
     for pair in pairs.pairs:
-        if pair.before and pair.after:
-            old_origins = pair.before.variable_sources
-            for name, origin in sorted(pair.after.variable_sources.items()):
+        if pair.base and pair.head:
+            old_origins = pair.base.variable_sources
+            for name, origin in sorted(pair.head.variable_sources.items()):
                 if name in old_origins and old_origins[name] != origin:
                     moved[pair.source.title].append(name)
     return dict(moved)
@@ -122,10 +122,10 @@ def _find_values_to_assume(pairs: SourcePairs) -> tuple[tuple[str, ...], ...]:
     The diff would show a change from a default to the placeholder, although CI overrides both.
     """
     root = pairs.pairs[0]
-    if not (root.before and root.after):
+    if not (root.base and root.head):
         return ()
 
-    return tuple(sorted(_find_ci_values(root.before) ^ _find_ci_values(root.after)))
+    return tuple(sorted(_find_ci_values(root.base) ^ _find_ci_values(root.head)))
 
 
 def _find_ci_values(render: Render) -> set[tuple[str, ...]]:
@@ -192,8 +192,8 @@ def _list_objects_by_revision(pairs: SourcePairs) -> list[list[RenderedObject]]:
     left_out = find_left_out_objects(pairs)
     base, head = revisions
     return [
-        [*sorted(left_out.proposed, key=lambda manifest: manifest.key), *base],
-        [*sorted(left_out.current, key=lambda manifest: manifest.key), *head],
+        [*sorted(left_out.head, key=lambda manifest: manifest.key), *base],
+        [*sorted(left_out.base, key=lambda manifest: manifest.key), *head],
     ]
 
 

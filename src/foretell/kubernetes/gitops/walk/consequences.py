@@ -47,7 +47,7 @@ async def select_consequences(
 
     old_count = len(selection.reasons)
     pairs = make_pairs(selection)
-    objects = RevisionObjects(base=list_objects(pairs.current), head=list_objects(pairs.proposed))
+    objects = RevisionObjects(base=list_objects(pairs.base), head=list_objects(pairs.head))
 
     # 1. Sources whose objects may change too. Step 2 depends on which sources are affected.
     cascade = await follow_cascade(pairs, selection.isolation)

@@ -32,8 +32,8 @@ def make_pairs(
     pairs = []
     for entries in _match_entries(selection):
         pair = SourcePair(
-            before=get_render(entries[selection.base]) if selection.base in entries else None,
-            after=get_render(entries[selection.head]) if selection.head in entries else None,
+            base=get_render(entries[selection.base]) if selection.base in entries else None,
+            head=get_render(entries[selection.head]) if selection.head in entries else None,
             is_affected=any(map(selection.is_affected, entries.values())),
         )
         pair = _discard_if_omissions_differ(pair)
@@ -43,8 +43,8 @@ def make_pairs(
 
     return SourcePairs(
         sorted(pairs, key=lambda pair: pair.source.sort_key),
-        has_current=selection.base is not None,
-        has_proposed=selection.head is not None,
+        has_base=selection.base is not None,
+        has_head=selection.head is not None,
         tracks_files=bool(changes),
     )
 
@@ -71,11 +71,11 @@ def _discard_if_omissions_differ(pair: SourcePair) -> SourcePair:
     If a commit moves Helm values into an encrypted Secret, the head renders without them. The diff
     would then show a return to the chart's defaults, which doesn't happen in the cluster.
     """
-    old = pair.before
-    new = pair.after
+    old = pair.base
+    new = pair.head
     if not (old and new) or set(_list_omissions(old)) == set(_list_omissions(new)):
         return pair
-    return replace(pair, before=_discard_if_incomplete(old), after=_discard_if_incomplete(new))
+    return replace(pair, base=_discard_if_incomplete(old), head=_discard_if_incomplete(new))
 
 
 def _list_omissions(render: Render) -> list[RenderProblem]:

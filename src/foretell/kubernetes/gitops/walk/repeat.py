@@ -102,5 +102,5 @@ def _report_unsettled(pairs: SourcePairs) -> SourcePairs:
 
 def _replace_root(pairs: SourcePairs, latest: Render, *, is_affected: bool) -> SourcePairs:
     root, *others = pairs.pairs
-    root = replace(root, after=latest) if root.after else replace(root, before=latest)
+    root = replace(root, head=latest) if root.head else replace(root, base=latest)
     return replace(pairs, pairs=[replace(root, is_affected=is_affected), *others])
