@@ -7,6 +7,8 @@ an unchanged one is deleted with its Namespace.
 `decide_effect` first lets the old deployers remove the object, and then lets the new ones apply it.
 Real controllers run in any order, so this is the worst case (ADR 27). For example, a PVC that moves
 to another Kustomization is RECREATED, as the old one may prune it before the new one adopts it.
+
+A deployer's `hold` is the reason why the change doesn't reach it, such as a suspended parent.
 """
 
 from collections.abc import Sequence

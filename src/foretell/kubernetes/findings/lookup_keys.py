@@ -95,10 +95,10 @@ def _list_other_definitions(resource: ClusterObject) -> Iterator[LookupKey]:
     """Yield the keys that find another application which deploys the same object."""
     kind, namespace, name = resource.address
     name = KUSTOMIZE_HASH.sub("", name)  # the suffix of a generated name isn't in any file
-    yield LookupKey((name,), namespace, kind)
+    yield LookupKey((name,), namespace=namespace, kind=kind)
     if resource.identity.group_kind in CONFIG_KINDS:
         generator = "secretGenerator" if kind == "Secret" else "configMapGenerator"
-        yield LookupKey((generator, name), namespace)
+        yield LookupKey((generator, name), namespace=namespace)
 
 
 def _list_admission_lookup_keys(

@@ -158,7 +158,7 @@ def _make_assignment(entry: _Entry) -> tuple[Assignment, list[Placeholder]]:
 
     text = entry.data.entries[entry.key]
     inherited = list(find_placeholders(entry.data.placeholders, text))
-    if inherited or is_literal:  # `ReplacePathLiteralValue` upstream
+    if inherited or is_literal:  # `literal` is `ReplacePathLiteralValue` upstream
         value = escape_value(text)
         return Assignment(f"{path}={value}", source, force_string=is_literal), inherited
 

@@ -165,7 +165,7 @@ async def _load_chart_and_values(context: RenderContext, release: Release) -> He
     inputs = await context.tools.isolation.run(read_inputs, release, config, chart, checkouts)
 
     apis: tuple[str, ...] = ()
-    if context.cluster_apis is not None:  # a kustomization's `helmCharts` get no APIs at all
+    if context.cluster_apis is not None:  # None for `helmCharts`, except under Argo CD
         apis = (*inputs.known_apis, *inputs.select_asked_apis(context.cluster_apis))
     is_upgrade = release.deployer_rules.runs_helm and not release.is_install
     return replace(inputs, is_upgrade=is_upgrade, known_apis=apis)

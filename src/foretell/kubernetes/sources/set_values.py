@@ -13,6 +13,7 @@ _MAX_SKIPPED_ITEMS = 100
 """Helm allows more, but then a short text could fill the memory with nulls."""
 _MAX_DEPTH = 30  # `MaxNestedNameLevel` in Helm
 
+# The tokens of `ports[0].name=web,hosts={a,b}`. A backslash escapes the next character.
 _KEY = re.compile(r"(?>\\.|[^\\=\[,.])*+", re.DOTALL)
 _INDEX = re.compile(r"\[([0-9]{1,9})\]")
 _SCALAR = re.compile(r"(?>\\.?|[^\\,])*+", re.DOTALL)

@@ -1,7 +1,8 @@
 """Match each source of the base with its counterpart in the head.
 
 Sources match if they have the same cluster and deployer, such as `Kustomization/flux-system/web`,
-even if the commit points that deployer to another directory.
+even if the commit points that deployer to another directory. A `SourceEntry` is one source (a
+directory or chart) in one revision, and the `SourceSelection` has all entries that the walk found.
 """
 
 from collections import Counter, defaultdict
@@ -27,7 +28,7 @@ def make_pairs(
     selection: SourceSelection,
     get_render: Callable[[SourceEntry], Render] = lambda entry: entry.node.result,
 ) -> SourcePairs:
-    """Return a pair of renders for each source that the pass has found, the outermost first."""
+    """Return a pair of renders for each source that the walk has found, the outermost first."""
     changes = selection.finder.changes if selection.finder else None
     pairs = []
     for entries in _match_entries(selection):
