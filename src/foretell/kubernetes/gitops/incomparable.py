@@ -29,7 +29,7 @@ from foretell.reasons import Reason
 
 @dataclass(frozen=True, slots=True)
 class LeftOut:
-    """The incomparable objects of the base (`base`) and of the head (`head`)."""
+    """The incomparable objects of each revision."""
 
     base: frozenset[RenderedObject] = frozenset()
     head: frozenset[RenderedObject] = frozenset()

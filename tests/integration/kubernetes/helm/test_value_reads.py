@@ -36,7 +36,7 @@ def check(root: Path, before: str, after: str, *, has_effect: bool = True) -> li
         inputs = make_helm_inputs(CONFIG.read({"chart": "."}), chart, "shop", files)
         sides.append([ReleaseObjects(HELM, charts=(describe_chart(inputs),))])
     objects = [make("v1/ConfigMap", "shop")] if has_effect else []
-    application = compare_application([], objects, old_releases=sides[0], releases=sides[1])
+    application = compare_application([], objects, old_releases=sides[0], new_releases=sides[1])
     assert application.changes_deployers or not run_checks(ClusterInput([application]))
     return [finding.message for finding in run_checks(ClusterInput([application])).get("", ())]
 
