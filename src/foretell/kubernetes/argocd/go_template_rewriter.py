@@ -188,7 +188,5 @@ class _ActionRewriter:
             return f'(get {parent} "{key}")' if parent.endswith(_STRING_MAPS) else str(operand)
 
         # Without parentheses, Helm fails if a parent is missing. Go's default is "no value".
-        expression = operand.base
-        for name in operand.fields:
-            expression = f"({expression}.{name})"
-        return expression
+        opening = "(" * len(operand.fields)
+        return opening + operand.base + "".join(f".{name})" for name in operand.fields)
