@@ -6,6 +6,8 @@ engine of its own:
 1. `make_chart_values` adapts the templates to Helm, and packs them and their parameters as values.
 2. The caller renders the chart in `go_template/`, whose template `argo.run` evaluates every job.
 3. `read_chart_output` unpacks the results.
+
+The result must equal that of `Render.Replace` in applicationset/utils/utils.go (Argo CD 3.5.13).
 """
 
 import json

@@ -2,6 +2,7 @@
 
 Without a cluster, `helm template` lacks entries with a kind, such as `batch/v1/CronJob`. A chart
 that checks for one would render differently, so Foretell passes them with `--api-versions`.
+Helm's own list is `DefaultVersionSet` in pkg/chartutil/capabilities.go (Helm 3.19.0).
 """
 
 import re

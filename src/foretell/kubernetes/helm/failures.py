@@ -1,4 +1,8 @@
-"""Read where and why helm has failed to render a chart, from its error message."""
+"""Read where and why helm has failed to render a chart, from its error message.
+
+The formats are those of `cleanupParseError` and `cleanupExecError` in pkg/engine/engine.go (Helm
+3.19.0). In Helm 4.2.0, the latter is `reformatExecErrorMsg`.
+"""
 
 import re
 from dataclasses import dataclass, field

@@ -1,7 +1,7 @@
 """List the children of a *parent* (an app of apps or an ApplicationSet) without and with a commit.
 
-The new children are always rendered. For the old ones, the names in the live state are used instead
-if no child remains to compare them with, or if the parent is new or is broken without the commit.
+For the old children, only the names in the live state are used if no child remains to compare them
+with, or if the old parent can't be rendered.
 """
 
 import asyncio
