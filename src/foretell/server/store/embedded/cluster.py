@@ -165,7 +165,9 @@ class Cluster:
 
     def read_server_pid(self) -> int | None:
         """Return the pid of the running server, or None. Ignores a stale pid file."""
-        lines = self._read_pid_file()
+        return self._find_server_pid(self._read_pid_file())
+
+    def _find_server_pid(self, lines: list[str]) -> int | None:
         pid = int(lines[0]) if lines and lines[0].isdecimal() else 0
         return pid if pid and is_server_process(pid, self.pgdata) else None
 
@@ -233,9 +235,10 @@ class Cluster:
             return []
 
     def _is_ready(self) -> bool:
+        # Read the file once, or a stale "ready" could be combined with the pid of a new server.
         lines = self._read_pid_file()
         status = lines[PID_FILE_STATUS_LINE].strip() if len(lines) > PID_FILE_STATUS_LINE else ""
-        return status == "ready" and self.read_server_pid() is not None
+        return status == "ready" and self._find_server_pid(lines) is not None
 
     def _replace_stale_pid(self) -> None:
         """Replace the pid in a stale pid file with our own.
