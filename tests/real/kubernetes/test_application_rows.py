@@ -101,3 +101,16 @@ async def test_a_switch_between_conflicting_definitions_is_unknown(planner: Plan
     files = {"cluster/apps.yaml": root, "a/a.yaml": one, "b/a.yaml": two, "c/a.yaml": two}
     done = await planner.commit(files, {"b/a.yaml": one})
     assert done.results[0].has_changes is None
+
+
+async def test_an_application_masks_the_secrets_of_an_object_that_leaves_it(
+    planner: Planner,
+) -> None:
+    settings = manifest("ConfigMap", "settings", data={"password": CANARY})
+    copy = manifest("ConfigMap", "notes", data={"a": CANARY})
+    root = application("old", path="old") + application("new", path="new")
+    files = {ROOT: root, "old/settings.yaml": settings, "old/notes.yaml": copy, "new/a.yaml": ""}
+    edits = {"old/settings.yaml": "", "old/notes.yaml": "", "new/a.yaml": settings}
+    done = await plan(planner, files, edits)
+    assert list_changes(done.applications["old"]) == ["delete ConfigMap/shop/notes"]
+    assert_absent(CANARY, repr(done))

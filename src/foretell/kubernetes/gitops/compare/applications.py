@@ -48,8 +48,8 @@ class ApplicationRevision:
     Attributes:
         second_render: The same input, rendered again to detect random values.
         variants: Other objects that it can deploy. Only policy rules get them.
-        nested_objects: The objects of nested applications. Their secrets are masked here too, as
-            they may come from this application's objects.
+        nested_objects: Objects below it that another application's diff shows, because that one is
+            nested in it or takes them over. Their secrets may have copies here, so they're masked.
         values: The Helm values and Flux variables, including nested ones for the same reason.
         deployer_rules: The rules, such as pruning, of the deployers in and above the application.
     """
@@ -209,10 +209,11 @@ class _ApplicationIndex:
         shares = {name: ApplicationRevision() for name in self._all}
         enclosing_by_title = defaultdict(set)
         for obj in list_objects(renders):
-            shares[self._name_by_key[obj.key]].objects.append(obj)
+            assigned = self._name_by_key[obj.key]
+            shares[assigned].objects.append(obj)
             enclosing = _list_enclosing_applications(obj, self._names)
             enclosing_by_title[obj.title].update(enclosing)
-            for parent in set(enclosing) - {enclosing[-1]}:
+            for parent in set(enclosing) - {assigned}:
                 shares[parent].nested_objects.append(obj)
 
         for render in renders:
