@@ -97,7 +97,8 @@ class ParentExpander:
                 with suppress(InvalidRequest):  # the commit may repair a broken parent
                     old = await self._render_children(live_parent, with_commit=False)
         except ForetellError as error:
-            return _mask_error(error, parent.spec.fields)
+            live_spec = live_parent.spec.fields if live_parent else None
+            return _mask_error(error, live_spec, parent.spec.fields)
 
         return ParentChildren(
             applications=ChildDefinitions(name, old[APPLICATION], new[APPLICATION]),
@@ -117,7 +118,7 @@ class ParentExpander:
                 with suppress(InvalidRequest):  # the commit may repair a broken parent
                     old = await generate_applications(self._client, change.old)
         except ForetellError as error:
-            return _mask_error(error, change.new)
+            return _mask_error(error, change.old, change.new)
 
         _namespace, name = key
         return ParentChildren(
@@ -147,9 +148,9 @@ class ParentExpander:
         }
 
 
-def _mask_error(error: ForetellError, definition: JsonObject | None) -> ExpansionFailure:
-    """Mask the secrets in the parent's `definition`, which Argo CD's errors may quote."""
-    return ExpansionFailure(mask_quoted_secrets(str(error), definition, DEFAULT_NAMES))
+def _mask_error(error: ForetellError, *definitions: JsonObject | None) -> ExpansionFailure:
+    """Mask the secrets in a parent's old and new definition, which Argo CD's errors may quote."""
+    return ExpansionFailure(mask_quoted_secrets(str(error), list(definitions), DEFAULT_NAMES))
 
 
 def _group_by_application_set(
