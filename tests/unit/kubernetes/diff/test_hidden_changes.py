@@ -55,3 +55,12 @@ def test_one_render_of_the_base_reveals_new_text_in_a_secret(
     base = [secret(stringData={"a": "app:k2Jf81mQ@old:5432"})]
     head = [secret(stringData={"a": f"app:{key}@{host}:5432"}) for key in ("9wHs5bRd", "uE7cY2nA")]
     assert has_changes(base, head) is expected
+
+
+@pytest.mark.parametrize(("host", "expected"), [("old", False), ("new", None)])
+def test_a_generated_timestamp_in_a_list_item_is_no_change(
+    host: str, expected: bool | None
+) -> None:
+    old = "copy to old at 2026-12-30T10:00:00Z"
+    new = f"copy to {host} at 2026-12-30T10:00:01Z"
+    assert has_changes(renders([old], [old, old]), renders([new], [new, new])) is expected
