@@ -38,7 +38,9 @@ def encode_values(values: dict[str, Any]) -> bytes:
     U+FFFF stay literal. Others need the escape: a literal U+0085 is a line break in YAML.
     """
     text = json.dumps(values, ensure_ascii=False)
-    return re.sub(r"[\x7f-\uffff]", lambda match: f"\\u{ord(match[0]):04x}", text).encode()
+    escaped = re.sub(r"[\x7f-\uffff]", lambda match: f"\\u{ord(match[0]):04x}", text)
+    # Helm 4.2.0 silently drops an unterminated last line whose length is a multiple of 4096 bytes.
+    return f"{escaped}\n".encode()
 
 
 def parse_single_map(text: str | bytes, source: str) -> dict[str, Any]:
