@@ -719,7 +719,7 @@ async def test_an_error_condition_has_no_secret_parameter(harness: ArgoCdHarness
         await harness.plan(template)
 
 
-@pytest.mark.parametrize("value", [r"pep\,per9X", "pep$per9X", "pep --per `9X`\nend"])
+@pytest.mark.parametrize("value", [r"pep\,per9X", "pep$per9X", "pep --values `9X`\nend"])
 async def test_an_error_has_no_value_of_a_helm_command(harness: ArgoCdHarness, value: str) -> None:
     template = await deploy(harness, chart())
     message = "`helm template . --set a={0} --set-string b={0} --include-crds` failed: bad chart"
@@ -727,4 +727,4 @@ async def test_an_error_has_no_value_of_a_helm_command(harness: ArgoCdHarness, v
 
     with pytest.raises(AgentRejected) as caught:
         await harness.plan(template)
-    assert message.format("***") in caught.value.message
+    assert "`helm template . --set a=***` failed: bad chart" in caught.value.message

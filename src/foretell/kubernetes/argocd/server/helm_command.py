@@ -11,32 +11,19 @@ _HELM_COMMAND = re.compile(
     """,
     re.DOTALL | re.VERBOSE,
 )
-_SET_OPTION = re.compile(
-    r"""
-    (?P<name> [ ]--set(?:-string)?[ ] [^=\s]*= )  # ` --set salt=`
-    .*?                                           # `pep per`
-    # Values aren't quoted and may contain spaces, so only a known option ends one. An option that
-    # is missing here is masked along with the value.
-    (?=
-        [ ]--(?: set | set-string | set-file | values | api-versions | include-crds
-               | skip-tests | skip-schema-validation ) (?: [ ] | \Z )
-        | [ ]<api[ ]versions[ ]removed>
-        | \Z
-    )
-    """,
-    re.DOTALL | re.VERBOSE,
-)
+_FROM_FIRST_VALUE = re.compile(r"(?P<name> --set(?:-string)? [^=\s]*=).*", re.DOTALL)
 
 
 def mask_helm_parameters(message: str) -> str:
-    """Mask the value of every parameter in a Helm command that an error quotes.
+    """Mask each Helm command that an error quotes, from its first parameter's value on.
 
     Searching for known secrets isn't enough, because Argo CD expands variables and escapes commas
-    in them. See `Cmd.template` in util/helm/cmd.go (Argo CD 3.5.13).
+    in them. It doesn't quote values either, so a later option may be part of a secret. See
+    `Cmd.template` in util/helm/cmd.go (Argo CD 3.5.13).
 
     >>> mask_helm_parameters("`helm template . --set salt=pep per --include-crds` failed")
-    '`helm template . --set salt=*** --include-crds` failed'
+    '`helm template . --set salt=***` failed'
     """
     return _HELM_COMMAND.sub(
-        lambda command: _SET_OPTION.sub(rf"\g<name>{MASK}", command.group()), message
+        lambda command: _FROM_FIRST_VALUE.sub(rf"\g<name>{MASK}", command.group()), message
     )
