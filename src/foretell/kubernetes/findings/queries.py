@@ -14,7 +14,7 @@ from foretell.errors import InvalidRequest
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
-from foretell.secrets.masking import Secrets
+from foretell.secrets.masking import MASK, Secrets
 from foretell.text.nested import FieldPath, find_by_pointer, get_at, get_map
 from foretell.text.patterns import make_matcher
 from foretell.text.wording import shorten
@@ -76,7 +76,9 @@ def _report(resource: ClusterObject, rule: _Rule, error: str, secrets: Secrets) 
     severity = Severity.NOTE if may_be_for_other_tool or may_be_dialect else Severity.BREAKS
 
     # An error can quote a secret in an altered form, so report that of the masked query.
-    masked_error = _find_error(secrets.mask_text(rule.query)) or "syntax error"
+    # Unlike the mask, a word is valid in a name or a regular expression, and adds no error.
+    masked_query = secrets.mask_text(rule.query).replace(MASK, "masked")
+    masked_error = _find_error(masked_query) or "syntax error"
     reason = shorten(secrets.mask_text(masked_error), _MAX_ERROR_LENGTH)
     message = f"{resource}: the query of `{rule.name}` isn't valid PromQL: {reason}"
     return resource.report(severity, Check.INVALID_QUERY, rule.path, message)

@@ -111,3 +111,13 @@ def test_a_query_error_has_no_altered_copy_of_a_secret() -> None:
 def test_a_large_number_inside_a_secret_is_masked(key: str, is_shown: bool) -> None:
     (finding,) = find([], [config(key, "pw-1.2345678e+07")])
     assert ("2345678" in finding.message) is is_shown
+
+
+def test_a_secret_in_a_query_does_not_change_the_reported_error() -> None:
+    secret = make("v1/Secret", "db", stringData={"password": "shop-prod-db1"})
+    rule = {"alert": "Down", "expr": 'sum(up{db=~"shop-prod-db1"}) + rate(x)'}
+    rules = make(
+        "monitoring.coreos.com/v1/PrometheusRule", "a", spec={"groups": [{"rules": [rule]}]}
+    )
+    (finding,) = find([secret], [secret, rules])
+    assert "in call to function 'rate'" in finding.message
