@@ -59,7 +59,10 @@ class DeployerChange:
 
     @property
     def blocker(self) -> str:
-        """Why none of its changes are applied, or ""."""
+        """Why none of its changes are applied, or "" if nothing blocks them.
+
+        A `suspension` is its own setting. A `hold` comes from outside, such as a suspended parent.
+        """
         stays_suspended = self.earliest_rules.suspension and self.rules.suspension
         if stays_suspended:
             return self.rules.suspension
@@ -82,6 +85,13 @@ class DeployerChange:
         was_suspended = bool(old.suspension or old.source_suspension)
         is_suspended = bool(new.suspension or new.source_suspension)
         return was_suspended and not is_suspended and not self.blocker
+
+    @property
+    def starts_pruning(self) -> bool:
+        """Whether this change turns pruning on."""
+        was_off = self.old is not None and bool(self.old.deployer_rules.no_prune)
+        is_on = not self.rules.no_prune
+        return was_off and is_on
 
     @property
     def delay(self) -> str:
@@ -139,6 +149,12 @@ class DeployerChange:
         return self.new is None or self.new.is_recreated
 
     @property
+    def deletes_its_objects(self) -> bool:
+        """Whether the deployer is deleted, and its old settings cascade that to its objects."""
+        cascades = self.old is not None and not self.old.deployer_rules.no_cascade
+        return self.is_deleted and cascades
+
+    @property
     def own_effect(self) -> Effect:
         """Whether the deployer itself is DELETED for good, RECREATED, or neither (NONE)."""
         if not self.is_deleted:
@@ -151,8 +167,7 @@ class DeployerChange:
         """Whether Helm installs a release, instead of upgrading one."""
         if self.old is None or self.changed_release_setting:
             return True
-        uninstalls_when_deleted = not self.old.deployer_rules.no_cascade
-        return self.is_deleted and uninstalls_when_deleted
+        return self.deletes_its_objects
 
 
 def pair_deployers(
@@ -165,18 +180,18 @@ def pair_deployers(
     """
     unpaired = {release.deployer: release for release in current}
     new_titles = {release.deployer for release in proposed}
-    abandoned = {}
+    abandoned_by = {}  # (Helm release, storage namespace): title of its removed deployer
     for release in current:
         is_removed = release.deployer not in new_titles
         stays_installed = release.name and release.deployer_rules.no_cascade
         if is_removed and stays_installed:
-            abandoned[release.name, release.storage_namespace] = release.deployer
+            abandoned_by[release.name, release.storage_namespace] = release.deployer
 
     deployers = []
     for release in proposed:
-        title = release.deployer
-        if title not in unpaired:
-            title = abandoned.get((release.name, release.storage_namespace), title)
-        base = unpaired.pop(title, None)
+        base = unpaired.pop(release.deployer, None)
+        helm_release = (release.name, release.storage_namespace)
+        if base is None and helm_release in abandoned_by:
+            base = unpaired.pop(abandoned_by[helm_release], None)
         deployers.append(DeployerChange(base, release))
     return [*deployers, *(DeployerChange(release, None) for release in unpaired.values())]
