@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from foretell.kubernetes.diff.changes import ObjectDiff
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
-from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction
+from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction, waits_for_deployer
 from foretell.kubernetes.diff.identity import Identity, read_hook_phases, summarize_titles
 from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, ReleaseSetting
 from foretell.model.change import Impact
@@ -36,7 +36,7 @@ def list_deployer_warnings(deployer: DeployerChange) -> Iterator[str]:
     title = deployer.title
     if deployer.changed_release_setting:
         yield _describe_new_identity(old, new, deployer.changed_release_setting)
-    if new.is_recreated and not old.deployer_rules.no_cascade:
+    if new.is_recreated and deployer.deletes_its_objects:
         yield f"{title} is {deployer.own_effect}, which also deletes the objects that it deploys"
     if deployer.releases_earlier_edits:
         yield (
@@ -49,8 +49,8 @@ def list_deployer_warnings(deployer: DeployerChange) -> Iterator[str]:
     elif deployer.is_suspended_too_late:
         yield f"{title} may apply this change before it's suspended: suspend it first"
 
-    is_argo = new.deployer_rules.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
-    if is_argo and old.deployer_rules.no_prune and not new.deployer_rules.no_prune:
+    is_argo = deployer.rules.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
+    if is_argo and deployer.starts_pruning:
         yield f"{title} starts to prune, and also deletes the objects that it has kept so far"
 
 
@@ -79,36 +79,48 @@ def _describe_new_identity(old: ReleaseObjects, new: ReleaseObjects, key: Releas
 def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
     """Yield a warning for each object whose deployer applies it later."""
     for obj in objects:
-        reason = obj.prediction.reason
-        has_deployer = obj.case.new_claims or obj.case.old_claims
-        if has_deployer and reason and reason == obj.case.deployer.delay:
-            yield f"the {obj.case.deployer.latest.kind} applies its changes {reason}"
+        if waits_for_deployer(obj.case, obj.prediction):
+            deployer = obj.case.deployer
+            yield f"the {deployer.latest.kind} applies its changes {deployer.delay}"
 
 
 def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
     """Yield warnings about objects that move or have several deployers, merging equal ones."""
-    # A move that loses data is reported as a finding, so don't also warn about its deployer.
-    reported_moves = {
-        obj.prediction.move
-        for obj in objects
-        if obj.diff.change and obj.diff.change.impact is Impact.DATA_LOSS
-    }
+    deployers_with_finding = _find_deployers_that_lose_data(objects)
     identities_by_warning = defaultdict[str, list[Identity]](list)
     for obj in objects:
         move = obj.prediction.move
-        if move and move not in reported_moves:
-            new_deployers = join_names(_list_titles(obj.case.new_claims))
-            warning = (
-                f"{move.old_title or 'the old deployer'} can delete this before "
-                f"{new_deployers or 'the new deployer'} adopts it. Protect it from deletion in "
-                "an earlier commit"
-            )
+        if move and move.old_title not in deployers_with_finding:
+            warning = _describe_move(move.old_title, obj.case.new_claims)
             identities_by_warning[warning].append(obj.diff.identity)
         if conflict := _describe_existing_conflict(obj.case):
             identities_by_warning[conflict].append(obj.diff.identity)
 
     for warning, identities in identities_by_warning.items():
         yield f"{summarize_titles(identities)}: {warning}"
+
+
+def _find_deployers_that_lose_data(objects: Sequence[PredictedObject]) -> set[str]:
+    """Return the titles of the deployers that may delete data while it moves to another one.
+
+    If a PVC and a ConfigMap leave one Kustomization, `check_recreated_data` (findings/releases.py)
+    reports the PVC, and advises to turn off pruning. A warning for either object would repeat that.
+    """
+    return {
+        obj.prediction.move.old_title
+        for obj in objects
+        if obj.prediction.move and obj.diff.change and obj.diff.change.impact is Impact.DATA_LOSS
+    }
+
+
+def _describe_move(old_title: str, new_claims: Sequence[Claim]) -> str:
+    # A path that the user deploys directly has no title.
+    old = old_title or "the old deployer"
+    new = join_names(_list_titles(new_claims)) or "the new deployer"
+    return (
+        f"{old} can delete this before {new} adopts it. "
+        "Protect it from deletion in an earlier commit"
+    )
 
 
 def _describe_existing_conflict(case: ObjectCase) -> str | None:

@@ -8,6 +8,7 @@ an unchanged one is deleted with its Namespace.
 Real controllers run in any order, so this is the worst case (ADR 27). For example, a PVC that moves
 to another Kustomization is RECREATED, as the old one may prune it before the new one adopts it.
 
+Rules such as `no_prune` are "" if they're off, and otherwise hold the explanation for reports.
 A deployer's `hold` is the reason why the change doesn't reach it, such as a suspended parent.
 """
 
@@ -29,7 +30,7 @@ _SELECTIVE_SYNC = "ApplyOutOfSyncOnly=true"
 
 @dataclass(frozen=True, slots=True)
 class DeployerMove:
-    """An object leaves the deployer with this title for another one."""
+    """An object leaves its deployer for another. `old_title` is "" for a direct deployment."""
 
     old_title: str
 
@@ -107,9 +108,9 @@ def decide_effect(case: ObjectCase) -> Prediction:
 
     # Deletion and replacement come first, because they also affect unchanged objects.
     if removal.effect is Effect.DELETED:
-        if _find_skip_by_all(case, exists=False) or not _can_be_created_again(case):
-            return Prediction(Effect.DELETED, removal.reason)
-        return Prediction(Effect.RECREATED, removal.reason, removal.move)
+        if _is_created_again(case):
+            return Prediction(Effect.RECREATED, removal.reason, removal.move)
+        return Prediction(Effect.DELETED, removal.reason)
 
     exists = case.old is not None
     skip_reason = _find_skip_by_all(case, exists=exists)
@@ -121,6 +122,15 @@ def decide_effect(case: ObjectCase) -> Prediction:
     if skip_reason:
         return Prediction(Effect.NOT_APPLIED, skip_reason)
     return Prediction(Effect.UPDATED if exists else Effect.CREATED, case.deployer.delay)
+
+
+def waits_for_deployer(case: ObjectCase, prediction: Prediction) -> bool:
+    """Return whether the deployer's `delay`, such as "at the next manual sync", is the reason.
+
+    This module copies `delay` unchanged into the reason when the deployer creates, updates or
+    prunes the object. An object's own reason, such as "after confirmation", takes precedence.
+    """
+    return bool(prediction.reason) and prediction.reason == case.deployer.delay
 
 
 def _decide_removal(case: ObjectCase, live: KubeObject) -> Prediction:
@@ -201,13 +211,16 @@ def _decide_prune(claim: Claim, live: KubeObject, helm_move: Effect | None) -> P
         return Prediction(Effect.KEPT, latest.no_prune)
     if deployer.blocker:
         return Prediction(Effect.NOT_APPLIED, deployer.blocker)
-    if latest.no_prune and not earliest.no_prune:
+    stops_pruning = latest.no_prune and not earliest.no_prune
+    if stops_pruning:
         return Prediction(Effect.DELETED, "pruning may be turned off too late")
     return Prediction(Effect.DELETED, latest.prune_delay or deployer.delay)
 
 
-def _can_be_created_again(case: ObjectCase) -> bool:
-    """Return whether the object's Namespace and CRD exist after the change."""
+def _is_created_again(case: ObjectCase) -> bool:
+    """Return whether a deployer applies the deleted object, and its Namespace and CRD exist."""
+    if _find_skip_by_all(case, exists=False):
+        return False
     if case.scope is None or case.scope.is_recreated:
         return True
     if case.scope.is_crd:
