@@ -45,10 +45,6 @@ from foretell.text.nested import FieldPath, find_differences, format_path, get_d
 from foretell.text.wording import join_names
 
 _ACTIONS = {Effect.DELETED: Action.DELETE, Effect.RECREATED: Action.REPLACE}
-_MOVE_EFFECTS = {
-    MoveOutcome.DELETED: Effect.DELETED,
-    MoveOutcome.REPLACED_BY_HOOK: Effect.RECREATED,
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +64,12 @@ class _Update:
 
 @dataclass(frozen=True, slots=True)
 class _ComparedObject:
-    """An object's diff and case. `_decide` adds the facts that depend on other objects."""
+    """An object, with the facts that don't depend on other objects.
+
+    Attributes:
+        case: `scope` and `is_synced` still have their defaults, so evaluate it with `_decide`.
+        update: None unless both revisions have the object, and it changes.
+    """
 
     diff: ObjectDiff
     case: ObjectCase
@@ -96,6 +97,7 @@ class Deployers:
         self._deployers = pair_deployers(current, proposed)
         self._scopes = scopes
         self._jq_filters = jq_filters or {}
+        # These moves are within a Helm release: between its regular objects, hooks and `crds/`.
         self._moves = {
             deployer: find_moves(deployer.old, deployer.new)
             for deployer in self._deployers
@@ -109,11 +111,11 @@ class Deployers:
             for moves in all_moves
             for key in moves.select(MoveOutcome.KEPT, MoveOutcome.DELETED)
         }
-        self._move_effects = {
-            key: effect
-            for outcome, effect in _MOVE_EFFECTS.items()
-            for moves in all_moves
-            for key in moves.select(outcome)
+        self._deleted_by_helm = {
+            key for moves in all_moves for key in moves.select(MoveOutcome.DELETED)
+        }
+        self._replaced_by_hook = {
+            key for moves in all_moves for key in moves.select(MoveOutcome.REPLACED_BY_HOOK)
         }
 
     def predict(
@@ -163,7 +165,7 @@ class Deployers:
             old_claims=claims.old,
             new_claims=claims.new,
             is_changed=is_changed,
-            helm_move=self._move_effects.get(ObjectKey.from_identity(diff.identity)),
+            helm_move=self._find_helm_move(ObjectKey.from_identity(diff.identity)),
         )
         if not (change and is_changed and old and new):
             return _ComparedObject(diff, case)
@@ -177,6 +179,12 @@ class Deployers:
             changes_immutable_field=bool(update.immutable_fields),
         )
         return _ComparedObject(diff, case, update)
+
+    def _find_helm_move(self, key: ObjectKey) -> Effect | None:
+        """Return the effect on an object that becomes a hook or moves to `crds/`, if it has one."""
+        if key in self._replaced_by_hook:
+            return Effect.RECREATED
+        return Effect.DELETED if key in self._deleted_by_helm else None
 
     def _find_synced_deployers(self, objects: Sequence[_ComparedObject]) -> set[DeployerChange]:
         """Return the deployers that sync, because they gain, lose or change an object.
