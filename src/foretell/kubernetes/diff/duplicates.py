@@ -35,7 +35,8 @@ class _Numbering:
 
     def assign(self, content_by_position: dict[int, ObjectContent]) -> dict[int, int]:
         """Return {position in the render: number} for the objects of the next render."""
-        # Rank the objects by content, so that ties don't depend on the order of the documents.
+        # An object's rank is its index when sorted by content. Matching ranks instead of positions
+        # keeps ties independent of the order of the documents.
         positions = sorted(
             content_by_position, key=lambda position: content_by_position[position].text
         )
@@ -45,7 +46,7 @@ class _Numbering:
 
         number_by_position = {}
         for rank, position in enumerate(positions):
-            unused_number = len(self._latest_content_by_number) + 1
+            unused_number = len(self._latest_content_by_number) + 1  # numbers have no gaps
             number = number_by_rank.get(rank, unused_number)
             self._latest_content_by_number[number] = content_by_rank[rank]
             number_by_position[position] = number
