@@ -71,34 +71,36 @@ class Link:
 
 
 class _Field(NamedTuple):
-    """A field that can hold a reference.
+    """A field that can name another object, as `spec: {serviceName: db}` does.
 
     Attributes:
-        pointer: The JSON pointer of the map that holds the reference. `*` matches every entry.
-        kind: The target's kind, unless the reference sets one.
+        pointer: The JSON pointer of the map that holds the name. `*` matches every entry.
+        kind: The target's kind.
         name_key: The key of the target's name in that map.
         parts: Pointers to keys, ports or listeners, relative to that map.
         default_port: The port that is used if the map has no `port`.
+        is_object_ref: The map's own `kind` and `namespace`, if any, are those of the target.
     """
 
     pointer: str
     kind: str
-    name_key: str = "name"
+    name_key: str
     parts: Sequence[str] = ()
     verb: LinkVerb = LinkVerb.USES
     default_port: str | None = None
+    is_object_ref: bool = False
 
-    @property
-    def is_object_reference(self) -> bool:
-        """Whether the map describes only the target, as `sourceRef: {kind, namespace, name}` does.
 
-        Next to another key, such as `serviceName`, a `kind` or `namespace` means something else.
-        """
-        return self.name_key == "name"
+def _object_ref(
+    pointer: str, default_kind: str, *, parts: Sequence[str] = (), verb: LinkVerb = LinkVerb.USES
+) -> _Field:
+    """Declare a map that describes only the target, like `sourceRef: {kind, namespace, name}`."""
+    return _Field(pointer, default_kind, "name", parts=parts, verb=verb, is_object_ref=True)
 
 
 def _called_service(pointer: str) -> _Field:
-    return _Field(pointer, "Service", parts=_PORTS, verb=LinkVerb.CALLS, default_port="443")
+    field = _object_ref(pointer, "Service", parts=_PORTS, verb=LinkVerb.CALLS)
+    return field._replace(default_port="443")
 
 
 _ITEMS = ("/items/*/key",)
@@ -107,21 +109,21 @@ _POD_FIELDS = (
     _Field("/spec", "ServiceAccount", "serviceAccount", verb=LinkVerb.RUNS_AS),
     _Field("/spec", "PriorityClass", "priorityClassName"),
     _Field("/spec", "RuntimeClass", "runtimeClassName"),
-    _Field("/spec/imagePullSecrets/*", "Secret", verb=LinkVerb.PULLS_WITH),
+    _object_ref("/spec/imagePullSecrets/*", "Secret", verb=LinkVerb.PULLS_WITH),
     _Field("/spec/volumes/*/persistentVolumeClaim", "PersistentVolumeClaim", "claimName"),
-    _Field("/spec/volumes/*/configMap", "ConfigMap", parts=_ITEMS, verb=LinkVerb.MOUNTS),
+    _object_ref("/spec/volumes/*/configMap", "ConfigMap", parts=_ITEMS, verb=LinkVerb.MOUNTS),
     _Field("/spec/volumes/*/secret", "Secret", "secretName", parts=_ITEMS, verb=LinkVerb.MOUNTS),
-    _Field(
+    _object_ref(
         "/spec/volumes/*/projected/sources/*/configMap",
         "ConfigMap",
         parts=_ITEMS,
         verb=LinkVerb.MOUNTS,
     ),
-    _Field(
+    _object_ref(
         "/spec/volumes/*/projected/sources/*/secret", "Secret", parts=_ITEMS, verb=LinkVerb.MOUNTS
     ),
     *(
-        _Field(f"/spec/{containers}/*/{pointer}", kind, parts=("/key",), verb=LinkVerb.READS)
+        _object_ref(f"/spec/{containers}/*/{pointer}", kind, parts=("/key",), verb=LinkVerb.READS)
         for containers in ("containers", "initContainers")
         for pointer, kind in (
             ("envFrom/*/configMapRef", "ConfigMap"),
@@ -132,13 +134,15 @@ _POD_FIELDS = (
     ),
 )
 _PORTS = ("/port", "/port/number", "/port/name")
-_BINDING = (_Field("/roleRef", "Role", verb=LinkVerb.GRANTS),)
+_BINDING = (_object_ref("/roleRef", "Role", verb=LinkVerb.GRANTS),)
 _WEBHOOKS = (_called_service("/webhooks/*/clientConfig/service"),)
 _ROUTE = (
-    _Field("/spec/rules/*/backendRefs/*", "Service", parts=_PORTS, verb=LinkVerb.ROUTES_TO),
-    _Field("/spec/parentRefs/*", "Gateway", parts=("/sectionName",), verb=LinkVerb.ATTACHES_TO),
+    _object_ref("/spec/rules/*/backendRefs/*", "Service", parts=_PORTS, verb=LinkVerb.ROUTES_TO),
+    _object_ref(
+        "/spec/parentRefs/*", "Gateway", parts=("/sectionName",), verb=LinkVerb.ATTACHES_TO
+    ),
 )
-_FLUX_SOURCE = (_Field("/spec/secretRef", "Secret"),)
+_FLUX_SOURCE = (_object_ref("/spec/secretRef", "Secret"),)
 _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
     ("apps", "StatefulSet"): (
         _Field("/spec", "Service", "serviceName", verb=LinkVerb.GETS_DNS_NAMES_FROM),
@@ -152,27 +156,33 @@ _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
         _Field("/metadata/annotations", "IPAddressPool", f"{prefix}/address-pool")
         for prefix in ("metallb.io", "metallb.universe.tf")
     ),
-    ("", "ServiceAccount"): (_Field("/imagePullSecrets/*", "Secret", verb=LinkVerb.PULLS_WITH),),
+    ("", "ServiceAccount"): (
+        _object_ref("/imagePullSecrets/*", "Secret", verb=LinkVerb.PULLS_WITH),
+    ),
     ("networking.k8s.io", "Ingress"): (
-        _Field(
+        _object_ref(
             "/spec/rules/*/http/paths/*/backend/service",
             "Service",
             parts=_PORTS,
             verb=LinkVerb.ROUTES_TO,
         ),
-        _Field("/spec/defaultBackend/service", "Service", parts=_PORTS, verb=LinkVerb.ROUTES_TO),
+        _object_ref(
+            "/spec/defaultBackend/service", "Service", parts=_PORTS, verb=LinkVerb.ROUTES_TO
+        ),
         _Field("/spec/tls/*", "Secret", "secretName"),
         _Field("/spec", "IngressClass", "ingressClassName"),
         _Field("/metadata/annotations", "ClusterIssuer", "cert-manager.io/cluster-issuer"),
         _Field("/metadata/annotations", "Issuer", "cert-manager.io/issuer"),
     ),
     ("autoscaling", "HorizontalPodAutoscaler"): (
-        _Field("/spec/scaleTargetRef", "Deployment", verb=LinkVerb.SCALES),
+        _object_ref("/spec/scaleTargetRef", "Deployment", verb=LinkVerb.SCALES),
     ),
     ("keda.sh", "ScaledObject"): (
-        _Field("/spec/scaleTargetRef", "Deployment", verb=LinkVerb.SCALES),
+        _object_ref("/spec/scaleTargetRef", "Deployment", verb=LinkVerb.SCALES),
     ),
-    ("autoscaling.k8s.io", "VerticalPodAutoscaler"): (_Field("/spec/targetRef", "Deployment"),),
+    ("autoscaling.k8s.io", "VerticalPodAutoscaler"): (
+        _object_ref("/spec/targetRef", "Deployment"),
+    ),
     ("rbac.authorization.k8s.io", "RoleBinding"): _BINDING,
     ("rbac.authorization.k8s.io", "ClusterRoleBinding"): _BINDING,
     ("admissionregistration.k8s.io", "ValidatingWebhookConfiguration"): _WEBHOOKS,
@@ -190,35 +200,37 @@ _FIELDS: Mapping[GroupKind, Sequence[_Field]] = {
     },
     ("gateway.networking.k8s.io", "Gateway"): (
         _Field("/spec", "GatewayClass", "gatewayClassName"),
-        _Field("/spec/listeners/*/tls/certificateRefs/*", "Secret"),
+        _object_ref("/spec/listeners/*/tls/certificateRefs/*", "Secret"),
     ),
     ("traefik.io", "IngressRoute"): (
-        _Field("/spec/routes/*/services/*", "Service", parts=_PORTS, verb=LinkVerb.ROUTES_TO),
-        _Field("/spec/routes/*/middlewares/*", "Middleware"),
+        _object_ref("/spec/routes/*/services/*", "Service", parts=_PORTS, verb=LinkVerb.ROUTES_TO),
+        _object_ref("/spec/routes/*/middlewares/*", "Middleware"),
         _Field("/spec/tls", "Secret", "secretName"),
     ),
     ("kustomize.toolkit.fluxcd.io", "Kustomization"): (
-        _Field("/spec/dependsOn/*", "Kustomization", verb=LinkVerb.DEPENDS_ON),
-        _Field("/spec/sourceRef", "GitRepository"),
-        _Field("/spec/postBuild/substituteFrom/*", "ConfigMap"),
-        _Field("/spec/decryption/secretRef", "Secret"),
+        _object_ref("/spec/dependsOn/*", "Kustomization", verb=LinkVerb.DEPENDS_ON),
+        _object_ref("/spec/sourceRef", "GitRepository"),
+        _object_ref("/spec/postBuild/substituteFrom/*", "ConfigMap"),
+        _object_ref("/spec/decryption/secretRef", "Secret"),
     ),
     ("helm.toolkit.fluxcd.io", "HelmRelease"): (
-        _Field("/spec/dependsOn/*", "HelmRelease", verb=LinkVerb.DEPENDS_ON),
-        _Field("/spec/chart/spec/sourceRef", "HelmRepository"),
-        _Field("/spec/chartRef", "OCIRepository"),
-        _Field("/spec/valuesFrom/*", "ConfigMap", parts=("/valuesKey",)),
+        _object_ref("/spec/dependsOn/*", "HelmRelease", verb=LinkVerb.DEPENDS_ON),
+        _object_ref("/spec/chart/spec/sourceRef", "HelmRepository"),
+        _object_ref("/spec/chartRef", "OCIRepository"),
+        _object_ref("/spec/valuesFrom/*", "ConfigMap", parts=("/valuesKey",)),
     ),
     **{
         ("source.toolkit.fluxcd.io", f"{kind}Repository"): _FLUX_SOURCE
         for kind in ("Git", "Helm", "OCI")
     },
     ("image.toolkit.fluxcd.io", "ImagePolicy"): (
-        _Field("/spec/imageRepositoryRef", "ImageRepository"),
+        _object_ref("/spec/imageRepositoryRef", "ImageRepository"),
     ),
     ("argoproj.io", "Application"): (_Field("/spec", "AppProject", "project"),),
-    ("cert-manager.io", "Certificate"): (_Field("/spec/issuerRef", "Issuer"),),
-    ("external-secrets.io", "ExternalSecret"): (_Field("/spec/secretStoreRef", "SecretStore"),),
+    ("cert-manager.io", "Certificate"): (_object_ref("/spec/issuerRef", "Issuer"),),
+    ("external-secrets.io", "ExternalSecret"): (
+        _object_ref("/spec/secretStoreRef", "SecretStore"),
+    ),
 }
 LINKING_KINDS = frozenset({*_FIELDS, *POD_PATHS})
 
@@ -316,7 +328,7 @@ def _read_field(referrer: ClusterObject, field: _Field, prefix: FieldPath = ()) 
 
         kind = field.kind
         namespace = referrer.identity.namespace
-        if field.is_object_reference:
+        if field.is_object_ref:
             kind = _get_text(reference, "kind") or kind
             namespace = _get_text(reference, "namespace") or namespace
 
