@@ -34,14 +34,15 @@ def find_unadmitted_routes(state: ClusterState) -> Iterator[RawFinding]:
             if gateway is None or gateway.identity.group != _GROUP:
                 continue
 
-            parent_ref = get_at(route.value, link.path[:-1])
-            reasons = [
-                _explain_refusal(state, route, gateway, listener)
+            parent_ref = get_at(route.value, link.parent_path)
+            listeners = [
+                listener
                 for listener in get_maps(gateway.value, "spec", "listeners")
                 if parent_ref.get("sectionName") in (None, listener.get("name"))
                 and parent_ref.get("port") in (None, listener.get("port"))
             ]
-            if reasons and all(reasons):
+            reasons = [_explain_refusal(state, route, gateway, listener) for listener in listeners]
+            if listeners and all(reason is not None for reason in reasons):
                 message = f"{gateway} doesn't admit {route}: `allowedRoutes` exclude {reasons[0]}"
                 yield route.report(Severity.BREAKS, Check.NOT_PERMITTED, link.path, message)
 

@@ -49,7 +49,8 @@ class Link:
     """A reference to the object `target`, or to one part of it.
 
     Attributes:
-        path: The field in the referring object that holds the name.
+        path: The field in the referring object that holds the name, such as
+            `spec.volumes[2].configMap.name`.
         part: The key, port or listener, or None for the object as a whole.
         is_required: False for `optional: true`, and for a ConfigMap or Secret volume that no
             container mounts.
@@ -68,6 +69,16 @@ class Link:
     def is_checkable(self) -> bool:
         """Whether the link is required, and has no variable or placeholder in its names."""
         return self.is_required and not is_unresolved([self.part, *self.target])
+
+    @property
+    def parent_path(self) -> FieldPath:
+        """The map that holds the name, such as `spec.volumes[2].configMap`."""
+        return self.path[:-1]
+
+    @property
+    def volume_path(self) -> FieldPath:
+        """The volume of a `MOUNTS` link, such as `spec.volumes[2]`."""
+        return self.path[: self.path.index("volumes") + 2]
 
 
 class _Field(NamedTuple):
@@ -236,7 +247,11 @@ LINKING_KINDS = frozenset({*_FIELDS, *POD_PATHS})
 
 
 def list_links(referrer: ClusterObject) -> Iterator[Link]:
-    """Yield an object's links. The links to parts directly follow the link to their object."""
+    """Yield an object's links.
+
+    Each reference yields the link to its object, directly followed by the links to its parts.
+    `list_config_links` depends on this order.
+    """
     kind = referrer.identity.group_kind
     for field in _FIELDS.get(kind, ()):
         yield from _read_field(referrer, field)
@@ -261,14 +276,17 @@ def list_checkable_links(referrer: ClusterObject) -> Iterator[Link]:
 
 
 def list_config_links(workload: ClusterObject) -> Iterator[Link]:
-    """Yield references to single keys (`link.part`), and to ConfigMaps or Secrets used in full."""
+    """Yield one link for each ConfigMap or Secret used in full, and for each key used on its own.
+
+    For `secretKeyRef: {name: db, key: url}`, this omits the link to Secret/db as a whole, because
+    an edit of its other keys doesn't affect the workload.
+    """
     verbs = (LinkVerb.READS, LinkVerb.MOUNTS)
     links = [link for link in list_links(workload) if link.verb in verbs]
-    # For `configMapKeyRef`, `list_links` yields the ConfigMap and then its key. Drop the former,
-    # or else an edit of any other key would count too.
+    # This relies on the order that `list_links` guarantees.
     for link, following in zip_longest(links, links[1:]):
-        is_narrowed_to_keys = not link.part and following and following.part
-        if not is_narrowed_to_keys:
+        has_key_links = following is not None and following.part is not None
+        if link.part is not None or not has_key_links:
             yield link
 
 
@@ -280,9 +298,7 @@ def list_middlewares(ingress: ClusterObject) -> list[str]:
 
 def list_mounts(workload: ClusterObject, link: Link) -> list[KubeObject]:
     """Return the `volumeMounts` for the volume of a `MOUNTS` link."""
-    # The path is like (..., "volumes", 2, "configMap", "name").
-    volume_index = link.path[link.path.index("volumes") + 1]
-    name = get_at(workload.pod, ("spec", "volumes", volume_index, "name"))
+    name = get_at(workload.value, (*link.volume_path, "name"))
     return [
         mount
         for _, container in list_containers(workload.pod)
@@ -309,7 +325,7 @@ def _list_sub_path_links(
     if link.part:
         return
     # A file name isn't always a key: a projection mixes several objects, and `items` renames keys.
-    volume_source = get_at(workload.value, link.path[:-1])
+    volume_source = get_at(workload.value, link.parent_path)
     if "projected" in link.path or get_maps(volume_source, "items"):
         return
 
