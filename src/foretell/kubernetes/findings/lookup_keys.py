@@ -2,10 +2,14 @@
 
 If a change deletes a ConfigMap, the checks need the Deployment that mounts it, which may be in an
 unchanged application. The plan finds that application with a *lookup key*: a namespace, a kind or
-words to search for in files that aren't rendered yet.
+words to search for in files that aren't rendered yet. One matching key is enough, but all of that
+key's fields must match:
+
+    LookupKey(names=("selector", "v2"), namespace="shop")  deploys into `shop`, and has both words
 
 A new or deleted object gets the keys of everything that may relate to it (`surroundings.py`). An
-updated object gets only the keys that the checks declare for the edited fields (`lookups.py`).
+updated object gets only the keys that the checks request for the edited fields. Each check declares
+functions for that, which `lookups.py` defines.
 """
 
 from collections.abc import Iterator, Sequence
@@ -25,8 +29,8 @@ from foretell.kubernetes.findings.validation.dry_run import CLAIM, LIMIT_KINDS, 
 from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL, is_harmless
 from foretell.kubernetes.findings.validation.mutations import list_mutation_lookup_keys
 
-_ADMISSION_POLICIES = LookupKey(("ValidatingAdmissionPolicy",))
-_STORAGE_CLASSES = LookupKey(("StorageClass", "provisioner"))
+_ADMISSION_POLICIES = LookupKey(names=("ValidatingAdmissionPolicy",))
+_STORAGE_CLASSES = LookupKey(names=("StorageClass", "provisioner"))
 _EVERYTHING = LookupKey()
 
 
@@ -44,11 +48,11 @@ def list_lookup_keys(
     """
     base = ClusterState(read_related_objects(current))
     head = ClusterState(read_related_objects(proposed))
-    lookups = {lookup for check in checks for lookup in check.lookups}
+    key_functions = {function for check in checks for function in check.lookups}
     if validates:
-        lookups.update(ADMISSION)
+        key_functions.update(ADMISSION)
 
-    lookup_keys = set[LookupKey]()
+    keys = set[LookupKey]()
     for identity in base.objects.keys() | head.objects.keys():
         old = base.objects.get(identity)
         new = head.objects.get(identity)
@@ -56,19 +60,23 @@ def list_lookup_keys(
             continue
 
         resource = new or base.objects[identity]
-        lookup_keys.update(_list_other_definitions(resource))
+        keys.update(_list_other_definitions(resource))
         if validates:
-            lookup_keys.update(_list_admission_lookup_keys(resource, old, head))
+            if is_harmless(old, new, head):
+                keys.update(_list_harmless_update_keys(resource))
+            else:
+                keys.update(_list_admission_keys(resource, head))
 
         if old and new:
             update = ObjectUpdate(old, new, head)
-            lookup_keys.update(lookup_key for lookup in lookups for lookup_key in lookup(update))
+            for list_keys in key_functions:
+                keys.update(list_keys(update))
         elif new:
-            lookup_keys.update(list_surroundings([new], head))
-            lookup_keys.update(list_alternatives(None, new, head))
+            keys.update(list_surroundings([new], head))
+            keys.update(list_alternatives(old=None, new=new, known=head))
         elif old:
-            lookup_keys.update(list_surroundings([old], head))
-    return lookup_keys
+            keys.update(list_surroundings([old], head))
+    return keys
 
 
 def list_groups_without_crd(
@@ -93,29 +101,24 @@ def list_groups_without_crd(
 
 def _list_other_definitions(resource: ClusterObject) -> Iterator[LookupKey]:
     """Yield the keys that find another application which deploys the same object."""
-    kind, namespace, name = resource.address
-    name = KUSTOMIZE_HASH.sub("", name)  # the suffix of a generated name isn't in any file
-    yield LookupKey((name,), namespace=namespace, kind=kind)
+    kind, namespace, rendered_name = resource.address
+    name = KUSTOMIZE_HASH.sub("", rendered_name)  # the suffix of a generated name isn't in any file
+    yield LookupKey(names=(name,), namespace=namespace, kind=kind)
     if resource.identity.group_kind in CONFIG_KINDS:
         generator = "secretGenerator" if kind == "Secret" else "configMapGenerator"
-        yield LookupKey((generator, name), namespace=namespace)
+        yield LookupKey(names=(generator, name), namespace=namespace)
 
 
-def _list_admission_lookup_keys(
-    resource: ClusterObject, old: ClusterObject | None, head: ClusterState
-) -> Iterator[LookupKey]:
-    """Yield the keys of the objects that decide whether an API server admits a changed object.
+def _list_harmless_update_keys(resource: ClusterObject) -> Iterator[LookupKey]:
+    """Yield the keys of policies and Pod Security, which alone can refuse, say, a new image tag."""
+    yield _ADMISSION_POLICIES
+    if resource.pod:
+        yield LookupKey(names=(resource.address.namespace, POD_SECURITY_LABEL), kind="Namespace")
 
-    For a deletion, `resource` and `old` are the same object.
-    """
+
+def _list_admission_keys(resource: ClusterObject, head: ClusterState) -> Iterator[LookupKey]:
+    """Yield the keys of the objects that decide whether an API server admits a changed object."""
     namespace = resource.address.namespace
-    if is_harmless(old, resource, head):
-        # Only a policy or Pod Security can refuse an update such as a new image tag.
-        yield _ADMISSION_POLICIES
-        if resource.pod:
-            yield LookupKey((namespace, POD_SECURITY_LABEL), kind="Namespace")
-        return
-
     group, kind = resource.identity.group_kind
     # A changed policy can refuse any object in the cluster.
     yield _EVERYTHING if (group, kind) in POLICY_AND_BINDING else _ADMISSION_POLICIES
@@ -126,6 +129,6 @@ def _list_admission_lookup_keys(
         for _, limit_kind in LIMIT_KINDS:
             yield LookupKey(namespace=namespace, kind=limit_kind)
     if "." in group:  # it may have a CRD, whose group always has a dot
-        yield LookupKey((group, kind, "openAPIV3Schema"))
+        yield LookupKey(names=(group, kind, "openAPIV3Schema"))
     if (group, kind) == CLAIM:
         yield _STORAGE_CLASSES
