@@ -15,8 +15,16 @@ from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import FieldPath, find_strings, get_field, get_maps
 
-_EXTERNAL_TYPES = ("LoadBalancer", "NodePort")
-_HOST = re.compile(r"(?P<url_prefix>://|@)?(?<![\w.-])(?P<host>[\w.-]++)(?P<port>:\d)?")
+_TYPES_BY_EXPOSURE = ("ClusterIP", "NodePort", "LoadBalancer")
+"""Service types, from the least to the most exposed."""
+_HOST = re.compile(
+    r"""
+    (?P<url_prefix>://|@)?           # as in http://api or user@api
+    (?<![\w.-]) (?P<host>[\w.-]++)   # a whole name: api.app, but not the `app` in it
+    (?P<port>:\d)?                   # the start of a port, as in api:80
+    """,
+    re.VERBOSE,
+)
 
 
 def check_lost_addresses(cluster: Transition) -> Iterator[RawFinding]:
@@ -29,7 +37,7 @@ def check_lost_addresses(cluster: Transition) -> Iterator[RawFinding]:
     """
     for old, new in cluster.list_lasting(SERVICE):
         old_type = get_field(old.value, "spec", "type")
-        if _is_more_exposed(old, than=new):
+        if _rank_exposure(new) < _rank_exposure(old):
             lost = "external address" if old_type == "LoadBalancer" else "node ports"
             message = f"{new} is no longer a `{old_type}`, and loses its {lost}"
             yield new.report(Severity.NOTE, Check.LOST_ADDRESS, ("spec", "type"), message)
@@ -53,7 +61,7 @@ def check_exposed_services(cluster: Transition) -> Iterator[RawFinding]:
     for old, new in cluster.list_lasting(SERVICE):
         new_type = get_field(new.value, "spec", "type")
         path: FieldPath
-        if _is_more_exposed(new, than=old):
+        if _rank_exposure(new) > _rank_exposure(old):
             path = ("spec", "type")
             message = f"{new} becomes a `{new_type}`, which is reachable from outside the cluster"
         elif new_type == "LoadBalancer" and _is_internal(old) and not _is_internal(new):
@@ -67,11 +75,10 @@ def check_exposed_services(cluster: Transition) -> Iterator[RawFinding]:
         yield new.report(Severity.NOTE, Check.EXPOSED, path, message)
 
 
-def _is_more_exposed(service: ClusterObject, *, than: ClusterObject) -> bool:
-    """Compare the types of two Services: `LoadBalancer` > `NodePort` > all others."""
+def _rank_exposure(service: ClusterObject) -> int:
+    """Return the index in `_TYPES_BY_EXPOSURE`. Any other type, or none, ranks as `ClusterIP`."""
     service_type = get_field(service.value, "spec", "type")
-    other_type = get_field(than.value, "spec", "type")
-    return service_type in _EXTERNAL_TYPES and other_type not in (service_type, "LoadBalancer")
+    return _TYPES_BY_EXPOSURE.index(service_type) if service_type in _TYPES_BY_EXPOSURE else 0
 
 
 def _is_internal(service: ClusterObject) -> bool:
@@ -127,11 +134,13 @@ def _has_host(text: str, service: Address, client_namespace: str) -> bool:
         return False
 
     qualified_name = f"{service.name}.{service.namespace}"
-    for url_prefix, host, port in _HOST.findall(text):
+    for match in _HOST.finditer(text):
+        host = match["host"]
         if host == qualified_name or f"{host}.".startswith(f"{qualified_name}.svc."):
             return True
         # A bare name could be any word, unless it's in a URL or has a port.
-        if host == service.name and client_namespace == service.namespace and (url_prefix or port):
+        is_local_name = host == service.name and client_namespace == service.namespace
+        if is_local_name and (match["url_prefix"] or match["port"]):
             return True
     return False
 
