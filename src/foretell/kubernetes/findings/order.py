@@ -35,6 +35,7 @@ _HELM_HOOK = "helm.sh/hook"
 _HELM_WEIGHT = "helm.sh/hook-weight"
 _NO_HOOK = ""
 _MAIN_HOOKS = (_NO_HOOK, "Sync")
+"""An object without a hook annotation is applied in the same phase as Argo CD's `Sync` hooks."""
 
 
 class _Phase(IntEnum):
@@ -58,6 +59,8 @@ def check_early_workloads(cluster: Transition) -> Iterator[RawFinding]:
 
     Helm waits for the Job before it creates the ServiceAccount, so the Job's pod never starts.
     """
+    # A provider is the manifest behind a needed object: the object itself, or a Secret's generator.
+    # If a Secret has both, the new generator wins.
     providers = {
         new.address: new
         for _, new in cluster.list_written()
@@ -197,18 +200,17 @@ def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
             if deployer.release and deployer.release.deployer == release.deployer
         ]
         crd = crd_by_kind.get(kind)
-        if crd and _is_helm_template(crd, release):
-            description = "its CRD"
+        if crd is None:
+            installer = _guess_installer(cluster, resource.identity.group, applied_together)
+        elif _is_helm_template(crd, release):
+            installer = crd  # Helm applies it directly
         else:
-            if crd:
-                installer = _find_installer(crd, applied_together)
-            else:
-                installer = _guess_installer(cluster, resource.identity.group, applied_together)
-            if installer is None:
-                continue
-            description = f"{installer}, which installs its CRD"
+            installer = _find_installer(crd, applied_together)
+        if installer is None:
+            continue
 
         reported_kinds.add(kind)
+        description = "its CRD" if installer is crd else f"{installer}, which installs its CRD"
         message = (
             f"{resource} is applied together with {description}. "
             "Unless the cluster has that CRD already, neither is deployed"
