@@ -37,14 +37,13 @@ def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
             removed = old_middlewares.get(name)
             full_name = _complete_middleware_name(name, middlewares)
             lacks_provider = not name.endswith(CRD_PROVIDER)
-            is_mistake = removed or lacks_provider or (sees_all_sources and full_name)
-            # Another repository may have the Middlewares of an unknown namespace.
-            is_expected_here = sees_all_sources and name.startswith(known_prefixes)
-            if not is_mistake and not is_expected_here:
-                continue
+            if removed or lacks_provider or (sees_all_sources and full_name):
+                severity = Severity.NOTE if cluster.input.has_render_problems else Severity.BREAKS
+            elif sees_all_sources and name.startswith(known_prefixes):
+                severity = Severity.NOTE
+            else:
+                continue  # another repository, or a skipped source, may have the Middleware
 
-            is_certain = is_mistake and not cluster.input.has_render_problems
-            severity = Severity.BREAKS if is_certain else Severity.NOTE
             message = f"{ingress} uses the middleware `{name}`, which the manifests don't have"
             if full_name:
                 message += f". Did you mean `{full_name}`?"
@@ -54,7 +53,11 @@ def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
 
 
 def _complete_middleware_name(name: str, full_names: Iterable[str]) -> str | None:
-    """Return the full name for a name that lacks its namespace or its provider."""
+    """Return the full name for a name that lacks its namespace or its provider.
+
+    >>> _complete_middleware_name("auth", ["edge-auth@kubernetescrd"])
+    'edge-auth@kubernetescrd'
+    """
     with_provider = name.removesuffix(CRD_PROVIDER) + CRD_PROVIDER
     for full_name in full_names:
         if full_name == with_provider or full_name.endswith(f"-{with_provider}"):
