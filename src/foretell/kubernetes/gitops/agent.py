@@ -215,18 +215,14 @@ class SourceAgent(KubernetesAgent[C]):
         """Compare the objects, except for those that only one side could render."""
         pairs = rendered.pairs
         left_out = find_left_out_objects(pairs)
-        failing = set()  # the error of such a deployer already explains its missing objects
-        for render in pairs.head:
-            if any(problem.is_error and not problem.flux_check for problem in render.problems):
-                failing.add(render.source.title)
         diagnostics = [*diagnostics, *diagnose_duplicate_objects(pairs)]
-        diagnostics += diagnose_left_out_objects(pairs, left_out, failing)
+        diagnostics += diagnose_left_out_objects(pairs, left_out)
 
         # A left-out Secret `db-7h2k5m9c4t` is just `db` in the other side's references to it.
         if left_out.base or left_out.head:
-            pairs, reverted = await self.tools.isolation.run(align_references, pairs, left_out)
-            diagnostics += reverted
-            left_out = find_left_out_objects(pairs)
+            pairs, alignments = await self.tools.isolation.run(align_references, pairs, left_out)
+            diagnostics += alignments
+            left_out = find_left_out_objects(pairs)  # the old set has the objects' unaligned texts
         return await ApplicationComparer(
             self.tools, target, pairs, rendered.cascade, left_out, diagnostics
         ).compare()

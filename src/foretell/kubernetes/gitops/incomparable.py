@@ -52,27 +52,23 @@ def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
     if not (pairs.has_base and pairs.has_head):
         return LeftOut()
 
-    incomplete_in_base = set[str]()
-    incomplete_in_head = set[str]()
-    refused_by_flux = set[str]()
-    generators = set[_Generator]()
-    toggled: list[tuple[RenderedObject, RenderedObject]] = []
-    for pair in pairs.affected:
-        deployer = pair.source.title
-        for problem in list_new_problems(pair, pairs):
-            if problem.lacks_objects or problem.flux_check:
-                incomplete_in_head.add(deployer)
-            if problem.flux_check:
-                refused_by_flux.add(deployer)
+    affected = pairs.affected
+    new_problems = [
+        (pair.source.title, problem)
+        for pair in affected
+        for problem in list_new_problems(pair, pairs)
+    ]
+    refused_by_flux = {title for title, problem in new_problems if problem.flux_check}
+    lacking_objects = {title for title, problem in new_problems if problem.lacks_objects}
+    incomplete_in_head = refused_by_flux | lacking_objects
+    incomplete_in_base = {pair.source.title for pair in affected if _is_incomplete_in_base(pair)}
 
-        # The objects of a repaired source stay in the diff, where they show as added.
-        lacked_objects = any(problem.lacks_objects for problem in list_removed_problems(pair))
-        if lacked_objects and not is_repaired(pair):
-            incomplete_in_base.add(deployer)
-
-        generators.update(_Generator(deployer, name) for name in _find_replaced_generators(pair))
-        toggled += list_toggled_namespaces(pair)
-
+    generators = {
+        _Generator(pair.source.title, name)
+        for pair in affected
+        for name in _find_replaced_generators(pair)
+    }
+    toggled = [versions for pair in affected for versions in list_toggled_namespaces(pair)]
     if not (incomplete_in_base or incomplete_in_head or generators or toggled):
         return LeftOut()
 
@@ -85,28 +81,35 @@ def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
     )
 
 
-def diagnose_left_out_objects(
-    pairs: SourcePairs, left_out: LeftOut, failing: Collection[str]
-) -> Iterator[Diagnostic]:
-    """Yield a diagnostic for each object that is left out.
+def _is_incomplete_in_base(pair: SourcePair) -> bool:
+    # The objects of a repaired source stay in the diff, where they show as added.
+    lacked_objects = any(problem.lacks_objects for problem in list_removed_problems(pair))
+    return lacked_objects and not is_repaired(pair)
 
-    Args:
-        failing: The deployers that fail to render in the head. Their old objects are skipped,
-            because the error already explains why those are missing.
-    """
-    failing = set(failing)
-    unexplained = [obj for obj in left_out.base if failing.isdisjoint(obj.deployers)]
-    for objects, other_revision, action_if_missing in (
-        (left_out.head, pairs.base, "added"),
-        (unexplained, pairs.head, "deleted"),
-    ):
-        if not objects:
-            continue
-        other_keys = {obj.key for obj in list_objects(other_revision)}
-        for obj in sorted(objects, key=lambda obj: obj.key):
-            action = "modified" if obj.key in other_keys else action_if_missing
-            detail = f"may be {action}, but one side isn't fully rendered"
-            yield Diagnostic(Reason.ONE_SIDE, detail, obj.title)
+
+def diagnose_left_out_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[Diagnostic]:
+    """Yield a diagnostic for each object that is left out, unless an error explains its absence."""
+    yield from _describe_objects(left_out.head, pairs.base, action_if_missing="added")
+
+    failing_deployers = {
+        render.source.title
+        for render in pairs.head
+        if any(problem.is_error and not problem.flux_check for problem in render.problems)
+    }
+    unexplained = [obj for obj in left_out.base if failing_deployers.isdisjoint(obj.deployers)]
+    yield from _describe_objects(unexplained, pairs.head, action_if_missing="deleted")
+
+
+def _describe_objects(
+    objects: Collection[RenderedObject], other_revision: Sequence[Render], *, action_if_missing: str
+) -> Iterator[Diagnostic]:
+    if not objects:
+        return
+    other_keys = {obj.key for obj in list_objects(other_revision)}
+    for obj in sorted(objects, key=lambda obj: obj.key):
+        action = "modified" if obj.key in other_keys else action_if_missing
+        detail = f"may be {action}, but one side isn't fully rendered"
+        yield Diagnostic(Reason.ONE_SIDE, detail, obj.title)
 
 
 def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, RenderedObject]]:
