@@ -35,27 +35,38 @@ def find_overwritten_objects(
 def diagnose_duplicate_objects(pairs: SourcePairs) -> Iterator[Diagnostic]:
     """Yield a diagnostic for each object whose diff may hide the change of another definition."""
     revisions = [_group_definitions(list_objects(renders)) for renders in pairs.sides]
-    # If there is only one revision, it's compared with itself, which yields nothing.
+    # The base is checked against the head, and vice versa. A single revision is its own opposite.
     for revision, other_revision in zip(revisions, reversed(revisions), strict=True):
         for key, definitions in revision.items():
-            texts = {obj.text for obj in definitions}
-            if len(texts) == 1:
-                continue
+            if diagnostic := _diagnose_definitions(definitions, other_revision.get(key, [])):
+                yield diagnostic
 
-            others = other_revision.get(key, [])
-            other_texts = {obj.text for obj in others}
-            if _have_separate_deployers(definitions):
-                # `find_overwritten_objects` keeps one changed definition in the diff.
-                hides_change = len(texts - other_texts) > 1
-                if texts == other_texts:
-                    # It finds none if a deployer switches to the text that another one has.
-                    hides_change = _has_edited_definition(definitions, others)
-                detail = "several applications change it, and only one of these changes is shown"
-            else:
-                hides_change = texts != other_texts
-                detail = "it has several definitions. Plan each cluster as its own target"
-            if hides_change:
-                yield Diagnostic(Reason.SEVERAL_DEFINITIONS, detail, definitions[0].title)
+
+def _diagnose_definitions(
+    definitions: Sequence[RenderedObject], others: Sequence[RenderedObject]
+) -> Diagnostic | None:
+    """Check one object's definitions in one revision against those in the other revision."""
+    texts = {obj.text for obj in definitions}
+    if len(texts) == 1:
+        return None
+    other_texts = {obj.text for obj in others}
+
+    if _have_separate_deployers(definitions):
+        # `find_overwritten_objects` keeps one changed text in the diff. So it hides a second one,
+        # and it misses a deployer that switches to a text which both revisions have:
+        #     base   web: A   api: A   jobs: B
+        #     head   web: A   api: B   jobs: B
+        has_several_changes = len(texts - other_texts) > 1
+        has_switch = texts == other_texts and _has_edited_definition(definitions, others)
+        hides_change = has_several_changes or has_switch
+        detail = "several applications change it, and only one of these changes is shown"
+    else:
+        hides_change = texts != other_texts
+        detail = "it has several definitions. Plan each cluster as its own target"
+
+    if not hides_change:
+        return None
+    return Diagnostic(Reason.SEVERAL_DEFINITIONS, detail, definitions[0].title)
 
 
 def join_unique(objects: Iterable[RenderedObject]) -> str:
