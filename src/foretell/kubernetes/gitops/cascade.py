@@ -67,9 +67,13 @@ class Cascade:
 
 @dataclass(frozen=True, slots=True)
 class _ChangedInput:
-    """A deployer's changed manifest, files or referenced object. `hold` is why it's held back."""
+    """A change of a deployer's manifest, of its files, or of an object that it refers to.
 
-    hold: str | None = None
+    Attributes:
+        hold: Why the change doesn't reach the deployer, or "" if it does.
+    """
+
+    hold: str = ""
 
 
 async def follow_cascade(pairs: SourcePairs, isolation: Isolation) -> Cascade:
@@ -93,6 +97,7 @@ def _shrink(render: Render | None) -> Render | None:
 
 def _compute_cascade(pairs: SourcePairs) -> Cascade:
     objects = ChangedObjects(pairs)
+    # The head's source overwrites the base's, so only a removed deployer has its old manifest here.
     sources = {render.source.key: render.source for render in pairs.renders if render.source.rules}
     declared = _read_deployers(pairs, objects.find_changes_compared_elsewhere(sources.values()))
     parents_first = sorted(sources.values(), key=lambda source: len(source.deployers))
@@ -185,15 +190,17 @@ def _add_consequences(
         removed = _qualify_removal(deployer.latest, prediction.effect, is_in_head=is_in_head)
         return DeployerChange(removed, None)
 
-    # A manifest that is still in git can be deleted too, for example with its Namespace. Together
-    # with a `hold`, `is_recreated` means that it doesn't come back.
+    # A manifest that is still in git can be deleted too, for example with its Namespace.
+    # `is_recreated` records the deletion, and a `hold` that the manifest isn't created again.
     if prediction.effect is Effect.DELETED:
         hold = f"its {new.kind} is deleted"
         return DeployerChange(old, replace(new, is_recreated=True, hold=hold))
     if prediction.effect is Effect.RECREATED:
         return DeployerChange(old, replace(new, is_recreated=True))
 
-    # An existing deployer still applies some changes if at least one changed input reaches it.
+    # An existing deployer still applies some changes if at least one changed input reaches it. For
+    # example, a HelmRelease gets its edited `valuesFrom` ConfigMap, although the edit of its own
+    # manifest is held by a suspended Kustomization.
     inputs = list(_list_changed_inputs(deployer, manifest, objects, state, prediction.effect))
     holds = [changed.hold for changed in inputs if changed.hold]
     are_all_held = len(holds) == len(inputs)
@@ -206,12 +213,15 @@ def _add_consequences(
 
 
 def _qualify_removal(
-    release: ReleaseObjects, effect: Effect, *, is_in_head: bool
+    release: ReleaseObjects, manifest_effect: Effect, *, is_in_head: bool
 ) -> ReleaseObjects:
-    """Mark a removed deployer as keeping its objects, unless `effect` deletes its manifest."""
-    if effect in (Effect.DELETED, Effect.RECREATED):
+    """Mark a removed deployer as keeping its objects, unless its manifest is really deleted.
+
+    For example, a HelmRelease that is removed from git stays if its Kustomization doesn't prune.
+    """
+    if manifest_effect in (Effect.DELETED, Effect.RECREATED):
         return release
-    if effect is Effect.NOT_APPLIED:
+    if manifest_effect is Effect.NOT_APPLIED:
         return replace(release, hold=f"the change of its {release.kind} isn't applied")
     reason = "its destination changes" if is_in_head else f"its {release.kind} stays"
     return replace(release, deployer_rules=replace(release.deployer_rules, no_cascade=reason))
@@ -233,7 +243,7 @@ def _list_changed_inputs(
 
     # A GitRepository still fetches the commit that suspends it. So it holds back files only if it's
     # suspended in both revisions.
-    source_hold = None
+    source_hold = ""
     if old and old.deployer_rules.source_suspension:
         source_hold = new.deployer_rules.source_suspension
     if new.has_changed_files:
@@ -241,7 +251,7 @@ def _list_changed_inputs(
 
     if old is None:
         return
-    for obj in objects.changed_inputs:
+    for obj in objects.referable_changes:
         # Any mention of the name counts as a reference, as in `valuesFrom` or `sourceRef`.
         if obj.cluster != manifest.cluster or obj.name not in manifest.text:
             continue
@@ -254,16 +264,13 @@ def _list_changed_inputs(
 
 
 def _summarize(state: CascadeState) -> Cascade:
-    base: dict[DeployerKey, ReleaseObjects] = {}
-    head: dict[DeployerKey, ReleaseObjects] = {}
-    disturbed = set()
-    for key, deployer in state.deployers.items():
-        if deployer.old:
-            base[key] = deployer.old
-        if deployer.new:
-            head[key] = deployer.new
-        if deployer.is_deleted or deployer.is_reinstalled or deployer.is_resumed:
-            disturbed.add(key)
+    base = {key: deployer.old for key, deployer in state.deployers.items() if deployer.old}
+    head = {key: deployer.new for key, deployer in state.deployers.items() if deployer.new}
+    disturbed = {
+        key
+        for key, deployer in state.deployers.items()
+        if deployer.is_deleted or deployer.is_reinstalled or deployer.is_resumed
+    }
 
     # Pair the deployers again: a new one that takes over an abandoned Helm release upgrades it.
     installs = set()

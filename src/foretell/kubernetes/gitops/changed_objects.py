@@ -55,8 +55,8 @@ class ChangedObjects:
     """The objects of both revisions. An object that several deployers define occurs repeatedly.
 
     Attributes:
-        changed_inputs: The changed objects that a deployer could refer to: ConfigMaps, Secrets and
-            Flux sources such as a GitRepository.
+        referable_changes: The changed objects that a deployer could refer to: ConfigMaps, Secrets
+            and Flux sources such as a GitRepository.
     """
 
     def __init__(self, pairs: SourcePairs) -> None:
@@ -65,13 +65,18 @@ class ChangedObjects:
         self._new = _index_objects(pairs.head, left_out.head)
 
         self._edited_or_moved: dict[_ObjectKey, list[RenderedObject]] = {}
-        self.changed_inputs: list[RenderedObject] = []
         for key in sorted(self._old.keys() | self._new.keys()):
             old = self._old.get(key, [])
             new = self._new.get(key, [])
             if _fingerprint(old) != _fingerprint(new):
                 self._edited_or_moved[key] = old + new
-                self.changed_inputs += filter(_may_be_deployer_input, old + new)
+
+        self.referable_changes = [
+            obj
+            for definitions in self._edited_or_moved.values()
+            for obj in definitions
+            if _is_referable(obj)
+        ]
 
     def find_changes_compared_elsewhere(self, sources: Iterable[ObjectSource]) -> set[DeployerKey]:
         """Return the deployers that have a changed object which another application's diff shows.
@@ -101,14 +106,14 @@ class ChangedObjects:
     def predict(self, key: _ObjectKey, state: CascadeState) -> Prediction:
         """Return what happens to an object in the cluster. Its last definition counts."""
         old = self._old.get(key, [])
-        new = self._new.get(key, [])
-        if not (old or new):
+        in_head = self._new.get(key, [])
+        if not (old or in_head):
             return Prediction(Effect.NONE)
-        latest = (new or old)[-1]
+        latest = (in_head or old)[-1]
 
         # A CRD that moves from `templates/` to `crds/` leaves its Helm release, as if removed.
         templated_by = {obj.deployers for obj in old if not obj.is_in_crds}
-        new = [obj for obj in new if not (obj.is_in_crds and obj.deployers in templated_by)]
+        new = [obj for obj in in_head if not (obj.is_in_crds and obj.deployers in templated_by)]
 
         old_claims = state.list_claims(old)
         new_claims = state.list_claims(new)
@@ -126,8 +131,8 @@ class ChangedObjects:
         if old_value and new_value and is_changed:
             rules = new_claims[-1].deployer.latest.deployer_rules
             pair = Pair(latest.identity, old_value, new_value)
-            pair = remove_ignored_fields(pair, rules, jq_filters={})
-            is_ignored = is_equal(pair.old, pair.new)
+            compared = remove_ignored_fields(pair, rules, jq_filters={})
+            is_ignored = is_equal(compared.old, compared.new)
 
         case = ObjectCase(
             old_value,
@@ -161,7 +166,7 @@ def get_deployer_key(obj: RenderedObject) -> DeployerKey:
     return obj.cluster, obj.deployers[-1]
 
 
-def _may_be_deployer_input(obj: RenderedObject) -> bool:
+def _is_referable(obj: RenderedObject) -> bool:
     return (obj.group, obj.kind) in (("", "ConfigMap"), ("", "Secret")) or is_flux_source(obj)
 
 
