@@ -30,7 +30,8 @@ class TargetChange:
     assumes_sources: bool = False
 
     @cached_property
-    def current_objects(self) -> dict[tuple[str, ...], RenderedObject]:
+    def base_objects(self) -> dict[tuple[str, ...], RenderedObject]:
+        """The last definition of each object in the base, by `RenderedObject.key`."""
         return {obj.key: obj for obj in list_objects(self.pairs.base)}
 
     @cached_property

@@ -7,7 +7,7 @@ unequal placeholders with the same text reveal a hidden change.
 """
 
 import re
-from collections.abc import Collection, Container, Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from foretell.kubernetes.diff.chart_versions import has_new_queries
@@ -42,15 +42,16 @@ def diagnose_hidden_values(pair: SourcePair, change: TargetChange) -> Iterator[D
 
 
 def _diagnose_object(new: RenderedObject, change: TargetChange) -> Iterator[Diagnostic]:
-    old = change.current_objects.get(new.key)
+    old = change.base_objects.get(new.key)
     old_placeholders = old.placeholders if old else ()
-    old_text = old.text if old else ""
+    old_manifest = old.text if old else ""
 
     # Compare in both directions: if substitution is turned off, `${name}` stays in the manifest,
     # but only the old object has it as a placeholder.
     remaining = {placeholder for placeholder in old_placeholders if placeholder.text in new.text}
     differing = remaining.symmetric_difference(new.placeholders)
-    yield from _diagnose_suppliers(new.title, change, differing, used_in_base=old_text)
+    old_texts = {placeholder.text for placeholder in differing if placeholder.text in old_manifest}
+    yield from _diagnose_suppliers(new.title, change, differing, texts_in_base=old_texts)
 
 
 def _diagnose_chart_values(
@@ -67,7 +68,7 @@ def _diagnose_chart_values(
     old_placeholders = _list_placeholders(base) if base and base.charts else ()
     old_texts = {placeholder.text for placeholder in old_placeholders}
     differing = set(new_placeholders) - set(old_placeholders)
-    yield from _diagnose_suppliers(title, change, differing, used_in_base=old_texts)
+    yield from _diagnose_suppliers(title, change, differing, texts_in_base=old_texts)
 
     # Equal objects don't prove that an edit of the chart or its values has no effect: with the real
     # value, a template may take another branch, as in `{{ if eq .Values.tier "gold" }}`.
@@ -92,13 +93,13 @@ def _diagnose_suppliers(
     change: TargetChange,
     differing: Collection[Placeholder],
     *,
-    used_in_base: Container[str],
+    texts_in_base: set[str],
 ) -> Iterator[Diagnostic]:
     """Report each Secret or ConfigMap whose value for `subject` may change, or may not exist.
 
     Args:
         differing: The placeholders that one revision lacks, or has with another `version`.
-        used_in_base: The base's manifest, or the texts of its placeholders.
+        texts_in_base: The placeholder texts, such as `${DB_HOST}`, that `subject` has in the base.
     """
     changed_suppliers = set()
     unverified_suppliers = set()
@@ -106,7 +107,7 @@ def _diagnose_suppliers(
         supplier = placeholder.source
         if not supplier:  # there is no object to name
             continue
-        if placeholder.text in used_in_base or supplier in change.edited_titles:
+        if placeholder.text in texts_in_base or supplier in change.edited_titles:
             changed_suppliers.add(supplier)
         elif not placeholder.is_defined:
             unverified_suppliers.add(supplier)
@@ -138,7 +139,7 @@ def _diagnose_new_placeholder_uses(head: Render, change: TargetChange) -> Iterat
     for new in head.objects:
         if not new.placeholders:
             continue
-        old = change.current_objects.get(new.key)
+        old = change.base_objects.get(new.key)
         old_lines = old.text.split("\n") if old else ()
         added = "\n".join(set(new.text.split("\n")).difference(old_lines))
         placeholders = find_placeholders(new.placeholders, added)
