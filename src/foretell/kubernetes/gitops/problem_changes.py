@@ -10,11 +10,6 @@ from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs
 from foretell.kubernetes.sources.problems import RenderProblem
 
 
-def list_added_problems(pair: SourcePair) -> list[RenderProblem]:
-    """Return the problems that this source has only in the head."""
-    return _subtract_problems(pair.head, pair.base)
-
-
 def list_removed_problems(pair: SourcePair) -> list[RenderProblem]:
     """Return the problems that this source has only in the base."""
     return _subtract_problems(pair.base, pair.head)
@@ -22,15 +17,16 @@ def list_removed_problems(pair: SourcePair) -> list[RenderProblem]:
 
 def list_differing_problems(pair: SourcePair) -> list[RenderProblem]:
     """Return the problems that this source has in only one of the revisions."""
-    return list_added_problems(pair) + list_removed_problems(pair)
+    return _subtract_problems(pair.head, pair.base) + list_removed_problems(pair)
 
 
 def list_new_problems(pair: SourcePair, pairs: SourcePairs) -> list[RenderProblem]:
-    """Return the added problems, except for failed Flux checks that come from another source.
+    """Return the problems that this source has only in the head.
 
-    For example, moving an invalid object to another Kustomization causes no new problem.
+    A failed Flux check isn't new if any source has it in the base. For example, moving an invalid
+    object to another Kustomization causes no new problem.
     """
-    added = list_added_problems(pair)
+    added = _subtract_problems(pair.head, pair.base)
     if not any(problem.flux_check for problem in added):
         return added
 
