@@ -147,8 +147,10 @@ class HelmAgent(SourceAgent[HelmConfig]):
         finder: InputFinder | None,
     ) -> Sequence[Sequence[ObjectSource]]:
         """Return one source for each side: the release."""
-        pairs = zip(sides.existing, opened, strict=True)
-        return [[self._make_source(side, files)] for side, files in pairs]
+        return [
+            [self._make_source(side, open_side)]
+            for side, open_side in zip(sides.existing, opened, strict=True)
+        ]
 
     def _make_source(self, side: ConfiguredSide[HelmConfig], opened: OpenSide) -> ObjectSource:
         config = side.config
@@ -186,8 +188,8 @@ class HelmAgent(SourceAgent[HelmConfig]):
         if live is None:
             return pairs
 
-        pair = await pair_with_live_release(pair.head, live, side, context)
-        return replace(pairs, pairs=[pair], has_base=True)
+        live_pair = await pair_with_live_release(pair.head, live, side, context)
+        return replace(pairs, pairs=[live_pair], has_base=True)
 
     async def add_results(
         self, diff: Done, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig]

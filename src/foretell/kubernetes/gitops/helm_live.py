@@ -35,9 +35,12 @@ async def pair_with_live_release(
     proposed: Render, live: LiveRelease, side: ConfiguredSide[HelmConfig], context: RenderContext
 ) -> SourcePair:
     """Return a pair of the live release, with its secrets masked, and the proposed render."""
-    # A field derived from a secret, such as a password's checksum, differs from the live one only
-    # because of the placeholder. Fields that differ in the second render count as random, so other
-    # placeholders there hide it. But if the secrets have changed, the checksum really changes.
+    # A field derived from a secret differs from the live one only because of the placeholder:
+    #     live            checksum: sha256(password)
+    #     first render    checksum: sha256(placeholder)
+    #     second render   checksum: sha256(another placeholder)
+    # The diff treats a field that differs between the two renders as random, which hides the false
+    # change. But if the secrets have changed, the checksum really changes, and must be shown.
     second_render = proposed.second_render
     if has_same_secrets(live.values, side.config.values, side.placeholders):
         second_render = await _render_with_other_placeholders(proposed.source, side, context)

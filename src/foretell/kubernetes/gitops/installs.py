@@ -43,9 +43,9 @@ async def render_installs(
     """Replace the head's render of each of these releases with its render as an install."""
     replacements = {}
     async for pair, install in run_batches(partial(_render_install, context), installs):
-        # Policy rules also get the objects of the first upgrade, as variants. An error that only
-        # the upgrade has doesn't fail the install.
-        upgrade = pair.renders[-1]
+        # The walk's render shows the release's next upgrade, so policy rules get its objects too,
+        # as variants. An error that only the upgrade has doesn't fail the install.
+        upgrade = pair.latest
         upgrade_problems = [problem for problem in upgrade.problems if not problem.is_error]
         replacements[pair.source] = replace(
             install,

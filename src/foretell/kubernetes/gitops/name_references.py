@@ -87,7 +87,10 @@ def _restore_names(
 
 
 def _is_original_name(name: str, obj: RenderedObject) -> bool:
-    """Return whether `name` may be the object's name without kustomize's prefix, suffix or hash."""
+    """Return whether `name` may be the object's name without kustomize's prefix, suffix or hash.
+
+    With the affixes `prod-` and `-v2`, both `db` and `prod-db` match `prod-db-v2-7h2k5m9c4t`.
+    """
     original, final = KUSTOMIZE_HASH.sub("", name), KUSTOMIZE_HASH.sub("", obj.name)
     if original not in final:
         return False

@@ -4,7 +4,6 @@ A *source* is the directories or charts that are deployed together. Its *deploye
 Kustomization, HelmRelease, Argo CD Application or helmfile release that deploys it, identified by a
 *title* such as `HelmRelease/shop/web`. The *root* is the source that the target's config names. It
 has no deployer, and its title is `_ROOT_TITLE`.
-
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -103,7 +102,8 @@ class Render:
             upgrade. Only policy rules see them.
         problems: The reasons why the render is incomplete.
         values: Its Helm values and Flux variables, which are searched for secrets to mask.
-            A skipped or failed source also has the documents of its files here.
+            A skipped or failed source also has the documents of its files here. The order matters:
+            `merged_values` expects the values of the `helm` agent's release first.
         generators: The names of Kustomize's ConfigMap and Secret generators.
         variable_sources: For each Flux variable in use, the unreadable objects that may set it, or
             "" if its value is known.

@@ -79,9 +79,9 @@ async def _render_spec(context: RenderContext, source: ObjectSource, spec: Deplo
         check_render_size(render.measure_bytes())
 
     if render.charts:
-        origins = {placeholder.source for placeholder in spec.placeholders if placeholder.text}
-        for origin in sorted(origins):
-            note = Diagnostic(Reason.NOTE, f"a chart gets a placeholder for a value from {origin}")
+        titles = {placeholder.source for placeholder in spec.placeholders if placeholder.text}
+        for title in sorted(titles):
+            note = Diagnostic(Reason.NOTE, f"a chart gets a placeholder for a value from {title}")
             render = replace(render, notes=(*render.notes, note))
     return render
 
