@@ -1,13 +1,17 @@
 """List the children of a *parent* (an app of apps or an ApplicationSet) without and with a commit.
 
-For the old children, only the names in the live state are used if no child remains to compare them
-with, or if the old parent can't be rendered.
+Normally, Argo CD renders both the old and the new parent. In two cases, the old children come from
+the live Applications instead, which provide their names but not their manifests:
+
+- The new parent has no children. All old ones are removed, so their names are enough.
+- The old parent is missing, unknown or broken (the commit may repair it). Every new child then
+  counts as added or changed.
 """
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from typing import NamedTuple
+from types import MappingProxyType
+from typing import Final, NamedTuple
 
 from foretell.engine.agent.errors import mask_quoted_secrets
 from foretell.errors import ForetellError, InvalidRequest
@@ -30,8 +34,9 @@ from foretell.secrets.names import DEFAULT_NAMES
 
 _MAX_PARALLEL_RENDERS = 16
 _KINDS = (APPLICATION, APPLICATION_SET)
-_NAME_ONLY: JsonObject = {}
-"""Stands for the manifest of an old child that wasn't rendered. It equals no real manifest."""
+_UNKNOWN_MANIFEST: Final[JsonObject] = MappingProxyType({})
+"""The manifest of an old child of which only the name is known. It equals no real manifest."""
+_ChildrenByKind = Mapping[str, Documents]
 
 
 class ParentChildren(NamedTuple):
@@ -48,14 +53,25 @@ class ExpansionFailure(NamedTuple):
 
 
 class ApplicationSetChange(NamedTuple):
-    """An ApplicationSet's manifest without and with the commit. None if it doesn't exist."""
+    """An ApplicationSet's manifest without and with the commit.
+
+    Attributes:
+        old: None if the commit adds the ApplicationSet. `_UNKNOWN_MANIFEST` if it exists, but the
+            old version of the app of apps that defines it wasn't rendered.
+        new: None if the commit removes the ApplicationSet.
+    """
 
     old: JsonObject | None
     new: JsonObject | None
 
 
 class ParentExpander:
-    """Renders parents on the server. It keeps no results."""
+    """Renders parents on the server. It keeps no results.
+
+    Args:
+        live_apps: All Applications on the server, for their status and owner references.
+        live_summaries: Their definitions, from `convert_applications`, which skips temporary ones.
+    """
 
     def __init__(
         self,
@@ -73,12 +89,12 @@ class ParentExpander:
 
     def may_have_children(self, application: ApplicationSummary) -> bool:
         """Guess from the objects in its live status whether an Application is an app of apps."""
-        key = application.key
-        current = self._live_summaries.get(key)
-        is_new_or_moved = current is None or current.path != application.path
-        if is_new_or_moved or not self._live_apps[key].status.resources:
+        live_app = self._live_apps.get(application.key)
+        live_summary = self._live_summaries.get(application.key)
+        is_new_or_moved = live_summary is None or live_summary.path != application.path
+        if is_new_or_moved or live_app is None or not live_app.status.resources:
             return True  # there is no status that could rule it out
-        return any(self._list_children_in_status(key, kind) for kind in _KINDS)
+        return any(self._list_children_in_status(application.key, kind) for kind in _KINDS)
 
     async def expand_app(self, parent: ApplicationSummary) -> ParentChildren | ExpansionFailure:
         """Return the children of an app of apps."""
@@ -87,16 +103,13 @@ class ParentExpander:
             # The children outlive their parent, so none of them changes.
             return ParentChildren(ChildDefinitions(name), ChildDefinitions(name))
 
-        old = {kind: self._list_children_in_status(parent.key, kind) for kind in _KINDS}
-        new: dict[str, Documents] = {kind: {} for kind in _KINDS}
-        live_parent = self._live_summaries.get(parent.key)
+        new: _ChildrenByKind = {kind: {} for kind in _KINDS}
         try:
             if not parent.is_removed:
                 new = await self._render_children(parent, with_commit=True)
-            if live_parent is not None and any(new.values()):
-                with suppress(InvalidRequest):  # the commit may repair a broken parent
-                    old = await self._render_children(live_parent, with_commit=False)
+            old = await self._find_old_app_children(parent.key, has_new_children=any(new.values()))
         except ForetellError as error:
+            live_parent = self._live_summaries.get(parent.key)
             live_spec = live_parent.spec.fields if live_parent else None
             return _mask_error(error, live_spec, parent.spec.fields)
 
@@ -109,14 +122,11 @@ class ParentExpander:
         self, key: NamespacedName, change: ApplicationSetChange
     ) -> ParentChildren | ExpansionFailure:
         """Return the children of an ApplicationSet."""
-        old: Documents = dict.fromkeys(self.live_apps_by_set.get(key, ()), _NAME_ONLY)
         new: Documents = {}
         try:
             if change.new is not None:
                 new = await generate_applications(self._client, change.new)
-            if new and change.old is not None and change.old != _NAME_ONLY:
-                with suppress(InvalidRequest):  # the commit may repair a broken parent
-                    old = await generate_applications(self._client, change.old)
+            old = await self._find_old_set_children(key, change.old, has_new_children=bool(new))
         except ForetellError as error:
             return _mask_error(error, change.old, change.new)
 
@@ -125,9 +135,32 @@ class ParentExpander:
             applications=ChildDefinitions(name, old, new), application_sets=ChildDefinitions(name)
         )
 
+    async def _find_old_app_children(
+        self, key: NamespacedName, *, has_new_children: bool
+    ) -> _ChildrenByKind:
+        names_only = {kind: self._list_children_in_status(key, kind) for kind in _KINDS}
+        live_parent = self._live_summaries.get(key)
+        if not has_new_children or live_parent is None:
+            return names_only
+        try:
+            return await self._render_children(live_parent, with_commit=False)
+        except InvalidRequest:
+            return names_only
+
+    async def _find_old_set_children(
+        self, key: NamespacedName, old_set: JsonObject | None, *, has_new_children: bool
+    ) -> Documents:
+        names_only = dict.fromkeys(self.live_apps_by_set.get(key, ()), _UNKNOWN_MANIFEST)
+        if not has_new_children or old_set is None or old_set is _UNKNOWN_MANIFEST:
+            return names_only
+        try:
+            return await generate_applications(self._client, old_set)
+        except InvalidRequest:
+            return names_only
+
     async def _render_children(
         self, parent: ApplicationSummary, *, with_commit: bool
-    ) -> dict[str, Documents]:
+    ) -> _ChildrenByKind:
         """Return the children of an app of apps, by kind."""
         commit = self._commit if with_commit else None
         live_app = self._live_apps.get(parent.key)
@@ -142,7 +175,7 @@ class ParentExpander:
         """Return the children in the status of an app of apps, without their manifests."""
         resources = self._live_apps[parent].status.resources if parent in self._live_apps else ()
         return {
-            (resource.namespace, resource.name): _NAME_ONLY
+            (resource.namespace, resource.name): _UNKNOWN_MANIFEST
             for resource in resources
             if (resource.group, resource.kind) == (GROUP, kind)
         }
