@@ -209,16 +209,7 @@ class _ApplicationFinder:
         self, live_sets: Documents
     ) -> Iterator[tuple[NamespacedName, ApplicationSetChange]]:
         """Yield the changed ApplicationSets that weren't expanded with their latest definition."""
-        old_sets: dict[NamespacedName, JsonObject] = {}
-        new_sets: dict[NamespacedName, JsonObject] = {}
-        for children in self._children.values():
-            old_sets.update(children.application_sets.old)
-            new_sets.update(children.application_sets.new)
-        # An ApplicationSet that no expanded parent defines keeps its live manifest.
-        for key in live_sets.keys() - old_sets.keys():
-            old_sets[key] = live_sets[key]
-            new_sets.setdefault(key, live_sets[key])
-
+        old_sets, new_sets = self._collect_set_manifests(live_sets)
         commit = self._commit
         for key in {*old_sets, *new_sets, *self._expanded_sets}:
             old = old_sets.get(key)
@@ -235,6 +226,19 @@ class _ApplicationFinder:
                 is_pending = old != new
             if is_pending:
                 yield key, set_change
+
+    def _collect_set_manifests(self, live_sets: Documents) -> tuple[Documents, Documents]:
+        """Return the old and the new manifests of all ApplicationSets."""
+        old_from_parents: dict[NamespacedName, JsonObject] = {}
+        new_from_parents: dict[NamespacedName, JsonObject] = {}
+        for children in self._children.values():
+            old_from_parents.update(children.application_sets.old)
+            new_from_parents.update(children.application_sets.new)
+
+        # An ApplicationSet that no expanded parent defined before the commit has its live manifest
+        # on both sides, unless a parent starts to define it.
+        standalone = {key: live_sets[key] for key in live_sets.keys() - old_from_parents.keys()}
+        return old_from_parents | standalone, standalone | new_from_parents
 
     async def _expand_set(self, key: NamespacedName, set_change: ApplicationSetChange) -> None:
         self._expanded_sets[key] = set_change
