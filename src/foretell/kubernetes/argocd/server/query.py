@@ -97,14 +97,7 @@ def make_current_query(target: ApplicationTarget) -> ManifestQuery | None:
     if live_app is None:
         return None
 
-    # A branch may have moved since the last sync, so render the commit that was synced.
-    sources = live_app.spec.sources
-    if synced_revisions := live_app.synced_revisions:
-        sources = [
-            source if is_pinned(source.revision) else source.with_fields(targetRevision=revision)
-            for source, revision in zip(sources, synced_revisions, strict=True)
-        ]
-
+    sources = _pin_to_synced_revisions(live_app)
     live_ref = None
     if _can_render_directly(target, live_app):
         if sources == live_app.spec.sources:
@@ -119,6 +112,17 @@ def make_current_query(target: ApplicationTarget) -> ManifestQuery | None:
     return _make_query(
         target, application, sources, types, live_ref=live_ref, purpose=RenderPurpose.CURRENT
     )
+
+
+def _pin_to_synced_revisions(live_app: Application) -> list[ApplicationSource]:
+    """Replace each source's branch with the synced commit, because the branch may have moved."""
+    revisions = live_app.synced_revisions
+    if not revisions:
+        return live_app.spec.sources
+    return [
+        source if is_pinned(source.revision) else source.with_fields(targetRevision=revision)
+        for source, revision in zip(live_app.spec.sources, revisions, strict=True)
+    ]
 
 
 async def make_proposed_query(
@@ -154,7 +158,11 @@ async def make_proposed_query(
 def _reuse_live_app(
     target: ApplicationTarget, types: Sequence[str | None]
 ) -> ApplicationRef | None:
-    """Return the live Application at the proposed revision, or None to use a temporary copy."""
+    """Return the live Application at the proposed revision, or None to use a temporary copy.
+
+    Without `useExistingApplication`, it's reused only if the render depends on its name: a plug-in
+    can read the name, and Image Updater writes to `.argocd-source-<name>.yaml`.
+    """
     live_app = target.live_app
     needs_real_name = SourceType.PLUGIN in types or target.has_image_updater_file
     prefers_live_app = target.side.config.use_existing_application or needs_real_name
@@ -225,21 +233,24 @@ def _make_query(
         types: The type of each source, such as `Helm`, or None if it's unknown.
     """
     argocd_namespace = get_argocd_namespace(target.live_app)
-    sources = embed_application_name(application, sources, types, argocd_namespace=argocd_namespace)
+    # A live Application is hashed with these sources too, so that it equals a copy of itself.
+    copy_sources = embed_application_name(
+        application, sources, types, argocd_namespace=argocd_namespace
+    )
     input_digest = digest(
         "argocd-render",
         target.server.url,
         target.context.plan_id,  # a branch may move between plans, so they never share a render
         application.spec.project,  # not `planProject`, which doesn't change the manifests
         application.spec.destination,
-        [source.fields for source in sources],
+        [source.fields for source in copy_sources],
     )
 
     invocation_id = target.context.invocation_id
     app_to_render = live_ref or make_temporary_application(
         make_temporary_name(target.desired.name, invocation_id, purpose),
         application,
-        sources=sources,
+        sources=copy_sources,
         project=target.side.config.get_temporary_project(application.spec.project),
         invocation_id=invocation_id,
         created_at=target.started_at,
@@ -250,7 +261,7 @@ def _make_query(
     return ManifestQuery(
         input_digest,
         app_to_render,
-        expected_revision=sources[0].target_revision if len(sources) == 1 else None,
+        expected_revision=copy_sources[0].target_revision if len(copy_sources) == 1 else None,
         depends_on_name=live_ref is not None or may_use_plugin,
         namespace=application.spec.destination.namespace,
     )
