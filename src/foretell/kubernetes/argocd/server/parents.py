@@ -109,8 +109,9 @@ async def render_parent(
     if desired.needs_hydration:
         raise InvalidRequest("it has a sourceHydrator")
 
-    has_new_spec = live_app is None or live_app.spec != parent.spec
-    if has_new_spec or (commit is not None and not can_render_revision(desired.spec)):
+    has_live_spec = live_app is not None and live_app.spec == parent.spec
+    can_use_live_app = has_live_spec and (commit is None or can_render_revision(desired.spec))
+    if not can_use_live_app:
         with explain_forbidden(
             f"create and delete applications {parent.spec.project}/{TEMPORARY_NAME_GLOB}"
         ):
