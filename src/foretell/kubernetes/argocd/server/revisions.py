@@ -24,21 +24,21 @@ def find_compared_revisions(
         # A response has one field for the commit, so it may be that of another source.
         current_commit = proposed_commit = ""
 
-    if not proposed_commit and is_commit_id(sources[index].revision):
-        proposed_commit = sources[index].revision
+    desired_revision = sources[index].revision
+    new_commit = proposed_commit or (desired_revision if is_commit_id(desired_revision) else "")
     if target.live_app is None:
-        return ComparedRevisions(Baseline.LIVE, proposed_commit=proposed_commit)
+        return ComparedRevisions(Baseline.LIVE, proposed_commit=new_commit)
 
+    # For example, the live source tracks `main`, and Argo CD has deployed its commit `4a6bd27`.
     live_index = min(index, len(target.live_sources) - 1)  # the change may add sources
-    target_revision = target.live_sources[live_index].revision
+    tracked = target.live_sources[live_index].revision
     synced_revisions = target.live_app.synced_revisions
-    deployed_revision = synced_revisions[live_index] if synced_revisions else target_revision
-    if is_commit_id(deployed_revision):
-        current_commit = deployed_revision
+    deployed = synced_revisions[live_index] if synced_revisions else tracked
+    old_commit = deployed if is_commit_id(deployed) else current_commit
 
     # A tag such as `v1.4.0` identifies the deployed version. For a branch, prefer the commit.
-    version = target_revision if is_pinned(target_revision) else current_commit or deployed_revision
-    return ComparedRevisions(Baseline.DEPLOYED, version, current_commit, proposed_commit)
+    version = tracked if is_pinned(tracked) else old_commit or deployed
+    return ComparedRevisions(Baseline.DEPLOYED, version, old_commit, new_commit)
 
 
 def _find_changed_source(sources: Sequence[ApplicationSource], head: CommitRef | None) -> int:
