@@ -273,7 +273,7 @@ def _attach_sync_rules(
     proposed: RenderedApplication | None,
 ) -> _Renders:
     """Add each side's sync policy and finalizers, which decide whether objects are pruned."""
-    is_same_render = current is proposed
+    new = proposed
     if proposed:
         desired = target.desired
         finalizers = find_strings(get_field(desired.document, "metadata", "finalizers"))
@@ -281,19 +281,20 @@ def _attach_sync_rules(
         release = ReleaseObjects(
             rules, deployer=f"Application/{desired.name}", is_empty=not proposed.text
         )
-        proposed = replace(proposed, releases=(release,))
+        new = replace(proposed, releases=(release,))
 
-    # `compare_manifests` recognizes a shared render by identity. It can then report "no changes"
-    # even though Argo CD has redacted the values of Secrets.
-    if is_same_render:
-        return _Renders(proposed, proposed)
+    # If both sides had the same query, they must remain one object. `compare_manifests` can then
+    # report "no changes" even though Argo CD has redacted the values of Secrets.
+    if current is proposed:
+        return _Renders(new, new)
 
+    old = current
     live_app = target.live_app
     if current and live_app:
         rules = make_application_rules(live_app.spec.fields, live_app.metadata.finalizers)
         release = ReleaseObjects(rules, deployer=f"Application/{live_app.name}")
-        current = replace(current, releases=(release,))
-    return _Renders(current, proposed)
+        old = replace(current, releases=(release,))
+    return _Renders(old, new)
 
 
 def _make_outcome(
