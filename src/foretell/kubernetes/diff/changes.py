@@ -1,16 +1,17 @@
 """Describe the change to one object: its action, notes, changed fields and unified diff.
 
-`Differ.diff` takes the object's old and new version through three forms:
+`Differ.diff` takes the object's old and new version through these forms:
 
-    original    as it would be deployed, with placeholders for random values
-    unmasked    without the differences that ignore rules select
-    masked      also without secrets
+    original    Pair          as it would be deployed, with placeholders for random values
+    unmasked    Pair          without the differences that ignore rules select
+    masked      _MaskedPair   also without secrets
+    display     _Display      also with uniform line endings, and with `binaryData` as text
 
-Only masked values may reach a report. But two different secrets can have the same mask, so the
-unmasked form decides whether the object changes.
+A `Pair` contains secrets, so only the last two types may supply values for a report. But two
+different secrets can have the same mask, so the unmasked form decides whether the object changes.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
@@ -94,6 +95,21 @@ class _MaskedPair:
     new_yaml: str
 
 
+@dataclass(frozen=True, slots=True)
+class _Display:
+    """A masked object, prepared for a readable diff.
+
+    Attributes:
+        manifests: The versions to show in full. Their `binaryData` stays encoded.
+        decoded: The versions to diff.
+        notes: The conversions that were applied.
+    """
+
+    manifests: _MaskedPair
+    decoded: _MaskedPair
+    notes: tuple[str, ...]
+
+
 class Differ:
     """Compares pairs of objects, with the options and secrets of one comparison."""
 
@@ -127,12 +143,24 @@ class Differ:
             return result
         action, notes = verdict
 
+        immutable_fields = _find_immutable(unmasked) if action is Action.MODIFY else ()
+        display = self._prepare_display(masked)
+        fields = _find_changed_fields(display.decoded, immutable_fields)
+        text_diff = self._diff_yaml(original, display.decoded, fields)
+
+        summary = self._summarize(original, action, notes)
         change = replace(
-            self._make_change(original, action, notes),
-            immutable_fields=_find_immutable(unmasked) if action is Action.MODIFY else (),
+            summary,
+            notes=(*summary.notes, *display.notes),
+            before=display.manifests.old_yaml,
+            after=display.manifests.new_yaml,
+            fields=fields,
+            immutable_fields=immutable_fields,
             is_suppressed=filtered.has_ignored_changes,
+            diff=text_diff.text,
+            additions=0 if action is Action.NO_OP else text_diff.additions,
+            deletions=0 if action is Action.NO_OP else text_diff.deletions,
         )
-        change, text_diff = self._add_diff(change, original, masked)
         return replace(
             result,
             change=_assess_impact(change, original),
@@ -142,7 +170,7 @@ class Differ:
 
     def describe_unchanged(self, diff: ObjectDiff) -> ResourceChange:
         """Return a no-op change for an object whose manifest stays the same."""
-        change = self._make_change(diff.unmasked, Action.NO_OP, notes=[])
+        change = self._summarize(diff.unmasked, Action.NO_OP, notes=[])
         return replace(change, before=diff.old_yaml, after=diff.new_yaml)
 
     def _classify(
@@ -174,7 +202,7 @@ class Differ:
             return Action.NO_OP, notes
         return Action.MODIFY, [_MASKED_NOTE]
 
-    def _make_change(self, pair: Pair, action: Action, notes: list[str]) -> ResourceChange:
+    def _summarize(self, pair: Pair, action: Action, notes: list[str]) -> ResourceChange:
         """Return a change without YAML or diff. Names and notes can hold secrets, so mask them."""
         notes = [*notes, *_list_lifecycle_notes(pair), *self._unstable.make_notes(pair.identity)]
         manifest = pair.new or pair.old or {}
@@ -191,50 +219,31 @@ class Differ:
             is_regenerated=_is_regenerated(pair),
         )
 
-    def _add_diff(
-        self, change: ResourceChange, pair: Pair, masked: _MaskedPair
-    ) -> tuple[ResourceChange, TextDiff]:
-        """Return the change with its YAML, changed fields and diff text, and the diff itself."""
-        notes = list(change.notes)
+    def _prepare_display(self, masked: _MaskedPair) -> _Display:
+        notes = []
+
         # A switch between CRLF and LF would make every line of an embedded file differ.
+        manifests = masked
         if unified := unify_line_endings(masked.old, masked.new):
-            masked = self._dump_pair(*unified)
+            manifests = self._dump_pair(*unified)
             notes.append(_LINE_ENDINGS_NOTE)
 
-        # The diff shows `binaryData` as text, while the change's YAML stays encoded.
-        shown = masked
-        if decoded := _decode_binary_data(masked.old, masked.new):
-            shown = self._dump_pair(*decoded)
+        decoded = manifests
+        if as_text := _decode_binary_data(manifests.old, manifests.new):
+            decoded = self._dump_pair(*as_text)
             notes.append(_DECODED_NOTE)
 
-        fields: tuple[FieldChange, ...] = ()
-        if shown.old and shown.new:
-            fields = find_field_changes(
-                locate_fields(shown.old), locate_fields(shown.new), list_immutable_paths(change)
-            )
-
-        diff = self._diff_yaml(pair, shown, fields)
-        change = replace(
-            change,
-            before=masked.old_yaml,
-            after=masked.new_yaml,
-            notes=tuple(notes),
-            fields=fields,
-            diff=diff.text,
-            additions=0 if change.action is Action.NO_OP else diff.additions,
-            deletions=0 if change.action is Action.NO_OP else diff.deletions,
-        )
-        return change, diff
+        return _Display(manifests, decoded, tuple(notes))
 
     def _diff_yaml(
-        self, pair: Pair, shown: _MaskedPair, fields: tuple[FieldChange, ...]
+        self, pair: Pair, masked: _MaskedPair, fields: tuple[FieldChange, ...]
     ) -> TextDiff:
         old_title = self._secrets.mask_title((pair.renamed_from or pair.identity).title)
         new_title = self._secrets.mask_title(pair.identity.title)
         has_context = pair.identity.title not in self._options.without_context
         return diff_texts(
-            "" if pair.renamed_to else shown.old_yaml,  # a rename is shown under the new name
-            shown.new_yaml,
+            "" if pair.renamed_to else masked.old_yaml,  # a rename is shown under the new name
+            masked.new_yaml,
             names=(f"{old_title} (current)", f"{new_title} (proposed)"),
             context=self._options.context if has_context else 0,
             fields=fields,
@@ -257,9 +266,19 @@ class Differ:
         return "" if manifest is None else dump(manifest)
 
 
-def list_immutable_paths(change: ResourceChange) -> list[tuple[str, ...]]:
-    """Return the change's immutable fields as paths, such as `("spec", "selector")`."""
-    return [tuple(dotted.split(".")) for dotted in change.immutable_fields]
+def split_field_names(names: Iterable[str]) -> list[tuple[str, ...]]:
+    """Return names such as `spec.selector` as paths: `("spec", "selector")`."""
+    return [tuple(name.split(".")) for name in names]
+
+
+def _find_changed_fields(
+    masked: _MaskedPair, immutable_fields: Iterable[str]
+) -> tuple[FieldChange, ...]:
+    if not (masked.old and masked.new):
+        return ()
+    return find_field_changes(
+        locate_fields(masked.old), locate_fields(masked.new), split_field_names(immutable_fields)
+    )
 
 
 def _find_immutable(pair: Pair) -> tuple[str, ...]:

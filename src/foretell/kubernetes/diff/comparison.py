@@ -8,7 +8,7 @@ policy rules. `make_kind_result` and `collect_warnings` convert it to the result
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from foretell.kubernetes.diff.changes import Differ, ObjectDiff, list_immutable_paths
+from foretell.kubernetes.diff.changes import Differ, ObjectDiff, split_field_names
 from foretell.kubernetes.diff.deployers import Deployers
 from foretell.kubernetes.diff.identity import KubeObject, summarize_titles
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
@@ -190,7 +190,7 @@ def _collect_changes(
 def _make_change_values(pair: Pair, change: ResourceChange) -> ChangeValues:
     fields: tuple[FieldChange, ...] = ()
     if pair.old and pair.new:
-        immutable = list_immutable_paths(change)
+        immutable = split_field_names(change.immutable_fields)
         fields = find_field_changes(LocatedValue(pair.old), LocatedValue(pair.new), immutable)
     return ChangeValues(
         pair.identity.name,
