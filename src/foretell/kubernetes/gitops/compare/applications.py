@@ -143,9 +143,14 @@ def _assign_objects(
     changed: Sequence[RenderedObject],
     names: ApplicationNames,
 ) -> dict[_ObjectKey, str]:
-    """Give each object one application for both revisions, so that a move isn't a deletion."""
-    lowest_priority_first = (*base_then_head, *changed)
-    return {obj.key: _list_enclosing_applications(obj, names)[-1] for obj in lowest_priority_first}
+    """Give each object one application for both revisions, so that a move isn't a deletion.
+
+    If several applications define an object, one that changes it is preferred, so that its diff
+    shows the change. Otherwise, the last definition counts.
+    """
+    by_last = {obj.key: _find_innermost_application(obj, names) for obj in base_then_head}
+    by_change = {obj.key: _find_innermost_application(obj, names) for obj in changed}
+    return {key: by_change.get(key, name) for key, name in by_last.items()}
 
 
 def _create_applications(
@@ -194,6 +199,7 @@ class _ApplicationIndex:
                 self.at_or_below[title].append(application.name)
 
     def list_recipients(self, diagnostic: Diagnostic, *, inherit: bool) -> list[str]:
+        """Return the applications whose outcome gets the diagnostic."""
         if not diagnostic.hides_objects:
             return self.containing[diagnostic.subject] or [NO_APPLICATION]
 
@@ -207,28 +213,45 @@ class _ApplicationIndex:
     ) -> dict[str, ApplicationRevision]:
         """Return each application's share of the base or the head."""
         shares = {name: ApplicationRevision() for name in self._all}
-        enclosing_by_title = defaultdict(set)
-        for obj in list_objects(renders):
-            assigned = self._name_by_key[obj.key]
-            shares[assigned].objects.append(obj)
-            enclosing = _list_enclosing_applications(obj, self._names)
-            enclosing_by_title[obj.title].update(enclosing)
-            for parent in set(enclosing) - {assigned}:
-                shares[parent].nested_objects.append(obj)
+        self._add_objects(shares, renders)
+        self._add_values(shares, renders)
+        for (cluster, title), rules in deployer_rules.items():
+            for name in self.at_or_below[title]:
+                shares[name].deployer_rules[cluster, title] = rules
+        return shares
 
+    def _add_objects(
+        self, shares: Mapping[str, ApplicationRevision], renders: Sequence[Render]
+    ) -> None:
         for render in renders:
+            for obj in render.objects:
+                assigned = self._name_by_key[obj.key]
+                shares[assigned].objects.append(obj)
+                for name in set(_list_enclosing_applications(obj, self._names)) - {assigned}:
+                    shares[name].nested_objects.append(obj)
+
             for obj in render.second_render:
                 shares[self._name_by_key[obj.key]].second_render.append(obj)
+
+            # Variants aren't compared, so they have no assigned application.
             for obj in render.variants:
-                shares[_list_enclosing_applications(obj, self._names)[-1]].variants.append(obj)
+                shares[_find_innermost_application(obj, self._names)].variants.append(obj)
+
+    def _add_values(
+        self, shares: Mapping[str, ApplicationRevision], renders: Sequence[Render]
+    ) -> None:
+        """Give the values of each source to every application around its deployer."""
+        enclosing_by_title = defaultdict(set)
+        for obj in list_objects(renders):
+            enclosing_by_title[obj.title].update(_list_enclosing_applications(obj, self._names))
+
+        for render in renders:
             for name in enclosing_by_title[render.source.title] or [NO_APPLICATION]:
                 shares[name].values += (*render.values, render.source.settings)
 
-        for key, rules in deployer_rules.items():
-            _, title = key
-            for name in self.at_or_below[title]:
-                shares[name].deployer_rules[key] = rules
-        return shares
+
+def _find_innermost_application(obj: RenderedObject, names: ApplicationNames) -> str:
+    return _list_enclosing_applications(obj, names)[-1]
 
 
 def _list_enclosing_applications(obj: RenderedObject, names: ApplicationNames) -> list[str]:
