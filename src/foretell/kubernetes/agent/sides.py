@@ -82,9 +82,10 @@ class ConfiguredSides(Generic[C]):
         A secret that also appears in the plan request isn't among them. Otherwise, someone could
         send a guessed secret, and learn from the `***` in an error message that the guess is right.
         """
-        request = str([(side.raw.version, side.raw.request_config) for side in self.existing])
+        request = encode([(side.raw.version, side.raw.request_config) for side in self.existing])
         secrets = (secret for side in self.existing for secret in side.secrets)
-        return frozenset(secret for secret in secrets if secret not in request)
+        # Search for the JSON string without its quotes, as the request has the same escapes.
+        return frozenset(secret for secret in secrets if encode(secret)[1:-1] not in request)
 
     def digest(self) -> str:
         """Return a cache key for all of an agent's inputs, except for the target's identity."""
