@@ -29,14 +29,14 @@ class ConfiguredSide(Generic[C]):
 
     Attributes:
         raw: The side before these steps.
-        secrets: The credentials in the config.
+        credentials: The resolved secrets that Foretell connects with.
         placeholders: The secret behind each placeholder.
     """
 
     config: C
     raw: Side
     context: DispatchContext
-    secrets: frozenset[str] = field(repr=False)
+    credentials: frozenset[str] = field(repr=False)
     placeholders: Mapping[str, MaskedSecret] = field(repr=False)
 
 
@@ -67,10 +67,11 @@ class ConfiguredSides(Generic[C]):
 
     @cached_property
     def outside_git(self) -> tuple[str, ...] | None:
-        """The inputs that come from a server's inventory or a request, or None if unknown."""
+        """The strings that come from a server's inventory or a request, or None if unknown."""
         if self.context.mode is ComparisonMode.REVISIONS:
             return ()  # the inventory is a file of the repository
-        if self.current is None:  # the values of a live release may take its place
+        if self.current is None:
+            # The agent may compare with a live Helm release, whose values can come from anywhere.
             return None
         configs = [side.config.model_dump() for side in self.existing]
         return tuple(sorted({text.strip() for text in find_strings(configs)}))
@@ -83,7 +84,7 @@ class ConfiguredSides(Generic[C]):
         send a guessed secret, and learn from the `***` in an error message that the guess is right.
         """
         request = encode([(side.raw.version, side.raw.request_config) for side in self.existing])
-        secrets = (secret for side in self.existing for secret in side.secrets)
+        secrets = (secret for side in self.existing for secret in side.credentials)
         # Search for the JSON string without its quotes, as the request has the same escapes.
         return frozenset(secret for secret in secrets if encode(secret)[1:-1] not in request)
 
@@ -102,9 +103,10 @@ class ConfiguredSides(Generic[C]):
 
 
 def _list_inputs(side: ConfiguredSide[C]) -> list[object]:
+    """Return a side's part of the cache key. Add each field of `Side` that an agent reads."""
     return [
         side.config.model_dump(),
-        sorted({*side.secrets, *side.placeholders}),
+        sorted({*side.credentials, *side.placeholders}),
         side.raw.version,
         side.raw.checkout,
         side.raw.clusters,
