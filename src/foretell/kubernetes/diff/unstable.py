@@ -54,9 +54,11 @@ class UnstableValues:
     """The differences between two renders of the same revision.
 
     Attributes:
-        random_paths: For each object, the paths that differ.
+        random_paths: For each object, the paths that differ. An object whose identity has a random
+            name, such as `test-<random>`, always has `NAME_PATH`.
         intermittent_objects: The objects that exist in only one of the two renders.
-        random_keys: The `random_paths` that exist in only one of the two renders.
+        random_keys: The `random_paths` that exist in only one of the two renders. For the renders
+            `data: {k2jf8: x}` and `data: {9whs5: x}`, these are `data.k2jf8` and `data.9whs5`.
     """
 
     random_paths: Mapping[Identity, Set[FieldPath]]
@@ -66,44 +68,63 @@ class UnstableValues:
     def merge_renders(
         self, renders: Sequence[Objects], other_revision: Sequence[Objects], secrets: Secrets
     ) -> Objects:
-        """Merge a revision's one or two renders, with a placeholder for each unstable value."""
+        """Merge a revision's one or two renders, with a placeholder for each unstable value.
+
+        Text counts as random if a *reference* render lacks it. The reference is the second render.
+        Without one, the renders of the other revision are the only way to reveal random text.
+        """
         if len(renders) == 1:
             merged = dict(renders[0])
-            reference_renders = other_revision  # only these can reveal which text is random
+            reference_renders = other_revision
         else:
             first, second = renders
             merged = second | first  # the second render only adds missing objects
             reference_renders = [second]
         all_renders = [*renders, *other_revision]
 
-        for identity, paths in self.random_paths.items():
-            manifest = merged.get(identity)
-            if manifest is None:
-                continue
-            privilege_paths = set(find_privileges(manifest))
-
-            replacements: dict[FieldPath, str] = {}
-            for path in paths:
-                value = get_at(manifest, path)
-                references = _list_values(reference_renders, identity, path)
-                all_values = _list_values(all_renders, identity, path)
-                if path == NAME_PATH:
-                    replacements[path] = identity.name  # such as `test-<random>`
-                elif not isinstance(value, str) or is_shuffled_list(all_values):
-                    replacements[path] = RANDOM_PLACEHOLDER
-                elif is_secret_manifest(manifest):
-                    replacements[path] = replace_random_base64(value, references)
-                elif path in privilege_paths:
-                    # Copies of secrets stay readable in images, roles and the like. Otherwise,
-                    # an author could hide `cluster-admin` by also putting it in a Secret (ADR 31).
-                    no_secrets = Secrets()
-                    replacements[path] = replace_random_text(value, references, no_secrets)
-                else:
-                    replacements[path] = replace_random_text(value, references, secrets)
-
-            manifest = replace_at(manifest, replacements)
-            merged[identity] = _merge_random_keys(manifest, self.random_keys.get(identity, ()))
+        for identity in self.random_paths:
+            if identity in merged:
+                replaced = self._replace_random_values(
+                    identity,
+                    merged[identity],
+                    reference_renders=reference_renders,
+                    all_renders=all_renders,
+                    secrets=secrets,
+                )
+                merged[identity] = _merge_random_keys(replaced, self.random_keys.get(identity, ()))
         return merged
+
+    def _replace_random_values(
+        self,
+        identity: Identity,
+        manifest: KubeObject,
+        *,
+        reference_renders: Sequence[Objects],
+        all_renders: Sequence[Objects],
+        secrets: Secrets,
+    ) -> KubeObject:
+        privilege_paths = set(find_privileges(manifest))
+        replacements: dict[FieldPath, str] = {}
+        for path in self.random_paths[identity]:
+            value = get_at(manifest, path)
+            references = _list_values(reference_renders, identity, path)
+            all_values = _list_values(all_renders, identity, path)
+            if path == NAME_PATH:
+                replacements[path] = identity.name  # such as `test-<random>`
+            elif not isinstance(value, str) or is_shuffled_list(all_values):
+                replacements[path] = RANDOM_PLACEHOLDER
+            elif is_secret_manifest(manifest):
+                replacements[path] = replace_random_base64(value, references)
+            elif path in privilege_paths:
+                # Copies of secrets stay readable in images, roles and the like. Otherwise,
+                # an author could hide `cluster-admin` by also putting it in a Secret (ADR 31).
+                no_secrets = Secrets()
+                replacements[path] = replace_random_text(value, references, no_secrets)
+            else:
+                replacements[path] = replace_random_text(value, references, secrets)
+
+        replaced: KubeObject = replace_at(manifest, replacements)
+        return replaced
 
     def make_notes(self, identity: Identity) -> list[str]:
         """Return a note for each field that varies between renders, or one for the whole object."""
@@ -130,22 +151,20 @@ class UnstableValues:
 
 def find_unstable_values(*revisions: Sequence[Objects]) -> UnstableValues:
     """Compare the first render of each revision with its second render, if it has one."""
-    fields: dict[Identity, set[FieldPath]] = defaultdict(set)
-    keys: dict[Identity, set[FieldPath]] = defaultdict(set)
-    objects: set[Identity] = set()
+    random_paths: dict[Identity, set[FieldPath]] = defaultdict(set)
+    random_keys: dict[Identity, set[FieldPath]] = defaultdict(set)
+    intermittent_objects: set[Identity] = set()
     for first, *rerenders in revisions:
         for identity in filter(has_random_name, first):
-            fields[identity].add(NAME_PATH)
+            random_paths[identity].add(NAME_PATH)
 
         for second in rerenders:
-            objects |= first.keys() ^ second.keys()
+            intermittent_objects |= first.keys() ^ second.keys()
             for identity, path in _find_differing_fields(first, second):
-                fields[identity].add(path)
+                random_paths[identity].add(path)
                 if MISSING in _list_values([first, second], identity, path):
-                    keys[identity].add(path)
-    return UnstableValues(
-        random_paths=dict(fields), intermittent_objects=frozenset(objects), random_keys=dict(keys)
-    )
+                    random_keys[identity].add(path)
+    return UnstableValues(dict(random_paths), frozenset(intermittent_objects), dict(random_keys))
 
 
 def _find_differing_fields(first: Objects, second: Objects) -> Iterator[tuple[Identity, FieldPath]]:
@@ -160,7 +179,11 @@ def _list_values(renders: Sequence[Objects], identity: Identity, path: FieldPath
 
 
 def _merge_random_keys(manifest: KubeObject, paths: Iterable[FieldPath]) -> KubeObject:
-    """Replace the random keys at `paths` with one `<random>` key per map."""
+    """Replace the random keys at `paths` with one `<random>` key per map.
+
+    >>> _merge_random_keys({"data": {"mode": "a", "k2jf8": "b"}}, [("data", "k2jf8")])
+    {'data': {'mode': 'a', '<random>': '<differs on each render>'}}
+    """
     keys_by_parent: dict[FieldPath, set[str | int]] = defaultdict(set)
     for path in paths:
         if get_at(manifest, path) is not MISSING:
