@@ -9,7 +9,7 @@ objects whose comparison is uncertain, and the definitions that policy rules mus
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from foretell.kubernetes.diff.hidden_changes import find_hidden_change
@@ -55,13 +55,13 @@ class _RenderedRevision:
     """The base or the head, before its renders are merged.
 
     Attributes:
-        parsed: The first render as it was written.
+        as_written: The first render, before normalization.
         renders: The one or two renders, normalized and with `<random>` in random identities.
         overridden: Normalized definitions that a later one in the first render replaces.
-        original_identities: Maps the identities in `renders` to those in `parsed`.
+        original_identities: Maps the identities in `renders` to those in `as_written`.
     """
 
-    parsed: ParsedRender
+    as_written: ParsedRender
     renders: list[Objects]
     overridden: list[Definition]
     original_identities: dict[Identity, Identity]
@@ -78,7 +78,7 @@ def read_sides(
     For an invalid manifest, raises InvalidRequest with its document, source and line.
     """
     base, head = _read_revisions(current, proposed, options)
-    warnings = [*base.parsed.warnings, *head.parsed.warnings]
+    warnings = [*base.as_written.warnings, *head.as_written.warnings]
 
     # Collect secrets from the real values, before placeholders replace them.
     _collect_secrets(base, head, secrets)
@@ -94,7 +94,9 @@ def read_sides(
 
     variants = _read_new_variants(base, head, options)
     secrets.collect([manifest for _, manifest in variants])
+
     # A placeholder would hide values from policy rules, so add each render of a changed object.
+    # The secrets of these renders are already collected.
     for identity in sorted(unstable.intermittent_objects.union(unstable.random_paths)):
         if identity in uncertain or not is_equal(old.get(identity), new.get(identity)):
             variants += head.list_definitions(identity)
@@ -117,14 +119,14 @@ def _read_revisions(
 ) -> tuple[_RenderedRevision, _RenderedRevision]:
     """Parse and normalize all renders, and return the base and the head."""
     raw_base, raw_head = _make_raw_renders(current, proposed, options)
-    base_again = _list_rerenders(raw_base, options.current_second_render)
-    head_again = _list_rerenders(raw_head, options.proposed_second_render)
+    raw_base_rerenders = _list_rerenders(raw_base, options.current_second_render)
+    raw_head_rerenders = _list_rerenders(raw_head, options.proposed_second_render)
 
     # One parse and one normalizer serve all renders, so an unchanged object stays one shared dict.
-    inputs = [raw_base, raw_head, *base_again, *head_again]
-    base, head, *rerenders = parse_renders(inputs, options.parsed)
-    base_rerenders = rerenders[: len(base_again)]
-    head_rerenders = rerenders[len(base_again) :]
+    raw_renders = [raw_base, raw_head, *raw_base_rerenders, *raw_head_rerenders]
+    base, head, *rerenders = parse_renders(raw_renders, options.parsed)
+    base_rerenders = rerenders[: len(raw_base_rerenders)]
+    head_rerenders = rerenders[len(raw_base_rerenders) :]
     stable_base, stable_head = stabilize_identities(
         [base, *base_rerenders], [head, *head_rerenders]
     )
@@ -132,9 +134,10 @@ def _read_revisions(
 
     def make_revision(parsed: ParsedRender, stable: Sequence[ParsedRender]) -> _RenderedRevision:
         return _RenderedRevision(
-            parsed=parsed,
+            as_written=parsed,
             renders=[dict(normalizer.normalize_all(render.manifests)) for render in stable],
             overridden=normalizer.normalize_all(parsed.overridden),
+            # `stabilize_identities` keeps the order of the objects.
             original_identities={
                 renamed.identity: original.identity
                 for renamed, original in zip(stable[0].manifests, parsed.manifests, strict=True)
@@ -175,7 +178,7 @@ def _collect_secrets(base: _RenderedRevision, head: _RenderedRevision, secrets: 
     # that normalization has replaced with the same key of `stringData`.
     for _, value in base.overridden + head.overridden:
         secrets.collect(value)
-    for manifest in base.parsed.manifests + head.parsed.manifests:
+    for manifest in base.as_written.manifests + head.as_written.manifests:
         if "stringData" in manifest.value:
             secrets.collect(manifest.value)
 
@@ -189,20 +192,16 @@ def _find_uncertain_objects(
     new: Objects,
 ) -> dict[Identity, str]:
     """Return the objects that may or may not change, each with the last reason that applies."""
+    reasons: dict[Identity, str] = {}
     added_or_removed = old.keys() ^ new.keys()
-    reasons = dict.fromkeys(
-        unstable.intermittent_objects & added_or_removed, "is missing from some renders"
-    )
-
-    old_conflicts = _group_conflicting_definitions(base.overridden, old)
-    new_conflicts = _group_conflicting_definitions(head.overridden, new)
-    for identity in old_conflicts | new_conflicts:
-        looks_equal = is_equal(old.get(identity), new.get(identity))
-        if looks_equal and not is_equal(old_conflicts.get(identity), new_conflicts.get(identity)):
-            reasons[identity] = "is defined several times, and an overridden definition changes"
+    for identity in unstable.intermittent_objects & added_or_removed:
+        reasons[identity] = "is missing from some renders"
+    for identity in _find_overridden_changes(base, head, old=old, new=new):
+        reasons[identity] = "is defined several times, and an overridden definition changes"
 
     for identity, random_paths in unstable.random_paths.items():
-        if identity not in old or not is_equal(old[identity], new.get(identity)):
+        looks_unchanged = identity in old and is_equal(old[identity], new.get(identity))
+        if not looks_unchanged:
             continue
         path = find_hidden_change(
             random_paths,
@@ -212,6 +211,21 @@ def _find_uncertain_objects(
         if path:
             reasons[identity] = f"has a random part in {format_path(path)}, which may hide a change"
     return reasons
+
+
+def _find_overridden_changes(
+    base: _RenderedRevision, head: _RenderedRevision, *, old: Objects, new: Objects
+) -> Iterator[Identity]:
+    """Yield the objects that change only in a definition that a later one overrides.
+
+    For example, a render defines a ConfigMap twice, and only the first definition is edited.
+    """
+    old_conflicts = _group_conflicting_definitions(base.overridden, old)
+    new_conflicts = _group_conflicting_definitions(head.overridden, new)
+    for identity in old_conflicts | new_conflicts:
+        looks_equal = is_equal(old.get(identity), new.get(identity))
+        if looks_equal and not is_equal(old_conflicts.get(identity), new_conflicts.get(identity)):
+            yield identity
 
 
 def _group_conflicting_definitions(
@@ -236,6 +250,7 @@ def _read_new_variants(
         for render in parse_renders(raw_renders)
     )
 
+    # A definition isn't new if the base already had it, or if the diff shows it.
     candidates = head.overridden + head_variants
     known = [*base.overridden, *base_variants, *base.renders[0].items(), *head.renders[0].items()]
     return list(select_new_definitions(candidates, known, base.renders))
