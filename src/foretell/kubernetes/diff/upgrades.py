@@ -96,27 +96,29 @@ def find_moves(base: ReleaseObjects, head: ReleaseObjects) -> ReleaseMoves:
     # A hook of both revisions doesn't move, even if a managed object with its name is added or
     # removed. But a CRD that stays in `crds/` does move if `templates/` gains or loses a copy.
     unmoved = {key for key in old_unmanaged.keys() & new_unmanaged if key.kind != CRD_KIND}
-    newly_managed = _find_managed_only_in(
+    entering_release = _find_managed_only_in(
         new_documents, old_unmanaged.keys() - unmoved, not_in=old_documents
     )
-    formerly_managed = _find_managed_only_in(
+    leaving_release = _find_managed_only_in(
         old_documents, new_unmanaged.keys() - unmoved, not_in=new_documents
     )
 
     outcomes = {}
     conflicting = set()
-    for key, old in formerly_managed.items():
-        new = replace(new_unmanaged[key], is_disabled=not head.deployer_rules.runs_upgrade_hooks)
-        if _conflicts_with_hook(old, new):
+    for key, managed in leaving_release.items():
+        unmanaged = replace(
+            new_unmanaged[key], is_disabled=not head.deployer_rules.runs_upgrade_hooks
+        )
+        outcomes[key] = _decide_outcome(managed, unmanaged)
+        if _conflicts_with_hook(managed, unmanaged):
             conflicting.add(key)
-        outcomes[key] = _decide_outcome(old, new)
 
     return ReleaseMoves(
         outcomes=outcomes,
         conflicting=frozenset(conflicting),
-        entering_release=frozenset(newly_managed),
+        entering_release=frozenset(entering_release),
         may_block_upgrade=frozenset(
-            key for key in newly_managed if not old_unmanaged[key].is_deleted_on_success
+            key for key in entering_release if not old_unmanaged[key].is_deleted_on_success
         ),
     )
 
@@ -128,24 +130,30 @@ def _conflicts_with_hook(existing: HelmObject, hook: HelmObject) -> bool:
     return "pre-upgrade" in hook.upgrade_phases or existing.has_keep_policy
 
 
-def _decide_outcome(old: HelmObject, new: HelmObject) -> MoveOutcome:
-    if not new.upgrade_phases:  # it's in `crds/`, or a hook that the upgrade doesn't run
-        return MoveOutcome.KEPT if old.has_keep_policy else MoveOutcome.DELETED
-    if new.is_deleted_on_success:
+def _decide_outcome(managed: HelmObject, unmanaged: HelmObject) -> MoveOutcome:
+    """Return the result for an object that is `managed` at the base and `unmanaged` at the head."""
+    if not unmanaged.upgrade_phases:  # it's in `crds/`, or a hook that the upgrade doesn't run
+        return MoveOutcome.KEPT if managed.has_keep_policy else MoveOutcome.DELETED
+    return _decide_hook_outcome(existing=managed, hook=unmanaged)
+
+
+def _decide_hook_outcome(existing: HelmObject, hook: HelmObject) -> MoveOutcome:
+    """Return the result for an object that the upgrade creates as a hook. See the steps above."""
+    if hook.is_deleted_on_success:
         return MoveOutcome.DELETED
-    # Step 2 of the upgrade deletes a `pre-upgrade` hook, unless the hook itself has the policy.
-    if "post-upgrade" not in new.upgrade_phases and not new.has_keep_policy:
+    # Step 2 deletes a `pre-upgrade` hook, unless the hook itself has the keep policy.
+    if hook.upgrade_phases == {"pre-upgrade"} and not hook.has_keep_policy:
         return MoveOutcome.DELETED
 
     # Helm 4 applies a conflicting hook to the existing object. If that removes the keep policy
     # in step 1, step 2 still deletes the object.
-    survives_step_2 = new.has_keep_policy or new.upgrade_phases == {"post-upgrade"}
-    if _conflicts_with_hook(old, new) and survives_step_2:
+    survives_step_2 = hook.has_keep_policy or hook.upgrade_phases == {"post-upgrade"}
+    if _conflicts_with_hook(existing, hook) and survives_step_2:
         return MoveOutcome.UPDATED_BY_HOOK
 
     # Helm ignores the keep policy when it makes room for a hook. A kept ConfigMap still counts as
     # updated, because its manifest restores its content. Other kinds may lose data or dependents.
-    if old.has_keep_policy and new.has_keep_policy and new.key.kind == "ConfigMap":
+    if existing.has_keep_policy and hook.has_keep_policy and hook.key.kind == "ConfigMap":
         return MoveOutcome.UPDATED_BY_HOOK
     return MoveOutcome.REPLACED_BY_HOOK
 
@@ -167,7 +175,7 @@ def _read_unmanaged(documents: Iterable[HelmDocument]) -> dict[ObjectKey, HelmOb
 
 
 def _find_last_creation_step(hook: HelmObject) -> int:
-    """Return the last step of an upgrade that creates the hook, or 0 if none does."""
+    """Return the last step of the module docstring that creates the hook, or 0 if none does."""
     if "post-upgrade" in hook.upgrade_phases:
         return 3
     return 1 if hook.upgrade_phases else 0
@@ -176,4 +184,6 @@ def _find_last_creation_step(hook: HelmObject) -> int:
 def _find_managed_only_in(
     documents: Sequence[HelmDocument], keys: set[ObjectKey], *, not_in: Sequence[HelmDocument]
 ) -> dict[ObjectKey, HelmObject]:
-    return find_managed(documents, keys - find_managed(not_in, keys).keys())
+    """Return the objects with these `keys` that are managed in `documents`, but not in `not_in`."""
+    managed_in_other = find_managed(not_in, keys)
+    return find_managed(documents, keys - managed_in_other.keys())
