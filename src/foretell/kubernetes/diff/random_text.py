@@ -51,7 +51,7 @@ def replace_random_text(text: str, other_values: Sequence[object], secrets: Secr
         text = text[:start] + _RANDOM_MARKER + text[end:]
 
     other_texts = [value for value in other_values if isinstance(value, str)]
-    if not other_texts:
+    if not other_texts:  # nothing shows that any of the text is stable
         return RANDOM_PLACEHOLDER
     stable_segments = set.intersection(*map(_list_segments, other_texts))
     return _replace_random_words(text, other_texts, stable_segments)
@@ -65,6 +65,7 @@ def replace_random_base64(encoded: str, other_values: Sequence[Any]) -> str:
     except (TypeError, ValueError):  # binary data, or another render has no string here
         return RANDOM_PLACEHOLDER
 
+    # With no stable segments, a word that differs is replaced as a whole.
     replaced = _replace_random_words(text, other_texts, stable_segments=set())
     if replaced == RANDOM_PLACEHOLDER:
         return replaced
@@ -86,6 +87,11 @@ def have_same_words(texts: Sequence[str]) -> bool:
 
 
 def _replace_random_words(text: str, other_texts: Sequence[str], stable_segments: set[str]) -> str:
+    r"""Replace the random text in each line that has an unstable word. Other lines are kept.
+
+    >>> _replace_random_words("port 80\ntoken kqz 80", ["port 80\ntoken plm 80"], set())
+    'port 80\ntoken <differs on each render>'
+    """
     stable_words = set.intersection(*(set(_WORD.findall(other)) for other in other_texts))
 
     def mark_pem_block(match: re.Match[str]) -> str:
@@ -115,8 +121,7 @@ def _mark_random_segments(word: str, stable_segments: set[str]) -> str:
     """
     pieces = []
     position = 0
-    for run_start, end in _find_stable_runs(word, stable_segments):
-        start = max(run_start, position)
+    for start, end in _find_stable_runs(word, stable_segments):
         if start > position:
             pieces.append(_RANDOM_MARKER)
         pieces.append(WHOLE_TIMESTAMP.sub(_RANDOM_MARKER, word[start:end]))
@@ -128,7 +133,12 @@ def _mark_random_segments(word: str, stable_segments: set[str]) -> str:
 
 
 def _find_stable_runs(word: str, stable_segments: set[str]) -> Iterator[tuple[int, int]]:
-    """Yield the start and end of each run of stable segments, with its separators."""
+    """Yield the start and end of each run of adjacent stable segments, with its separators.
+
+    >>> word = "shop/kqz/web"
+    >>> [word[start:end] for start, end in _find_stable_runs(word, {"shop/", "/web"})]
+    ['shop/', '/web']
+    """
     groups = groupby(
         _SEGMENT.finditer(word), lambda segment: _with_separators(segment) in stable_segments
     )
