@@ -73,10 +73,15 @@ class ChangedInputs:
     related: str = field(default="", repr=False)
     generates_secrets: bool = False
 
-    def split_files(self) -> tuple[list[str], list[str]]:
-        """Return the paths to read, and those over the limit, which are only named."""
-        paths = sorted(self.files)
-        return paths[:_MAX_FILES], paths[_MAX_FILES:]
+    @property
+    def files_to_read(self) -> list[str]:
+        """The first `files`, up to the limit."""
+        return sorted(self.files)[:_MAX_FILES]
+
+    @property
+    def files_over_limit(self) -> list[str]:
+        """The remaining `files`, which the diff only names."""
+        return sorted(self.files)[_MAX_FILES:]
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +89,7 @@ class _File:
     """An input in one revision.
 
     Attributes:
-        content: Its YAML documents if all are maps, or else its text. A missing file has `[]`.
+        content: Its YAML documents if all are maps, or else its text.
         is_shown: False if it's unreadable, or may have secrets that masking would miss.
         invalid_line: The line of the syntax error in a YAML file that isn't a template.
     """
@@ -99,6 +104,7 @@ class _File:
         return {"*": _GENERATED_SECRETS} if isinstance(self.content, list) else None
 
 
+_MISSING_FILE = _File([])
 _UNREADABLE_FILE = _File("", is_shown=False)
 
 
@@ -125,8 +131,7 @@ def diff_inputs(inputs: ChangedInputs) -> KindResult:
         diffs.append(diff)
         field_changes += changes
 
-    _, unread_paths = inputs.split_files()
-    diffs += [_make_note(secrets.mask_title(path)) for path in unread_paths]
+    diffs += [_make_note(secrets.mask_title(path)) for path in inputs.files_over_limit]
     return KindResult(
         UNRENDERED,
         current="",
@@ -153,13 +158,16 @@ def _find_possible_secrets(inputs: ChangedInputs, files: Mapping[str, _FilePair]
 
 def _read_inputs(inputs: ChangedInputs) -> dict[str, _FilePair]:
     files = {}
-    paths, _ = inputs.split_files()
-    for path in paths:
+    for path in inputs.files_to_read:
         base, head = inputs.roots
         files[path] = _FilePair(_read_file(base, path, inputs), _read_file(head, path, inputs))
     for name, (old, new) in inputs.settings.items():
-        files[name] = _FilePair(_File([old] if old else []), _File([new] if new else []))
+        files[name] = _FilePair(_make_settings_file(old), _make_settings_file(new))
     return files
+
+
+def _make_settings_file(settings: Mapping[str, Any]) -> _File:
+    return _File([settings]) if settings else _MISSING_FILE
 
 
 def _collect_known_secrets(inputs: ChangedInputs, files: Mapping[str, _FilePair]) -> Secrets:
@@ -178,7 +186,7 @@ def _read_file(root: Path, path: str, inputs: ChangedInputs) -> _File:
     try:
         file = safe_join(root, path)
         if not file.exists():
-            return _File([])
+            return _MISSING_FILE
         if not file.is_file() or file.stat().st_size > _MAX_FILE_BYTES:
             return _UNREADABLE_FILE
         text = file.read_text(encoding="utf-8")
@@ -238,16 +246,18 @@ def _diff_file(
         return _make_note(name), ()
 
     old = secrets.mask_manifest(old_file.content, old_file.flags)
-    new = secrets.mask_manifest(new_file.content, new_file.flags)
-    new = annotate_changes(secrets, old_file.content, new_file.content, old, new)
+    unannotated = secrets.mask_manifest(new_file.content, new_file.flags)
+    new = annotate_changes(secrets, old_file.content, new_file.content, old, unannotated)
     are_both_yaml = _has_documents(old) and _has_documents(new)
 
     # There are no context lines, because an unchanged value may be secret too. Instead, each hunk's
     # header gets the path of its field.
-    located: Sequence[FieldChange] = ()
+    hunk_fields: Sequence[FieldChange] = ()
     if are_both_yaml and len(old) == len(new) == 1:
-        located = find_field_changes(locate_fields(old[0]), locate_fields(new[0]))
-    diff = diff_texts(_to_text(old), _to_text(new), names=(name, name), context=0, fields=located)
+        hunk_fields = find_field_changes(locate_fields(old[0]), locate_fields(new[0]))
+    diff = diff_texts(
+        _to_text(old), _to_text(new), names=(name, name), context=0, fields=hunk_fields
+    )
 
     if not are_both_yaml:
         return diff, ()
@@ -255,6 +265,7 @@ def _diff_file(
 
 
 def _has_documents(content: list[Any] | str) -> bool:
+    """Return whether the content is parsed YAML, and not plain text or a missing file."""
     return isinstance(content, list) and bool(content)
 
 
