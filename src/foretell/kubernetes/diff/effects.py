@@ -25,7 +25,7 @@ from foretell.model.change import Effect
 
 _HOOK_REASON = "it becomes a hook"
 _SELECTIVE_SYNC = "ApplyOutOfSyncOnly=true"
-"""Makes a sync skip unchanged objects. See `filterOutOfSyncTasks` (Argo CD 3.5.13)."""
+"""Makes a sync skip unchanged objects. See `filterOutOfSyncTasks` (gitops-engine c9c369e)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,7 +277,7 @@ def _find_replacement_reason(case: ObjectCase) -> str:
         return _HOOK_REASON
 
     # Each option counts if either the live or the new object has it, as in `applyObject`
-    # (Argo CD 3.5.13) and `shouldForceApply` (fluxcd/pkg/ssa 0.76.2).
+    # (gitops-engine c9c369e) and `shouldForceApply` (fluxcd/pkg/ssa 0.76.2).
     has_force = live.has_force_option or desired.has_force_option
     has_replace = live.has_replace_option or desired.has_replace_option
     applies_unchanged = case.is_synced and _SELECTIVE_SYNC not in deployer_rules.sync_options

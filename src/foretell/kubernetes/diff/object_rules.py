@@ -210,7 +210,7 @@ class _SyncOptions:
 def _read_argo_rules(deployer_rules: DeployerRules, manifest: KubeObject) -> ObjectRules:
     """Read Argo CD's hooks, sync options and compare options.
 
-    Mirrors `IsHook`, `pruneObject` and `applyObject` in gitops-engine/pkg/sync, and
+    Mirrors `IsHook`, `pruneObject` and `applyObject` in pkg/sync (gitops-engine c9c369e), and
     `shouldBeDeleted` in controller/appcontroller.go (Argo CD 3.5.13). See also `CompareAppState`
     for `IgnoreExtraneous`, and docs/user-guide/sync-options.md for `confirm`.
     """

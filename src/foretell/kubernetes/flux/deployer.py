@@ -153,7 +153,7 @@ def read_crd_policies(spec: Spec) -> DeployerRules:
     """Return rules with only the CRD policies set. Raises AgentRejected for an unknown policy."""
 
     def read(action: str) -> CrdPolicy:
-        # Flux's docs say that upgrades default to Skip, but its `crdPolicyOrDefault` uses Create.
+        # The CRD says that upgrades default to Skip, but `crdPolicyOrDefault` uses Create.
         # Known difference: we honor the deprecated `skipCRDs`, as the CRD describes it, but
         # helm-controller 1.7.3 ignores it and installs the CRDs.
         default = CrdPolicy.SKIP if get_field(spec, action, "skipCRDs") else CrdPolicy.CREATE
