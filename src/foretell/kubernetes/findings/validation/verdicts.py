@@ -58,6 +58,9 @@ def list_verdicts(
 ) -> Iterator[RawFinding]:
     """Find objects that the API server refuses, unless a `built_in` finding already covers that.
 
+        spec: {replicas: "3"}    # a string, where the schema requires an integer
+
+    The cluster's API server then refuses the object too, and keeps its current version.
     Anything that the server couldn't validate gets a note.
     """
     if validation.has_crashed:
@@ -159,7 +162,11 @@ class _ResultReader:
             )
 
     def _check_candidate(self, candidate: Candidate, failure: StepFailure | None) -> _Verdict:
-        """Report the refusals of an object and its pods. The last reason to skip one is shown."""
+        """Report the refusals of an object and its pods. The last reason to skip one is shown.
+
+        For example, a Deployment gets a privileged container in a `restricted` Namespace. The
+        cluster accepts the Deployment, but refuses its new pods, so the rollout never finishes.
+        """
         new = candidate.new
         if failure and failure.status is not DryRunStatus.REFUSED:
             return self._check_missing_api(new, failure.status)
