@@ -1,4 +1,7 @@
-"""Rule out the changed files that an Application's `directory` options don't select."""
+"""Rule out the changed files that an Application's `directory` options don't select.
+
+Follows `getPotentiallyValidManifestFile` in reposerver/repository/repository.go (Argo CD 3.5.13).
+"""
 
 import posixpath
 import re

@@ -37,7 +37,7 @@ _HELM_ONLY_FUNCTION = re.compile(
     | fromJsonArray | toYamlPretty | mustToYaml
     # Argo CD removes this one from Sprig:
     | getHostByName
-    # Argo CD has no duration helpers other than Sprig's `duration` and `durationRound`:
+    # From `funcMap` of Helm 4.3.3. Argo CD has only Sprig's `duration` and `durationRound`:
     | mustToDuration | duration(?!Round$)[A-Z]\w*+
     """,
     re.VERBOSE,

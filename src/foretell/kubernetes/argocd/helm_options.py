@@ -98,7 +98,8 @@ class HelmOptions:
         """Yield each entry of `valueFiles` with each of its files.
 
         Each file applies once: where it's first named, or else where a glob first matches it
-        (`getResolvedValueFiles`). So `["*.yaml", "a.yaml"]` applies `a.yaml` last.
+        (`getResolvedValueFiles`). So `["*.yaml", "a.yaml"]` applies `a.yaml` last. This follows
+        Argo CD 3.4 and later. Up to 3.3.1, a repeated file applied again.
         """
         names = self.options.get_strs("valueFiles")
         entries = [locate_file(self.source, name, self.environment) for name in names]

@@ -1,4 +1,8 @@
-"""Make a spec from git comparable to the same spec after Argo CD has saved it."""
+"""Make a spec from git comparable to the same spec after Argo CD has saved it.
+
+Follows the JSON tags in pkg/apis/application/v1alpha1/types.go (Argo CD 3.3.0). Since 3.4.0,
+Argo CD keeps some more false values, such as `selfHeal: false`, and no longer adds `jsonnet: {}`.
+"""
 
 from collections.abc import Mapping
 from typing import Any

@@ -153,6 +153,7 @@ def _read_options(source: ApplicationSource) -> dict[str, Any]:
     """Return the fields `helm`, `kustomize`, `directory` and `plugin` that select a tool.
 
     Argo CD removes empty options such as `helm: {}`, but not `plugin: {}` (`NormalizeSource`).
+    This follows 3.5.13. Up to 3.5.1, they stayed in `spec.sources`, but not in `spec.source`.
     """
     options: dict[str, Any] = {}
     for tool in TOOLS:
