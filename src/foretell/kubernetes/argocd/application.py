@@ -96,7 +96,7 @@ class ApplicationSummary:
         """
         for source in self.local_sources:
             if source.path:
-                return source.directory or "."
+                return source.normalized_path or "."
         for source in self.spec.sources:
             for name in source.values_files:
                 file = self.spec.resolve_file(source, name)
@@ -105,7 +105,7 @@ class ApplicationSummary:
         if self.local_sources:
             return "."
 
-        names = (source.directory or source.chart for source in self._all_sources)
+        names = (source.normalized_path or source.chart for source in self._all_sources)
         return next(filter(None, names), ".")
 
     @property

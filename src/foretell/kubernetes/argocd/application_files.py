@@ -105,7 +105,7 @@ def _find_paths_in_options(
 
     if application.is_local(source):
         for component in source.get_options(SourceType.KUSTOMIZE).get("components") or ():
-            paths.add(_join(source.directory, str(component)))
+            paths.add(_join(source.normalized_path, str(component)))
         jsonnet = get_map(source.get_options(SourceType.DIRECTORY), "jsonnet")
         for library in jsonnet.get("libs") or ():
             paths.add(normalize_path(str(library)))
@@ -123,7 +123,9 @@ def _find_source_paths(
     That annotation is trusted even for plug-ins and Jsonnet, whose inputs are otherwise unknown.
     """
     suffixes = ("", *(f"-{name}" for name in application.instance_names))
-    override_files = [_join(source.directory, f"{_OVERRIDE_PREFIX}{end}.yaml") for end in suffixes]
+    override_files = [
+        _join(source.normalized_path, f"{_OVERRIDE_PREFIX}{end}.yaml") for end in suffixes
+    ]
     if tree is not None:
         for file in override_files:
             if _has_path_options(_read_yaml(tree, file)):
@@ -133,12 +135,12 @@ def _find_source_paths(
     if not paths:
         if unknown := detect_unknown_paths(source, tree, detected_type):
             return unknown
-        paths = {source.directory}
+        paths = {source.normalized_path}
 
     # Override files, chart dependencies and Kustomize bases count regardless of the annotation.
     paths.update(override_files)
     if tree is not None:
-        paths.update(_find_references(tree, source.directory))
+        paths.update(_find_references(tree, source.normalized_path))
     return paths
 
 
@@ -167,7 +169,8 @@ def detect_unknown_paths(
         return UnknownPaths("a plugin may read any file")
     if tree is None:
         return UnknownPaths("there is no local clone to check")
-    if any(name.endswith((".jsonnet", ".libsonnet")) for name in tree.list_files(source.directory)):
+    files = tree.list_files(source.normalized_path)
+    if any(file.endswith((".jsonnet", ".libsonnet")) for file in files):
         return UnknownPaths("Jsonnet may import any file")
     return None
 

@@ -41,20 +41,20 @@ def remove_excluded(
     options = source.get_options(SourceType.DIRECTORY)
     if not options or other_sources or tree is None:
         return files
-    if detect_unknown_paths(source, tree) or list(tree.find_link_targets(source.directory)):
+    if detect_unknown_paths(source, tree) or list(tree.find_link_targets(source.normalized_path)):
         return files
 
-    directory = posixpath.join(source.directory, "")
+    path_prefix = posixpath.join(source.normalized_path, "")  # `apps/web/`, or "" for the root
     # A pattern that is unset or unsupported removes no file.
     include = _expand_glob(str(options.get("include") or ""), fallback=["*"])
     exclude = _expand_glob(str(options.get("exclude") or ""), fallback=[])
 
     def is_excluded(file: str) -> bool:
-        subpath = file.removeprefix(directory)
+        subpath = file.removeprefix(path_prefix)
         # Git lists a submodule like a file, and it can contain included files.
         may_be_submodule = not subpath.endswith((".yaml", ".yml", ".json", ".md"))
         overrides_options = subpath.startswith(".argocd-source")
-        if not file.startswith(directory) or may_be_submodule or overrides_options:
+        if not file.startswith(path_prefix) or may_be_submodule or overrides_options:
             return False
 
         matches = partial(fnmatchcase, subpath)  # as in Argo CD, `*` also matches a slash

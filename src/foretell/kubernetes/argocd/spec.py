@@ -53,8 +53,8 @@ class ApplicationSource:
         return _get_text(self.fields, "path")
 
     @property
-    def directory(self) -> str:
-        """Return the normalized `path`, "" for the root of the repository."""
+    def normalized_path(self) -> str:
+        """Return `path` relative to the repository root, or "" if it's the root or unset."""
         return normalize_path(self.path)
 
     @property
@@ -115,7 +115,7 @@ class ApplicationSource:
         Mirrors `GetSourceRefreshPaths` in util/app/path/path.go.
         """
         entries = filter(None, map(str.strip, annotation.split(";")))
-        return [normalize_path(posixpath.join(self.directory, entry)) for entry in entries]
+        return [normalize_path(posixpath.join(self.normalized_path, entry)) for entry in entries]
 
     def with_fields(self, **fields: Any) -> "ApplicationSource":
         """Return a copy with these fields set."""
@@ -252,7 +252,7 @@ def widen_glob(path: str) -> str:
 def _locate_file(source: ApplicationSource, name: str) -> FileInSource | None:
     if "://" in name or "$" in name:
         return None
-    return FileInSource(source, normalize_path(posixpath.join(source.directory, name)))
+    return FileInSource(source, normalize_path(posixpath.join(source.normalized_path, name)))
 
 
 def _get_text(value: JsonObject, *path: str) -> str:

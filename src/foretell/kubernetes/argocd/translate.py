@@ -123,7 +123,7 @@ def _read_location(source: ApplicationSource, prefix: str) -> GitPath | RemoteCh
         return RemoteChart(url if "://" in url else f"oci://{url}", source.chart, revision)
 
     if url.startswith("oci://"):
-        if source.directory:
+        if source.normalized_path:
             raise NotRenderable(f"{prefix}path: OCI artifacts other than charts aren't supported")
         registry, _, name = url.rpartition("/")
         return RemoteChart(registry, name, revision)
