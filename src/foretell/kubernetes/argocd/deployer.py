@@ -4,8 +4,9 @@ The policy decides whether a change in git reaches the cluster. For example, wit
 `automated.prune`, an object stays after its manifest is deleted. In `DeployerRules`, `delay` and
 each `no_*` field hold the explanation for the report, or "" if that restriction doesn't apply.
 
-A field of the wrong type counts as unset. The `read_*_rules` functions ignore `objects`: they
-share their signature with the Flux readers in `gitops/readers.py`.
+The `read_*_rules` functions share their signature with the Flux readers in `gitops/readers.py`. So
+they take `objects`, which they ignore, and wrap the rules in a `ReleaseObjects` that has no
+rendered objects yet. A field of the wrong type counts as unset.
 """
 
 import re
@@ -28,7 +29,7 @@ JsonMap = Mapping[str, Any]
 def read_application_rules(
     deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
-    """Return the rules of an Application."""
+    """Return an Application's title and `DeployerRules`."""
     manifest = deployer.value
     deployer_rules = make_application_rules(get_map(manifest, "spec"), _list_finalizers(manifest))
     return ReleaseObjects(deployer_rules, deployer=deployer.title)
@@ -61,10 +62,10 @@ def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> Deployer
 def read_application_set_rules(
     deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
-    """Return the rules of an ApplicationSet, assuming that its controller runs without `--policy`.
+    """Return an ApplicationSet's title and `DeployerRules`.
 
-    Mirrors `AllowUpdate` and `AllowDelete` in pkg/apis/application/v1alpha1/applicationset_types.go
-    (Argo CD 3.5.13).
+    Assumes that its controller runs without `--policy`. Mirrors `AllowUpdate` and `AllowDelete` in
+    pkg/apis/application/v1alpha1/applicationset_types.go (Argo CD 3.5.13).
     """
     manifest = deployer.value
     spec = get_map(manifest, "spec")
