@@ -30,20 +30,20 @@ def merge_templates(override: Any, default: Any) -> Any:
 
 
 def make_application(
-    templates: SetTemplates, source: Mapping[str, Any], parameters: Parameters
+    templates: SetTemplates, template: Mapping[str, Any], parameters: Parameters
 ) -> dict[str, Any]:
-    """Return the manifest for the template `source` and one set of parameters."""
+    """Return the manifest for a template and one set of parameters."""
     # The controller drops null values while it renders a template, even in `valuesObject`.
-    without_nulls = merge_config(source)
+    without_nulls = merge_config(template)
     unrendered = {"template": without_nulls, **templates.spec.pick("templatePatch")}
     rendered = Fields(templates.render(unrendered, parameters), "spec.")
 
-    template = rendered.get_map("template")
-    metadata = template.get_map("metadata").pick("name", "labels", "annotations", "finalizers")
+    manifest = rendered.get_map("template")
+    metadata = manifest.get_map("metadata").pick("name", "labels", "annotations", "finalizers")
     # `RenderTemplateParams` adds this finalizer too, but only if there are any parameters.
     if not templates.spec.get_map("syncPolicy").get_bool("preserveResourcesOnDeletion"):
         metadata.setdefault("finalizers", [RESOURCES_FINALIZER])
-    application = Fields({"metadata": metadata, "spec": template.get_map("spec").value})
+    application = Fields({"metadata": metadata, "spec": manifest.get_map("spec").value})
 
     patch = Fields.parse(rendered.get_str("templatePatch"), "spec.templatePatch")
     return _apply_patch(application, patch)

@@ -102,17 +102,17 @@ class HelmOptions:
         Argo CD 3.4 and later. Up to 3.3.1, a repeated file applied again.
         """
         names = self.options.get_strs("valueFiles")
-        entries = [locate_file(self.source, name, self.environment) for name in names]
-        named = set(entries)
+        files_or_globs = [locate_file(self.source, name, self.environment) for name in names]
+        listed = set(files_or_globs)
         seen = set()
-        for name, entry in zip(names, entries, strict=True):
-            files = self._expand_glob(entry)
+        for name, file_or_glob in zip(names, files_or_globs, strict=True):
+            files = self._expand_glob(file_or_glob)
             if not files and not self.options.get_bool("ignoreMissingValueFiles"):
                 raise AgentRejected(f"{self.options.prefix}valueFiles: no file matches {name}")
 
             for file in files:
-                is_from_glob = file != entry
-                if file in seen or (is_from_glob and file in named):
+                is_from_glob = file != file_or_glob
+                if file in seen or (is_from_glob and file in listed):
                     continue
                 seen.add(file)
                 yield name, file

@@ -29,7 +29,7 @@ def read_kustomize_source(
     reader: RepositoryReader, location: GitPath, options: Fields, environment: BuildEnvironment
 ) -> Directory:
     """Return the directory to build, with the edits to its kustomization."""
-    existing = Fields({})
+    existing = Fields({})  # the kustomization file, which only matters if there are edits
     if options.value:
         existing = read_kustomization(reader, reader.find(location.path))
 
@@ -99,7 +99,7 @@ def _reject_existing(options: Fields, key: str, existing: Fields) -> None:
 def _read_images(
     options: Fields, existing: Fields, environment: BuildEnvironment
 ) -> list[dict[str, Any]]:
-    current = {entry.get_str("name"): entry.value for entry in existing.get_maps("images")}
+    old_images = {entry.get_str("name"): entry.value for entry in existing.get_maps("images")}
     images = {}
     for text in options.get_strs("images"):
         image = parse_image(environment.substitute(text))
@@ -109,11 +109,11 @@ def _read_images(
                 f"{options.prefix}images: invalid format of image. Write NAME:TAG or NAME=IMAGE"
             )
 
-        kept = current.get(image["name"], {})
+        old_image = old_images.get(image["name"], {})
         edited = dict(image)
         for key, value in image.items():
             if value == _KEEP:
-                edited[key] = kept.get(key, "")
+                edited[key] = old_image.get(key, "")
         images[image["name"]] = edited  # a later entry for the same image wins
     return list(images.values())
 
