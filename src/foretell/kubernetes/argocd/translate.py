@@ -2,7 +2,8 @@
 
 This module reads only the object itself (the `deployer`). `source.py` and `application_set.py` read
 the repository later. AgentRejected means that Argo CD would refuse the object too, and
-NotRenderable that Foretell can't render it.
+NotRenderable that Foretell can't render it. The classes of `spec.py` accept a field of any type, so
+this module checks the types before it uses them.
 
 The `read_*` functions ignore `objects`: they share their signature with the Flux readers in
 `gitops/readers.py`. Go functions that are named below are in util/argo/argo.go (Argo CD 3.5.13).
@@ -20,6 +21,7 @@ from foretell.kubernetes.argocd.source import TOOLS
 from foretell.kubernetes.argocd.spec import (
     ApplicationSource,
     ApplicationSpec,
+    Destination,
     SourceType,
     widen_glob,
 )
@@ -53,15 +55,13 @@ def read_application_set(deployer: RenderedObject, objects: Sequence[RenderedObj
 
 def read_application(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
     """Return an Application's sources to render. With a `sourceHydrator`, that is `drySource`."""
-    application = deployer.fields
-    fields = application.get_map("spec")
-    undeclared = allow_lists.APPLICATION.check(fields)
-    undeclared += allow_lists.SOURCE.check(fields.get_map("sourceHydrator").get_map("drySource"))
+    spec = deployer.fields.get_map("spec")
+    undeclared = allow_lists.APPLICATION.check(spec)
+    undeclared += allow_lists.SOURCE.check(spec.get_map("sourceHydrator").get_map("drySource"))
 
-    spec = ApplicationSpec(fields.value)
-    sources = _read_sources(fields, is_hydrated=spec.is_hydrated)
-    _check_destination(fields.get_map("destination"))
-    destination = spec.destination
+    sources = _read_sources(spec)
+    destination = _read_destination(spec)
+    project = ApplicationSpec(spec.value).project
     refs = _read_refs(sources)
 
     sources_to_render = tuple(
@@ -71,10 +71,10 @@ def read_application(deployer: RenderedObject, objects: Sequence[RenderedObject]
             prefix=prefix,
             application=deployer.name,
             application_namespace=deployer.namespace,
-            project=spec.project,
+            project=project,
             namespace=destination.namespace,
             refs=refs,
-            watched_paths=_list_watched_paths(application, source),
+            watched_paths=_list_watched_paths(deployer, source),
         )
         for prefix, source in sources.items()
         if source.declared_type is not SourceType.REF
@@ -87,26 +87,28 @@ def read_application(deployer: RenderedObject, objects: Sequence[RenderedObject]
     )
 
 
-def _read_sources(fields: Fields, *, is_hydrated: bool) -> dict[str, ApplicationSource]:
+def _read_sources(spec: Fields) -> dict[str, ApplicationSource]:
     """Return the sources by their prefix in error messages, such as `spec.sources[0].`."""
-    sources = fields.get_maps("sources") or [fields.get_map("source")]
-    if is_hydrated:
-        sources = [fields.get_map("sourceHydrator").get_map("drySource")]
+    sources = spec.get_maps("sources") or [spec.get_map("source")]
+    if ApplicationSpec(spec.value).is_hydrated:
+        sources = [spec.get_map("sourceHydrator").get_map("drySource")]
     for source in sources:
         _require_strings(source, "repoURL", "path", "chart", "ref", "targetRevision")
     return {source.prefix: ApplicationSource(source.value) for source in sources}
 
 
-def _check_destination(destination: Fields) -> None:
+def _read_destination(spec: Fields) -> Destination:
+    destination = spec.get_map("destination")
     _require_strings(destination, "name", "server", "namespace")
     if destination.get_str("name") and destination.get_str("server"):
         raise AgentRejected("spec.destination can't have both name and server: remove one")
+    return ApplicationSpec(spec.value).destination
 
 
 def _require_strings(fields: Fields, *keys: str) -> None:
     """Reject other types, as in an unquoted `targetRevision: 1.2`. A field may be absent."""
     for key in keys:
-        fields.get_str(key)
+        fields.get_str(key)  # raises AgentRejected for another type
 
 
 def _read_location(source: ApplicationSource, prefix: str) -> GitPath | RemoteChart:
@@ -173,10 +175,11 @@ def _has_content(options: Any) -> bool:
     return "valuesObject" in options or any(map(_has_content, options.values()))
 
 
-def _list_watched_paths(application: Fields, source: ApplicationSource) -> tuple[str, ...]:
+def _list_watched_paths(deployer: RenderedObject, source: ApplicationSource) -> tuple[str, ...]:
     """Return the paths in which a change makes Argo CD render the source again.
 
     That is the whole repository, unless the annotation `manifest-generate-paths` lists paths.
     """
-    annotation = application.get_map("metadata").get_map("annotations").get_str(GENERATE_PATHS)
-    return tuple(map(widen_glob, source.resolve_generate_paths(annotation))) or (_REPOSITORY_ROOT,)
+    annotations = deployer.fields.get_map("metadata").get_map("annotations")
+    paths = source.resolve_generate_paths(annotations.get_str(GENERATE_PATHS))
+    return tuple(map(widen_glob, paths)) if paths else (_REPOSITORY_ROOT,)
