@@ -3,6 +3,8 @@
 For example, `{{ randAlphaNum 16 }}` differs in each render, and `lookup` needs a cluster. Detection
 is a text search, so it also reports code that the values disable. A false match of a random
 function costs extra renders, and a missed one shows its random output as a change.
+
+The functions are those of `funcMap` in pkg/engine/funcs.go (Helm 3.19.0), which uses Sprig 3.3.0.
 """
 
 import json
