@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected, AgentUnavailable
-from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
+from foretell.kubernetes.helm.client import MAKE_RELATIVE, HelmBinary, HelmClient, format_helm_error
 from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.values import parse_single_map
 from foretell.system.network import Network
@@ -84,7 +84,7 @@ async def _query_release(
     if completed.returncode == 0:
         return completed.stdout.decode("utf-8", "replace")
 
-    reason = format_helm_error(completed, {helm.directory: ""})
+    reason = format_helm_error(completed, {helm.directory: MAKE_RELATIVE})
     if "release: not found" in reason:
         return None
     message = (
