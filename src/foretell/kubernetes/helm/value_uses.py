@@ -69,11 +69,12 @@ class ChartTemplates:
         self._files = files
         self._chart_yamls = read_definitions(files)
         # A string in a template can name a file for `tpl`, or a helper for `include`.
+        # If several files define the same helper, the last one in `files` is kept.
         self._includable = {name: text for name, text in files.items() if b"{{" in text}
         for text in files.values():
             _, *parts = _HELPER_START.split(text)  # names and bodies alternate
-            for name, body in zip(parts[::2], parts[1::2], strict=True):
-                self._includable[name.decode(errors="replace")] = body
+            for helper, body in zip(parts[::2], parts[1::2], strict=True):
+                self._includable[helper.decode(errors="replace")] = body
 
     def find_dependent_templates(self, paths: Sequence[ValuePath]) -> list[ValueDependency]:
         """Return an entry for each template that renders objects and reads one of the values."""
@@ -81,7 +82,7 @@ class ChartTemplates:
 
         templates = []
         for name in sorted(filter(_MANIFEST_TEMPLATE.search, self._files)):
-            code = self._expand(name)
+            code = self._read_with_includes(name)
             uses = self._find_all_uses(code, name, paths)
             passed_on = {path for use in uses if use.passes_on for path in use.paths}
             if switches and list_subcharts(name):
@@ -114,14 +115,14 @@ class ChartTemplates:
     def find_read_in_line(self, name: str, line: int, paths: Sequence[ValuePath]) -> set[ValuePath]:
         """Return the values that one line of a template reads, also through a helper."""
         text = b"".join(self._files.get(name, b"").split(b"\n")[line - 1 : line])
-        uses = self._find_uses(self._add_included(text), name, paths)
+        uses = self._find_direct_uses(self._append_includes(text), name, paths)
         return {path for use in uses for path in use.paths}
 
     def find_passed_on(self, name: str, paths: Sequence[ValuePath]) -> set[ValuePath]:
         """Return the values that can affect other lines of a template than those that read them."""
-        code = self._expand(name)
-        # A value that is printed on a line of its own is a part of the YAML's structure.
-        # The suffix is removed because `ACTION` doesn't match the closing braces.
+        code = self._read_with_includes(name)
+        # A line that is only `{{ .Values.extra }}` prints a part of the YAML's structure.
+        # `use.action` has no closing braces, so remove them from the lines too.
         lines = {line.strip().removesuffix(b"}}") for line in code.splitlines()}
 
         uses = self._find_all_uses(code, name, paths)
@@ -152,7 +153,7 @@ class ChartTemplates:
 
     def _find_all_uses(self, code: bytes, name: str, paths: Sequence[ValuePath]) -> list[_Use]:
         """Return the direct uses, and the conditions that get a value as a helper's output."""
-        uses = self._find_uses(code, name, paths)
+        uses = self._find_direct_uses(code, name, paths)
         if not uses:
             return []
 
@@ -160,17 +161,17 @@ class ChartTemplates:
         for action in set(ACTION.findall(code)):
             if not (b"include" in action and _CONTROLS.search(action)):
                 continue
-            indirect = self._find_uses(self._add_included(action), name, paths)
+            indirect = self._find_direct_uses(self._append_includes(action), name, paths)
             if indirect:
                 read = frozenset(path for use in indirect for path in use.paths)
                 uses.append(_Use(action, read, passes_on=True))
         return uses
 
-    def _expand(self, name: str) -> bytes:
+    def _read_with_includes(self, name: str) -> bytes:
         """Return a template without its comments, followed by all that it includes."""
-        return remove_comments(self._add_included(self._files.get(name, b"")))
+        return remove_comments(self._append_includes(self._files.get(name, b"")))
 
-    def _add_included(self, text: bytes) -> bytes:
+    def _append_includes(self, text: bytes) -> bytes:
         """Append each helper and file whose name is a string in `text`, recursively."""
         included: set[str] = set()
         pending = [text]
@@ -182,7 +183,8 @@ class ChartTemplates:
                     pending.append(self._includable[name])
         return b"\n".join([text, *(self._includable[name] for name in sorted(included))])
 
-    def _find_uses(self, code: bytes, name: str, paths: Sequence[ValuePath]) -> list[_Use]:
+    def _find_direct_uses(self, code: bytes, name: str, paths: Sequence[ValuePath]) -> list[_Use]:
+        """Return the actions in `code` that refer to one of the values through `.Values`."""
         subchart_keys = self._list_subchart_keys(name)
         uses = []
         for action in ACTION.findall(code):
