@@ -58,7 +58,12 @@ class ChartFingerprint:
 
 @dataclass(frozen=True, slots=True)
 class _ChartFile:
-    """A file. `name` is its path in its own chart, and `location` identifies it across versions."""
+    """A file of the chart or of a dependency, such as `charts/redis-1.2.3.tgz/templates/a.yaml`.
+
+    Attributes:
+        name: Its path in its own chart: `templates/a.yaml`.
+        location: Identifies it across versions, by depth and chart: `2:redis/templates/a.yaml`.
+    """
 
     name: str
     location: str
@@ -74,27 +79,23 @@ def fingerprint_chart(files: Mapping[str, bytes], definitions: Definitions) -> C
     ]
     quoted = {name.decode() for text in file_readers for name in _QUOTED_TOP_NAME.findall(text)}
 
-    all_files = list(_locate_files(files, definitions))
-    used_names = {
-        file.name
-        for file in all_files
-        if file.name not in unused and _may_render(file.name, quoted)
-    }
+    def may_render(file: _ChartFile) -> bool:
+        return file.name not in unused and _is_template_or_data(file.name, quoted)
 
+    all_files = list(_locate_files(files, definitions))
     file_hashes = []
     code_hashes = []
-    for file in all_files:
-        if file.name in used_names:
-            file_hash = hashlib.sha256(file.content).hexdigest()
-            code_hash = _hash_code(file) if file.name.startswith("templates/") else file_hash
-            file_hashes.append((file.location, file_hash))
-            code_hashes.append((file.location, code_hash))
+    for file in filter(may_render, all_files):
+        file_hash = hashlib.sha256(file.content).hexdigest()
+        code_hash = _hash_code(file) if file.name.startswith("templates/") else file_hash
+        file_hashes.append((file.location, file_hash))
+        code_hashes.append((file.location, code_hash))
 
     # With `tpl`, any value can be a template, and so can any file that `.Files` reads.
     may_read_any_file = bool(file_readers)
     queries: list[str] = []
     for file in all_files:
-        if may_read_any_file or file.name in used_names or file.name == "values.yaml":
+        if may_read_any_file or may_render(file) or file.name == "values.yaml":
             actions = find_queries(file.content, helpers)
             queries.extend(digest("query", file.location, action) for action in actions)
 
@@ -110,13 +111,12 @@ def _locate_files(files: Mapping[str, bytes], definitions: Definitions) -> Itera
     for path, content in files.items():
         directory = find_chart_directory(path)
         name = path.removeprefix(directory)
-        # `charts/redis-1.2.3.tgz/` changes with each version, so use its depth and chart name.
         depth = directory.count("/")
         chart_name = definitions.get(directory, {}).get("name")
         yield _ChartFile(name, f"{depth}:{chart_name}/{name}", content)
 
 
-def _may_render(name: str, quoted_top_names: set[str]) -> bool:
+def _is_template_or_data(name: str, quoted_top_names: set[str]) -> bool:
     """Return whether a file is a template, or data that a template may read."""
     if _READ_BY_HELM.fullmatch(name):
         return False
