@@ -51,10 +51,10 @@ def _record_chart(reads: Reads, path: str) -> _ChartScan:
         visited.add(directory)
 
         try:
-            paths = _record_files(reads, directory)
-            files = {name: read_input(reads.root, file) for name, file in paths.items()}
-            unused.update(paths[name] for name in find_unused_data_files(files))
-            dependencies = read_dependencies(_read_metadata(reads, directory))
+            path_by_name = _record_files(reads, directory)
+            contents = {name: read_input(reads.root, file) for name, file in path_by_name.items()}
+            unused.update(path_by_name[name] for name in find_unused_data_files(contents))
+            dependencies = read_dependencies(_record_and_read_metadata(reads, directory))
         except AgentRejected:
             # With an invalid Chart.yaml or .helmignore, assume that every file is an input.
             reads.add_possible_inputs(directory)
@@ -69,23 +69,27 @@ def _record_chart(reads: Reads, path: str) -> _ChartScan:
 
 
 def _record_files(reads: Reads, directory: str) -> dict[str, str]:
-    """Record each file that Helm loads. Return their paths by their names in the chart."""
-    loaded = {}
-    files = {
-        posixpath.relpath(path, directory or "."): path for path in reads.list_files(directory)
-    }
+    """Record each file that Helm loads. Return those that aren't links, by name in the chart.
+
+    For the directory `apps/web`, one entry is `{"values.yaml": "apps/web/values.yaml"}`.
+    `directory` is "" for the repository's root, and is the archive itself for a packed chart.
+    """
+    paths = reads.list_files(directory)
     ignore_file = reads.add(posixpath.join(directory, HELMIGNORE))
     is_ignored = make_ignore_check(read_input(reads.root, ignore_file) if ignore_file else b"")
 
-    for name, path in files.items():
+    loaded = {}
+    for path in paths:
+        name = posixpath.relpath(path, directory or ".")
+        is_packed_chart = name == "."
         if (reads.root / path).is_symlink():
             reads.add_possible_inputs(path)  # Helm follows it, and it may lead to a directory
-        elif name == "." or not is_ignored(name):  # "." is a packed chart
+        elif is_packed_chart or not is_ignored(name):
             reads.add(path)
             loaded[name] = path
     return loaded
 
 
-def _read_metadata(reads: Reads, directory: str) -> dict[str, bytes]:
+def _record_and_read_metadata(reads: Reads, directory: str) -> dict[str, bytes]:
     paths = {name: reads.add(posixpath.join(directory, name)) for name in METADATA_FILES}
     return {name: read_input(reads.root, path) for name, path in paths.items() if path}
