@@ -37,22 +37,23 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
     def find_proposed(manifest: dict[str, Any]) -> dict[str, Any] | None:
         return proposed.get(_get_kind_and_name(manifest))
 
+    # The placeholders must come first: a value that then equals the render needs no other name.
     objects = [
         mask_deployed_secrets(manifest, find_proposed(manifest), placeholders)
         for manifest in _parse_objects(live)
     ]
 
-    replacements = _name_differing_values(objects, proposed)
-    live_secrets = {
-        name: MaskedSecret(text, other_placeholder="") for text, name in replacements.items()
+    name_by_text = _name_differing_values(objects, proposed)
+    secret_by_name = {
+        name: MaskedSecret(text, other_placeholder="") for text, name in name_by_text.items()
     }
 
     def mask(manifest: dict[str, Any]) -> Any:
         if string_data := _get_secret_texts(manifest):
-            masked = {key: replacements.get(text, text) for key, text in string_data.items()}
+            masked = {key: name_by_text.get(text, text) for key, text in string_data.items()}
             return {**manifest, "stringData": masked}
         # Another object may repeat a Secret's value, for example in an environment variable.
-        return mask_deployed_secrets(manifest, find_proposed(manifest), live_secrets)
+        return mask_deployed_secrets(manifest, find_proposed(manifest), secret_by_name)
 
     return "\n---\n".join(dump(mask(manifest)) for manifest in objects)
 
