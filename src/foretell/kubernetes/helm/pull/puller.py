@@ -3,6 +3,8 @@
 An exact version such as `1.2.3` needs no request if its archive is on disk. A range such as `^1.2`
 or a tag such as `latest` is resolved once per local run or server plan, and remembered in memory,
 so that both revisions of a comparison get the same chart (ADR 42).
+
+Throughout, `wanted` is the requested version, range, tag or digest, or "" for the latest version.
 """
 
 import asyncio
@@ -119,24 +121,22 @@ class _Puller:
             raise AgentRejected("it has a variable that only the cluster knows")
         # Of `TAG@DIGEST`, only the digest counts here. Helm also fails if the tag has another
         # digest (`ValidateReference` in pkg/registry/client.go, Helm 3.19.0).
-        version = reference.version.rpartition("@")[2]
+        wanted = reference.version.rpartition("@")[2]
         find = self._find_in_registry if reference.is_oci else self._find_in_repository
 
         async def download_on_cache_miss() -> bytes:
-            exact = await find(version)
+            exact = await find(wanted)
             return await exact.download()
 
-        if EXACT_VERSION.fullmatch(version) or DIGEST.fullmatch(version):
-            path = await self._download_once(version, download_on_cache_miss)
+        if EXACT_VERSION.fullmatch(wanted) or DIGEST.fullmatch(wanted):
+            path = await self._download_cached(wanted, download_on_cache_miss)
             return PulledChart(path, reference.describe(reference.version))
 
-        resolved = await find(version)
-        path = await self._download_once(resolved.version, resolved.download)
-        return PulledChart(
-            path, reference.describe(resolved.version, follows=version or "(latest)")
-        )
+        resolved = await find(wanted)
+        path = await self._download_cached(resolved.version, resolved.download)
+        return PulledChart(path, reference.describe(resolved.version, follows=wanted or "(latest)"))
 
-    async def _find_in_repository(self, version: str) -> _ResolvedVersion:
+    async def _find_in_repository(self, wanted: str) -> _ResolvedVersion:
         url = self.reference.url
         credentials = await self._find_credentials() or Credentials()
         downloader = replace(
@@ -145,7 +145,7 @@ class _Puller:
 
         key = digest("entries", str(url), credentials.authorization, self.reference.chart)
         entries = await self._run_once(key, partial(self._read_entries, downloader))
-        resolved = await self.tools.isolation.run(_choose_version, list(entries), version)
+        resolved = await self.tools.isolation.run(_choose_version, list(entries), wanted)
         return _ResolvedVersion(
             resolved, partial(self._download_entry, downloader, entries[resolved])
         )
@@ -173,12 +173,12 @@ class _Puller:
         content = read_body(await client.request(address))
         return verify_digest(content, f"sha256:{entry.sha256}") if entry.sha256 else content
 
-    async def _find_in_registry(self, version: str) -> _ResolvedVersion:
+    async def _find_in_registry(self, wanted: str) -> _ResolvedVersion:
         choice = self.reference.choice
         repository = OciRepository(self.reference.url, self.downloader, self._find_credentials)
-        tag = version if choice.is_tag else _to_tag(version)
+        tag = wanted if choice.is_tag else _to_tag(wanted)
 
-        if choice.is_tag or not is_range(version or "*"):
+        if choice.is_tag or not is_range(wanted or "*"):
             if not (TAG.fullmatch(tag) or DIGEST.fullmatch(tag)):
                 raise VersionNotFound("expected a version, a range, a tag or a digest")
             layer = await self._require_layer(repository, tag)
@@ -187,7 +187,7 @@ class _Puller:
 
         # An exact version is usually a tag. If not, treat it as a range: `1.2.3` allows `v1.2.3`.
         # That is more lenient than Helm's `ValidateReference`, which only tries the tag.
-        if EXACT_VERSION.fullmatch(version):
+        if EXACT_VERSION.fullmatch(wanted):
             exact_layer = await repository.find_layer(tag, choice.media_type)
             if exact_layer is not None:
                 return _ResolvedVersion(
@@ -195,7 +195,7 @@ class _Puller:
                 )
 
         tags = await self._run_once(self._make_key(_TAG_LIST_KEY), repository.list_tags)
-        newest_tag = await self.tools.isolation.run(_choose_tag, tags, version, choice.tag_filter)
+        newest_tag = await self.tools.isolation.run(_choose_tag, tags, wanted, choice.tag_filter)
         layer = await self._require_layer(repository, newest_tag)
         return _ResolvedVersion(_to_version(newest_tag), partial(repository.read_layer, layer))
 
@@ -220,8 +220,8 @@ class _Puller:
                     raise
                 return error
 
-        key = digest("pull", "" if is_local else self.plan_id, key)
-        result = await self.tools.downloads.get_or_create(key, try_create)
+        scoped_key = digest("pull", "" if is_local else self.plan_id, key)
+        result = await self.tools.downloads.get_or_create(scoped_key, try_create)
         if isinstance(result, AgentError):
             raise result
         return result
@@ -251,13 +251,18 @@ class _Puller:
         return f"Check the URL, or log in with `helm {command} --username USER`"
 
     def _make_key(self, subject: str) -> str:
-        """Return a cache key. It covers the URL's credentials, and whether stored ones apply."""
+        """Return the cache key for a version of this chart, or for `_TAG_LIST_KEY`.
+
+        It covers the URL's credentials, and whether stored ones apply. It is also a file name.
+        """
         url = self.reference.url
         access = url.user, url.password, self.uses_credentials
         source = str(url), self.reference.chart, repr(self.reference.choice)
         return digest("chart", source, subject, access).partition(":")[2]
 
-    async def _download_once(self, version: str, download: Callable[[], Awaitable[bytes]]) -> Path:
+    async def _download_cached(
+        self, version: str, download: Callable[[], Awaitable[bytes]]
+    ) -> Path:
         cache = self.tools.settings.cache_dir / "charts"
         key = self._make_key(version)
         if path := await asyncio.to_thread(find_archive, cache, key):
