@@ -39,6 +39,10 @@ class Controller(ABC):
     def reconcile(self, deployer: Json, revision: str) -> str:
         """Wait until the controller has handled a deployer once more. Return its error, or ""."""
 
+    @abstractmethod
+    def wait_until_synced(self) -> None:
+        """Wait until the controller has noticed that the cluster matches a valid commit."""
+
     def bootstrap(self) -> None:
         """Create the namespace and the root deployer."""
         self.objects.apply(
@@ -98,6 +102,14 @@ class ArgoController(Controller):
             return str(operation["message"])
         kinds = ("ComparisonError", "InvalidSpecError")
         return "".join(_find_condition(application, type=kind) for kind in kinds)
+
+    def wait_until_synced(self) -> None:
+        # Argo CD compares with a cache of the cluster, which can lag behind its own sync. It would
+        # then sync the next commit even if that changes nothing, and run its hooks.
+        for application in self.objects.list_kind("Application"):
+            self.objects.wait_for(
+                application, lambda item: get_field(item, "status", "sync", "status") == "Synced"
+            )
 
     def _refresh(self, application: Json) -> Json | None:
         key = "argocd.argoproj.io/refresh"
@@ -161,6 +173,9 @@ class FluxController(Controller):
             deployer, lambda item: get_field(item, "status", "lastHandledReconcileAt") == request
         )
         return _find_condition(handled or {}, type="Ready", status="False")
+
+    def wait_until_synced(self) -> None:
+        """Return at once, because Flux compares with the API server itself."""
 
     def _publish(self, source: str, revision: str) -> None:
         name = f"{revision}.tar.gz"

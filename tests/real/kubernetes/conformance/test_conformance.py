@@ -107,6 +107,7 @@ def run_scenario(controller: Controller, scenario: Scenario) -> Run:
         controller.deploy(base)
         base = commit(controller, scenario.files)
     assert controller.deploy(base) == [], "the first commit must be valid"
+    controller.wait_until_synced()
     before = controller.objects.read_all()
     head = commit(controller, scenario.edits)
     errors = controller.deploy(head)
