@@ -58,8 +58,7 @@ class WalkedSide:
         self._parents: dict[DeployerId, Node] = {}  # the node whose render has the deployer
         self._nodes_by_missing_reference = defaultdict[FluxReference, list[Node]](list)
         self._definitions = LatestDefinitions()
-        self._resolved: list[Node] = []  # the last result of `resolve_waiting`
-        self._needs_resolving = True
+        self._resolved: list[Node] | None = None  # caches `resolve_waiting`; None if outdated
         self._size_bytes = 0
 
     def add_render(self, node: Node, render: Render) -> None:
@@ -75,22 +74,29 @@ class WalkedSide:
         outdated_nodes: list[Node] = []
         for manifest in render.objects:
             if can_be_referenced(manifest):
-                reference = FluxReference.to(manifest)
-                self._define(reference, manifest)
-                outdated_nodes += self._nodes_by_missing_reference.pop(reference, ())
-                replaces_stale_version = self._definitions.record(manifest, node)
-                if replaces_stale_version:
-                    outdated_nodes += self._find_referring_nodes(manifest)
+                outdated_nodes += self._add_referable(manifest, node)
             elif (manifest.group, manifest.kind) in SPEC_READERS:
                 deployer_id = DeployerId(manifest.cluster, manifest.text)
                 if deployer_id not in self._visited:
                     self._parents[deployer_id] = node
                     self._queue(deployer_id, manifest)
 
+        # This must come last: `node` itself may be outdated, along with the deployers queued above.
         for outdated in outdated_nodes:
             if not outdated.is_discarded:
                 self._discard(outdated)
                 self._queue(outdated.deployer_id, outdated.deployer)
+
+    def _add_referable(self, manifest: RenderedObject, node: Node) -> list[Node]:
+        """Store an object that `node` has rendered, and return the nodes that it makes outdated."""
+        reference = FluxReference.to(manifest)
+        self._define(reference, manifest)
+
+        outdated_nodes = self._nodes_by_missing_reference.pop(reference, [])
+        replaces_stale_version = self._definitions.record(manifest, node)
+        if replaces_stale_version:
+            outdated_nodes += self._find_referring_nodes(manifest)
+        return outdated_nodes
 
     def define_as_this_repository(self, reference: FluxReference) -> None:
         """Define a missing GitRepository as the repository that is being planned."""
@@ -115,7 +121,7 @@ class WalkedSide:
 
         If a deployer turns out to replace its parent, the parent's other children are dropped.
         """
-        if not self._needs_resolving:
+        if self._resolved is not None:
             return self._resolved
         if not self._waiting:
             return []
@@ -123,7 +129,6 @@ class WalkedSide:
         nodes = await self._read_waiting_specs()
         self._replace_bootstrap_parents(nodes)
         self._resolved = [node for node in nodes if node.deployer_id in self._waiting]
-        self._needs_resolving = False
         return self._resolved
 
     async def _read_waiting_specs(self) -> list[Node]:
@@ -155,11 +160,11 @@ class WalkedSide:
     def _define(self, reference: FluxReference, manifest: RenderedObject) -> None:
         self.referable_objects.append(manifest)
         self.defined_references.add(reference)
-        self._needs_resolving = True
+        self._resolved = None
 
     def _queue(self, deployer_id: DeployerId, deployer: RenderedObject) -> None:
         self._waiting[deployer_id] = deployer
-        self._needs_resolving = True
+        self._resolved = None
 
     def _discard(self, node: Node) -> None:
         node.is_discarded = True
