@@ -119,9 +119,10 @@ def _find_variables_to_hide(pairs: SourcePairs) -> dict[str, list[str]]:
 def _find_values_to_assume(pairs: SourcePairs) -> tuple[tuple[str, ...], ...]:
     """Return the Helm values from CI for which only one revision has a placeholder.
 
-    The diff would show a change from a default to the placeholder, although CI overrides both.
+    If only the head's chart requires `image.tag`, the diff would show the tag changing from the
+    base's default to the placeholder, although CI overrides both.
     """
-    root = pairs.pairs[0]
+    root = pairs.root
     if not (root.base and root.head):
         return ()
 
@@ -190,17 +191,20 @@ def _list_objects_by_revision(pairs: SourcePairs) -> list[list[RenderedObject]]:
         return revisions
 
     left_out = find_left_out_objects(pairs)
+    only_in_base = sorted(left_out.base, key=lambda manifest: manifest.key)
+    only_in_head = sorted(left_out.head, key=lambda manifest: manifest.key)
     base, head = revisions
-    return [
-        [*sorted(left_out.head, key=lambda manifest: manifest.key), *base],
-        [*sorted(left_out.base, key=lambda manifest: manifest.key), *head],
-    ]
+    # A revision's own objects come last, because the last cluster of each name wins.
+    return [[*only_in_head, *base], [*only_in_base, *head]]
 
 
 def _unknown_if_all_empty(
     revisions: Sequence[list[ArgoCluster]],
 ) -> Sequence[list[ArgoCluster] | None]:
-    """If neither revision defines a cluster, they may be registered outside of git."""
+    """Return None ("unknown") for each revision if none of them defines a cluster.
+
+    The clusters may then be registered outside of git. Otherwise, `[]` means "no clusters".
+    """
     return revisions if any(revisions) else [None] * len(revisions)
 
 

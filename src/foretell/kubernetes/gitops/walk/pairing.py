@@ -54,11 +54,15 @@ def _match_entries(selection: SourceSelection) -> Iterable[dict[WalkedSide, Sour
     """Return the entries of each pair, by revision.
 
     If a revision defines a deployer several times, its nth definition matches the nth one of the
-    other revision. The unaffected definitions are counted first, so that they match each other.
+    other revision. The unaffected definitions are counted first, so that they match each other:
+
+        base    web (path: a)    web (path: b)
+        head    web (path: b)    web (path: c)      b matches b, so a matches c
     """
     occurrences = Counter[tuple[WalkedSide, _PairKey]]()
     matched = defaultdict[tuple[_PairKey, int], dict[WalkedSide, SourceEntry]](dict)
-    for entry in sorted(selection.entries, key=selection.is_affected):
+    unaffected_first = sorted(selection.entries, key=selection.is_affected)
+    for entry in unaffected_first:
         key = _PairKey(entry.source.key, is_step=entry.source.rules is None)
         occurrences[entry.side, key] += 1
         position = occurrences[entry.side, key]

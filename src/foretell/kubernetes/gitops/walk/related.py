@@ -57,8 +57,8 @@ class RelatedSources:
     async def select_by_lookup_keys(self, objects: RevisionObjects) -> None:
         """Select the sources that match a lookup key of the changes in their cluster."""
         changed_clusters = {manifest.cluster for manifest in objects.changed}
-        incomplete_clusters = {entry.source.cluster for entry in self._selection.unrendered}
-        for cluster in sorted(changed_clusters & incomplete_clusters):
+        clusters_with_unrendered = {entry.source.cluster for entry in self._selection.unrendered}
+        for cluster in sorted(changed_clusters & clusters_with_unrendered):
             related = await self._find_related(cluster, objects)
             # Local sources may lead to more relevant charts, so they're rendered first. The pass
             # calls this again whenever a source was selected.
@@ -134,14 +134,15 @@ class RelatedSources:
             _list_manifests(objects.head, cluster),
             validates=self._has_api_server,
         )
-        keys_by_reason = {
-            RenderReason.RELATED: [key for key in lookup_keys if key.is_specific],
-            RenderReason.SAME_NAMESPACE: [key for key in lookup_keys if not key.is_specific],
-        }
+        # The budget is spent in this order, and a source that matches both keeps the first reason.
+        most_relevant_first = [
+            (RenderReason.RELATED, [key for key in lookup_keys if key.is_specific]),
+            (RenderReason.SAME_NAMESPACE, [key for key in lookup_keys if not key.is_specific]),
+        ]
 
         entries = selection.list_in_cluster(cluster)
         related: dict[str, RenderReason] = {}
-        for reason, keys in keys_by_reason.items():
+        for reason, keys in most_relevant_first:
             if keys:
                 has_key = partial(has_any_lookup_key, keys)
                 for fingerprint in await selection.search_skipped(has_key, entries):

@@ -67,9 +67,9 @@ async def walk_sources(
 
     for pass_number in range(_MAX_PASSES):
         contexts = facts.apply(contexts)
-        each_context = iter(contexts)  # one for each revision that exists
-        base_side = WalkedSide(next(each_context), base.sources) if base else None
-        head_side = WalkedSide(next(each_context), head.sources) if head else None
+        # If only one revision exists, its context is both the first and the last.
+        base_side = WalkedSide(contexts[0], base.sources) if base else None
+        head_side = WalkedSide(contexts[-1], head.sources) if head else None
         with explain_tools(_REPEAT_REASON) if pass_number > 0 else nullcontext():
             pairs = await WalkPass(base_side, head_side, finder, context).run()
 
