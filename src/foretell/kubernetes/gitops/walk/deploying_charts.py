@@ -127,20 +127,23 @@ def find_deploying_charts(
     root: Path, sources: Mapping[str, ChartValues], repository: RepositoryNames
 ) -> dict[str, DeployingChart]:
     """Return the charts whose values name the repository, by the key of their source."""
-    files = {path for values in sources.values() for path in values.files if _may_be_values(path)}
-    naming_files = {path for path in files if _names_repository(root, path, repository)}
+    values_files = {
+        path for chart in sources.values() for path in chart.files if _may_be_values(path)
+    }
+    files_naming_repository = {
+        path for path in values_files if _names_repository(root, path, repository)
+    }
 
-    charts = {}
-    for key, values in sources.items():
-        fields = list(_list_fields(values.inline))
+    deploying_charts = {}
+    for key, chart in sources.items():
+        fields = list(_list_fields(chart.inline))
         is_named_inline = any(map(repository.is_in_field, fields))
-        if not is_named_inline and naming_files.isdisjoint(values.files):
-            continue
-
-        for path in values.files & files:
-            fields += _list_fields(_parse_values(read_input(root, path)))
-        charts[key] = _estimate_deployed_files(root, fields)
-    return charts
+        if is_named_inline or chart.files & files_naming_repository:
+            # The paths may be in another file than the repository's name.
+            for path in chart.files & values_files:
+                fields += _list_fields(_parse_values(read_input(root, path)))
+            deploying_charts[key] = _estimate_deployed_files(root, fields)
+    return deploying_charts
 
 
 def _may_be_values(path: str) -> bool:
@@ -181,16 +184,20 @@ def _list_fields(value: object, parent_key: str = "", key: str = "") -> Iterator
 def _estimate_deployed_files(root: Path, fields: Iterable[_Field]) -> DeployingChart:
     """Limit a chart to the existing directories that its values name.
 
-    At least one must be under a key such as `path`. Under another key, a match may be a
-    coincidence, such as the image `apps/web`.
+    At least one must be under a key such as `path`, because another match may be a coincidence:
+
+        {path: apps/web}                     may deploy apps/web
+        {path: apps/web, extra: apps/db}     may deploy apps/db and apps/web
+        {image: apps/web}                    may deploy any file
     """
     directories = set()
     has_path_field = False
     for _, key, text in fields:
         is_path_field = bool(text and _PATH_KEY.search(key))
-        # An absolute path belongs to a URL or to a container.
-        if not (is_path_field or "/" in text) or text.startswith("/"):
+        if not is_path_field and "/" not in text:
             continue
+        if text.startswith("/"):
+            continue  # an absolute path belongs to a URL or to a container
 
         name = posixpath.normpath(text.partition("*")[0] or ".")  # `apps/*/prod` -> `apps`
         if name == ".":
