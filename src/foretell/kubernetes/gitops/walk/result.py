@@ -60,12 +60,13 @@ async def _read_unrendered_values(
     """
     entries = []
     for entry in selection.entries:
+        if entry.side is not side:
+            continue
+        if side is not selection.sides[-1] and not selection.is_affected(entry):
+            continue  # it's the same in both revisions, so it's read only in the head
         is_skipped = entry.node.render is None
-        if entry.side is side and (is_skipped or entry.node.result.lacks_objects):
+        if is_skipped or entry.node.result.lacks_objects:
             entries.append(entry)
-    if side is selection.base and selection.head is not None:
-        # An unaffected source is the same in both revisions, so it's read only in the head.
-        entries = list(filter(selection.is_affected, entries))
     if not entries:
         return {}
 
@@ -126,6 +127,7 @@ def _find_old_spec_problems(
     if not old_entries:
         return {}
 
+    # The new or edited files that no source reads in the head, such as `v1/pod.yaml`.
     unread_files = {path for path in changes.files if (changes.head / path).is_file()}
     for entry in selection.entries:
         if entry.side is selection.head:
