@@ -6,9 +6,10 @@ rendered Secret. Without that evidence, the inputs need stricter masking. This m
 and `kubernetes/unrendered.py` reads, masks and compares the files in the sandbox.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from typing import Any
 
 from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.gitops.compare.applications import ApplicationObjects
@@ -16,6 +17,7 @@ from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.duplicates import join_unique
 from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.problem_changes import list_differing_problems
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_input_secrets
 from foretell.model.diagnostic import is_unknown
 from foretell.model.result import UNRENDERED, KindResult
@@ -105,37 +107,47 @@ class FailedSources:
     def _collect_changed_inputs(
         self, pairs: Sequence[SourcePair], secrets: frozenset[str]
     ) -> ChangedInputs:
-        files = set[str]()
-        settings = {}
-        for pair in pairs:
-            problems = [
-                problem
-                for problem in pair.problems
-                if problem.lacks_objects or problem.has_placeholder
-            ]
-            if not problems:
-                continue
-
-            if all(problem.file for problem in problems):
-                # Only these files are unreadable. The diff of the objects covers the others.
-                files |= pair.changed_files & {problem.file for problem in problems}
-            else:
-                files |= pair.changed_files
-
-            old_settings = pair.base.source.settings if pair.base else {}
-            new_settings = pair.head.source.settings if pair.head else {}
-            if old_settings != new_settings:
-                settings[pair.source.title or "the agent's config"] = (old_settings, new_settings)
-
+        incomplete = [pair for pair in pairs if _list_input_problems(pair)]
+        files = {file for pair in incomplete for file in _find_unrendered_files(pair)}
         changes = self.target.changes
         renders = self.pairs.renders
         return ChangedInputs(
             roots=(changes.base, changes.head) if changes else (),
             files=files if changes else (),
-            settings=settings,
+            settings=_find_changed_settings(incomplete),
             names=get_name_patterns(self.target.context.compare),
             secrets=secrets,
             values=[values for render in renders for values in render.values],
             related=join_unique(obj for obj in list_objects(renders) if obj.kind == "Secret"),
             generates_secrets=any(pair.generates_secrets for pair in pairs),
         )
+
+
+def _list_input_problems(pair: SourcePair) -> list[RenderProblem]:
+    """Return the problems that can keep an edit of the inputs out of the diff of the objects."""
+    return [
+        problem for problem in pair.problems if problem.lacks_objects or problem.has_placeholder
+    ]
+
+
+def _find_unrendered_files(pair: SourcePair) -> frozenset[str]:
+    """Return the changed files of an incomplete source that the diff of its objects may miss."""
+    problems = _list_input_problems(pair)
+    if all(problem.file for problem in problems):
+        # Only these files are unreadable. The diff of the objects covers the others.
+        return pair.changed_files & {problem.file for problem in problems}
+    return pair.changed_files  # a problem without a file concerns the whole source
+
+
+def _find_changed_settings(
+    pairs: Iterable[SourcePair],
+) -> dict[str, tuple[Mapping[str, Any], Mapping[str, Any]]]:
+    """Return the old and new settings of each source that differs, by its name in the diff."""
+    settings = {}
+    for pair in pairs:
+        old = pair.base.source.settings if pair.base else {}
+        new = pair.head.source.settings if pair.head else {}
+        if old != new:
+            name = pair.source.title or "the agent's config"  # the root source has no title
+            settings[name] = (old, new)
+    return settings

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.gitops.compare.applications import NO_APPLICATION, ApplicationObjects
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
-from foretell.kubernetes.gitops.pairs import SourcePairs
+from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.inventory import CompareSettings
 from foretell.secrets.masking import Secrets
@@ -29,41 +29,50 @@ async def find_shared_secrets(
     isolation: Isolation,
 ) -> Mapping[str, Sequence[str]]:
     """Map the name of each application that contains a shared secret to all shared secrets."""
-    application_objects: dict[str, list[KubeObject]] = {}
-    parent_titles = set[str]()
-    for application in applications:
-        parent_titles |= application.deployers - application.titles
-        if application.name == NO_APPLICATION:
-            continue  # it already masks the secrets of all others, which are nested in it
-        objects: list[RenderedObject] = []
-        for revision in application.revisions:
-            objects += [*revision.objects, *revision.second_render]
-        application_objects[application.name] = _list_unique(objects)
+    # `NO_APPLICATION` already masks the secrets of all others, which are nested in it.
+    application_objects = {
+        application.name: _list_application_objects(application)
+        for application in applications
+        if application.name != NO_APPLICATION
+    }
     if not application_objects:
         return {}
 
-    shared_objects = []
-    shared_values = []
-    secret_inputs = []
-    for render in pairs.renders:
-        if any(obj.kind == "Secret" for obj in render.objects):
-            secret_inputs.append(render.values)
-        for obj in render.objects:
-            if obj.kind == "Secret" or obj.title in parent_titles:
-                shared_objects.append(obj)
-        for values in render.values:  # a skipped source has its Secrets here, not in `objects`
-            if render.source.title in parent_titles or is_secret_manifest(values):
-                shared_values.append(values)
+    # The Flux and Argo CD objects that are above an application, but aren't in its own diff.
+    parent_titles = set[str]()
+    for application in applications:
+        parent_titles |= application.deployers - application.titles
+
+    renders = pairs.renders
+    shared_objects = _list_unique(
+        obj for obj in list_objects(renders) if obj.kind == "Secret" or obj.title in parent_titles
+    )
+    shared_values = [
+        values
+        for render in renders
+        for values in render.values  # a skipped source has its Secrets here, not in `objects`
+        if render.source.title in parent_titles or is_secret_manifest(values)
+    ]
+    secret_inputs = [
+        render.values for render in renders if any(obj.kind == "Secret" for obj in render.objects)
+    ]
 
     return await isolation.run(
         _find_copies,
-        _list_unique(shared_objects),
+        shared_objects,
         shared_values,
         application_objects,
         settings=target.context.compare,
         secret_inputs=secret_inputs,
         outside_git=target.outside_git,
     )
+
+
+def _list_application_objects(application: ApplicationObjects) -> list[KubeObject]:
+    objects: list[RenderedObject] = []
+    for revision in application.revisions:
+        objects += [*revision.objects, *revision.second_render]
+    return _list_unique(objects)
 
 
 def _find_copies(
