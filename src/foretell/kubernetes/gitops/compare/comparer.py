@@ -69,7 +69,13 @@ class ApplicationComparer:
         """Return the target's own outcome, with those of the applications in `applications`."""
         target, pairs = self.target, self.pairs
         applications = self._list_applications()
-        affected = [application for application in applications if self._is_affected(application)]
+        affected: list[ApplicationObjects] = []
+        unaffected: list[ApplicationObjects] = []
+        for application in applications:
+            if self._may_change(application):
+                affected.append(application)
+            else:
+                unaffected.append(application)
 
         failed_sources = FailedSources(target, pairs, self.tools.isolation)
         shared_secrets = await find_shared_secrets(target, pairs, affected, self.tools.isolation)
@@ -93,15 +99,12 @@ class ApplicationComparer:
             all_diffs += diffs
             outcomes[application.name] = self._add_masked_evidence(outcome, application, secrets)
 
-        unaffected = [
-            application
-            for application in applications
-            if not outcomes[application.name].is_affected
-        ]
         outcomes = await add_findings(
             outcomes, all_diffs, unaffected=unaffected, target=target, pairs=pairs, tools=self.tools
         )
 
+        # The target is either the one application that a request selects, or the objects outside of
+        # any application. Only the former is also listed in `applications`.
         target_outcome = outcomes[target.context.application or NO_APPLICATION]
         outcomes.pop(NO_APPLICATION, None)
         uses = (*target_outcome.uses, *list_idle_uses(target, pairs))
@@ -118,7 +121,7 @@ class ApplicationComparer:
             del applications[NO_APPLICATION]
         return list(applications.values())
 
-    def _is_affected(self, application: ApplicationObjects) -> bool:
+    def _may_change(self, application: ApplicationObjects) -> bool:
         """Return False only if it's proven that the application can't change."""
         if self.target.context.plans_all or not self.pairs.tracks_files:
             return True
