@@ -52,32 +52,34 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
 
     The pods start, but the API server denies the requests that the role allowed.
     """
-    old_bindings = _index_bindings(cluster.base)
-    new_bindings = _index_bindings(cluster.head)
+    old_bindings_by_account = _index_bindings(cluster.base)
+    new_bindings_by_account = _index_bindings(cluster.head)
     # `successors` includes moves to another namespace, and `list_lasting` unchanged workloads.
     for old, new in dict.fromkeys((*cluster.successors, *cluster.list_lasting(*POD_PATHS))):
         if not new.pod or new.is_idle:
             continue
         old_account = find_account(old)
         new_account = find_account(new)
-        if new_account in new_bindings or is_unresolved(new_account):
+        if new_account in new_bindings_by_account or is_unresolved(new_account):
             continue
 
-        for old_binding in old_bindings.get(old_account, ()):
-            binding = cluster.head.objects.get(old_binding.identity)
-            if binding and binding in new_bindings.get(old_account, ()):
+        for old_binding in old_bindings_by_account.get(old_account, ()):
+            new_binding = cluster.head.objects.get(old_binding.identity)
+            if new_binding and new_binding in new_bindings_by_account.get(old_account, ()):
                 # The workload has switched to another account, and the binding hasn't.
                 cause = new
                 is_accident = _is_removed(cluster, old_account)
                 message = (
                     f"{new} now runs as {new_account}, "
-                    f"but {binding} still grants its role to {old_account}"
+                    f"but {new_binding} still grants its role to {old_account}"
                 )
             else:
                 # The binding is removed, or has other subjects.
                 cause = old_binding
-                added = _list_subjects(binding) - _list_subjects(old_binding) if binding else set()
-                is_accident = _misnames_account(cluster.head, added, new_account)
+                added_subjects = set[Address]()
+                if new_binding:
+                    added_subjects = _list_subjects(new_binding) - _list_subjects(old_binding)
+                is_accident = _misnames_account(cluster.head, added_subjects, new_account)
                 message = (
                     f"{old_binding} no longer grants its role to {old_account}, which {new} used"
                 )
