@@ -58,13 +58,14 @@ def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
         declared = _list_declared_ports(backends)
         has_new_number = any(port.isdigit() for port in declared - old_declared)
         for index, (port, target) in enumerate(_map_target_ports(service).items()):
-            old_or_added_target = old_targets.get(port, target)
-            was_declared = old_or_added_target in old_declared
-            if not was_declared or target in declared or is_unresolved([target, *declared]):
+            old_target = old_targets.get(port, target)  # for an added port, its own target
+            if old_target not in old_declared:
+                continue  # no evidence that it ever worked
+            if target in declared or is_unresolved([target, *declared]):
                 continue
             # A pod that drops `containerPort: 3000`, and declares no new number, may still use it.
             may_listen = target.isdigit() and changed_backend and not has_new_number
-            if may_listen or any(mentions_port(backend.pod, target) for backend in backends):
+            if may_listen or _is_in_settings(backends, target):
                 continue
 
             names = join_objects(backends)
@@ -96,9 +97,7 @@ def check_new_target_ports(cluster: Transition) -> Iterator[RawFinding]:
             # An undeclared number probably works if the pods declare no ports at all, or if
             # another port of the Service fits.
             may_listen = target.isdigit() and (has_working_port or not declared)
-            if target in declared or may_listen:
-                continue
-            if any(mentions_port(backend.pod, target) for backend in backends):
+            if target in declared or may_listen or _is_in_settings(backends, target):
                 continue
 
             is_unreachable = not has_working_port and not target.isdigit()
@@ -107,6 +106,11 @@ def check_new_target_ports(cluster: Transition) -> Iterator[RawFinding]:
             message = f"{service} targets port `{target}`, which {backends[0]} doesn't declare"
             path = ("spec", "ports", index, "targetPort")
             yield service.report(severity, Check.MISSING_KEY_OR_PORT, path, message)
+
+
+def _is_in_settings(backends: Sequence[ClusterObject], target: str) -> bool:
+    """Return whether a setting like `--listen=:3000` suggests that a pod uses the port."""
+    return any(mentions_port(backend.pod, target) for backend in backends)
 
 
 def check_protocols(cluster: Transition) -> Iterator[RawFinding]:
@@ -198,7 +202,10 @@ def _list_declared_ports(workloads: Iterable[ClusterObject]) -> set[str]:
 
 
 def _map_target_ports(service: ClusterObject) -> dict[_ServicePort, str]:
-    """Map each port of a Service to its target, in the order of `spec.ports`."""
+    """Map each port of a Service to its target, which defaults to the port's own number.
+
+    Keep the order of `spec.ports`: callers use a position as the index in a finding's path.
+    """
     targets = {}
     for entry in get_maps(service.value, "spec", "ports"):
         port = _ServicePort(str(entry.get("port")), read_protocol(entry))
