@@ -192,11 +192,11 @@ def _explain_refusal(
     if is_namespaced:
         allowed = get_maps(spec, "namespaceResourceWhitelist")
         denied = get_maps(spec, "namespaceResourceBlacklist")
-        is_allowed = not allowed or _lists_kind(allowed, new)
+        is_allowed = not allowed or _lists_kind(allowed, new)  # allowed by default
     else:
         allowed = get_maps(spec, "clusterResourceWhitelist")
         denied = get_maps(spec, "clusterResourceBlacklist")
-        is_allowed = _lists_kind(allowed, new)
+        is_allowed = _lists_kind(allowed, new)  # denied by default
     if not is_allowed or _lists_kind(denied, new):
         return f"the kind `{new.identity.kind}`"
 
@@ -243,10 +243,10 @@ def _permits_namespace(project: ClusterObject, application: ClusterObject, names
     patterns = []
     for entry in get_maps(project.value, "spec", "destinations"):
         shared_keys = [key for key in ("server", "name") if destination.get(key) and entry.get(key)]
-        is_other_cluster = any(
-            not _may_be_permitted(str(destination[key]), [str(entry[key])]) for key in shared_keys
+        may_be_same_cluster = all(
+            _may_be_permitted(str(destination[key]), [str(entry[key])]) for key in shared_keys
         )
-        if not is_other_cluster:
+        if may_be_same_cluster:
             patterns.append(str(entry.get("namespace") or ""))
     return _may_be_permitted(namespace, patterns)
 
