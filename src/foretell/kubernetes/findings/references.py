@@ -33,6 +33,7 @@ from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_field
 
 _PART_NOUNS = {"ConfigMap": "key", "Secret": "key", "Service": "port", "Gateway": "listener"}
+_NO_NAMESPACE = ""
 
 
 def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
@@ -42,25 +43,25 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
 
     Running pods continue, but new ones don't start.
     """
-    cause_by_address = {old.address: old for old in cluster.removed}
+    deleted = {old.address: old for old in cluster.removed}
     # Editing or deleting an ExternalSecret can remove its Secret. `may_be_generated` below rules
     # out the Secrets that are still generated.
     old_versions = (change.old for change in cluster.changes if change.old)
-    cause_by_address |= operators.map_secret_generators(old_versions)
-    undeclared = {address for address in cause_by_address if not cluster.head.find(address)}
-    if not undeclared:
+    generators = operators.map_secret_generators(old_versions)
+    vanished = {address for address in (*deleted, *generators) if not cluster.head.find(address)}
+    if not vanished:
         return
 
     for referrer, link in _list_needed_links(cluster):
-        if link.part or link.target not in undeclared:
+        if link.part or link.target not in vanished:
             continue
         if operators.may_be_generated(cluster, link.target):
             continue
 
-        cause = cause_by_address[link.target]
+        generator = generators.get(link.target)
+        cause = generator or deleted[link.target]
         message = f"{referrer} still {link.verb} {link.target}, which "
-        was_generated = cause.address != link.target
-        if was_generated:
+        if generator:
             message += f"{cause} no longer creates"
         elif find_renamed(cluster, cause):
             message += "this change renames"
@@ -132,16 +133,16 @@ def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
 
 def _guess_intended(cluster: Transition, old: Address, new: Address) -> ClusterObject | None:
     """Guess the intended object of a reference that changes from `old` to the unknown `new`."""
-    old_object = cluster.base.find(old)
-    remaining = cluster.head.find(old)
-    if old_object and not remaining:
-        return find_renamed(cluster, old_object)
+    in_base = cluster.base.find(old)
+    in_head = cluster.head.find(old)
+    if in_base and not in_head:
+        return find_renamed(cluster, in_base)
 
     only_namespace_differs = (old.kind, old.name) == (new.kind, new.name)
     # `api` becomes `api-v2`. Unlike ConfigMaps and Secrets, Services are rarely created by hand.
     is_service_variant = new.kind == "Service" and new.name.startswith(f"{old.name}-")
     if only_namespace_differs or is_service_variant:
-        return remaining
+        return in_head
 
     for address, candidate in cluster.head.by_address.items():
         if address.is_sibling(new) and is_typo(address.name, new.name):
@@ -160,8 +161,8 @@ def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
     old_names = _list_namespaces(cluster.base)
     new_names = _list_namespaces(cluster.head)
     lasting_names = sorted(old_names & new_names)
-    for name in sorted(new_names - old_names - {""}):
-        if is_unresolved(name) or cluster.head.find(Address("Namespace", "", name)):
+    for name in sorted(new_names - old_names - {_NO_NAMESPACE}):
+        if is_unresolved(name) or cluster.head.find(Address("Namespace", _NO_NAMESPACE, name)):
             continue
         intended = next((other for other in lasting_names if is_typo(name, other)), None)
         if intended is None:
@@ -172,7 +173,7 @@ def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
         is_move = any(new.identity._replace(namespace=intended) in removed for new in misplaced)
         is_certain = (
             is_move
-            and cluster.head.find(Address("Namespace", "", intended))
+            and cluster.head.find(Address("Namespace", _NO_NAMESPACE, intended))
             and not operators.may_exist_elsewhere(cluster, name, [name])
         )
 
