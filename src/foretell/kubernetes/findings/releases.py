@@ -37,6 +37,14 @@ class _Move(NamedTuple):
     new: ReleaseObjects
 
 
+class _OwnershipConflict(NamedTuple):
+    """The cause of a refusal. Objects with the same conflict share one finding."""
+
+    old_release: str
+    new_release: str
+    hint: str
+
+
 def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:
     """Find objects with data that the deployer deletes, although the manifests keep them.
 
@@ -98,7 +106,7 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
     fails. Mirrors `checkOwnership` in pkg/action/validate.go (Helm 3.19.0).
     """
     for application in cluster.input.applications:
-        refused = defaultdict[tuple[str, str, str], list[ClusterObject]](list)
+        refused = defaultdict[_OwnershipConflict, list[ClusterObject]](list)
         for move in _list_moves(cluster, application):
             resource = cluster.head.objects.get(move.identity)
             rules = move.new.deployer_rules
@@ -108,13 +116,14 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
                 continue
             if _is_uninstalled(move.old, application) or _is_given_up_first(move, application):
                 continue  # the object is gone when the new release is installed
-            refused[move.old.name, move.new.name, rules.ownership_hint].append(resource)
+            conflict = _OwnershipConflict(move.old.name, move.new.name, rules.ownership_hint)
+            refused[conflict].append(resource)
 
-        for (old_name, new_name, hint), objects in refused.items():
+        for conflict, objects in refused.items():
             message = (
-                f"Helm refuses to install {join_objects(objects)} with the release `{new_name}`, "
-                f"because the owner is `{old_name}` (invalid ownership metadata). Uninstall "
-                f"that release first, or {hint}"
+                f"Helm refuses to install {join_objects(objects)} with the release "
+                f"`{conflict.new_release}`, because the owner is `{conflict.old_release}` "
+                f"(invalid ownership metadata). Uninstall that release first, or {conflict.hint}"
             )
             finding = objects[0].report(Severity.FAILS, Check.SEVERAL_OWNERS, (), message)
             yield replace(finding, application=application.name)
@@ -146,7 +155,10 @@ def _is_in_crds_directory(identity: Identity, release: ReleaseObjects) -> bool:
 
 
 def _is_given_up_first(move: _Move, application: ComparedApplication) -> bool:
-    """Return whether the old release deletes the object in an upgrade that comes first."""
+    """Return whether the old release deletes the object in an upgrade that comes first.
+
+    Example: the object moves from `web` to `shop`, which has `needs: [web]` in the helmfile.
+    """
     for upgraded in application.new_releases:
         if upgraded.name == move.old.name:
             is_dropped = move.identity not in (upgraded.members or ())
@@ -157,12 +169,8 @@ def _is_given_up_first(move: _Move, application: ComparedApplication) -> bool:
 
 def _is_uninstalled(release: ReleaseObjects, application: ComparedApplication) -> bool:
     """Return whether the deployer uninstalls a current release before it installs others."""
-    deployers = pair_deployers(application.old_releases, application.new_releases)
-    # `release` is one of `current_releases`, so it has a pair.
-    deployer = next(
-        deployer
-        for deployer in deployers
-        if deployer.old and deployer.old.deployer == release.deployer
-    )
-    deletes_its_objects = deployer.is_deleted and not release.deployer_rules.no_cascade
-    return deployer.is_reinstalled or deletes_its_objects
+    pairs = pair_deployers(application.old_releases, application.new_releases)
+    # `release` comes from `old_releases`, and each of those is in a pair.
+    change = next(pair for pair in pairs if pair.old and pair.old.deployer == release.deployer)
+    deletes_its_objects = change.is_deleted and not release.deployer_rules.no_cascade
+    return change.is_reinstalled or deletes_its_objects
