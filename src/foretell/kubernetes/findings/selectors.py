@@ -228,14 +228,19 @@ def _list_lost_matches(
     field: _SelectorField,
     old_matches: Sequence[ClusterObject],
 ) -> list[ClusterObject]:
-    """Return the matches that remain, but that no rule of `subject` or its replacement selects."""
-    namespace = subject.identity.namespace
-    selected = set[ClusterObject]()
-    for peer in cluster.head.list_kind(subject.identity.group_kind):
-        may_replace_subject = cluster.is_changed(peer) and peer.identity.namespace == namespace
-        if peer != subject and not may_replace_subject:
-            continue
+    """Return the new versions of the old matches that lose their coverage.
 
+    Example: a change splits one NetworkPolicy into two. Pods that `subject` no longer selects
+    aren't lost if another of its rules, or a changed policy in its namespace, selects them.
+    """
+    namespace = subject.identity.namespace
+    peers = (
+        peer
+        for peer in cluster.head.list_kind(subject.identity.group_kind)
+        if peer == subject or (cluster.is_changed(peer) and peer.identity.namespace == namespace)
+    )
+    selected = set[ClusterObject]()
+    for peer in peers:
         for path in find_by_pointer(peer.value, field.pointer):
             selector = get_at(peer.value, path)
             if isinstance(selector, dict):
@@ -269,7 +274,11 @@ def check_selected_versions(cluster: Transition) -> Iterator[RawFinding]:
 def _find_outdated_selectors(
     head: ClusterState, old: ClusterObject, new: ClusterObject
 ) -> Iterator[RawFinding]:
-    """Find selectors that stop matching a workload because of its version labels alone."""
+    """Find selectors that stop matching a workload because of its version labels alone.
+
+    Example: if `{app: api, version: v1}` becomes `{app: web, version: v2}`, the selectors are
+    tested against `{app: api, version: v2}`.
+    """
     old_labels = old.selectable_labels
     bumped_labels = old_labels | {
         key: value
@@ -336,10 +345,12 @@ def takes_over_traffic(cluster: Transition, service: ClusterObject) -> bool:
     """Return whether an existing route or webhook switches from a known Service to this one."""
     for old, new, _ in cluster.updates:
         old_targets = {link.path: link.target for link in list_links(old)}
-        paths = (link.path for link in list_links(new) if link.target == service.address)
-        replaced = {old_targets[path] for path in paths if path in old_targets} - {service.address}
-        if any(map(cluster.base.find, replaced)):
-            return True
+        for link in list_links(new):
+            old_target = old_targets.get(link.path)
+            if link.target != service.address or old_target is None:
+                continue
+            if old_target != service.address and cluster.base.find(old_target):
+                return True
     return False
 
 
