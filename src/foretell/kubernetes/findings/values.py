@@ -6,7 +6,6 @@ The renderer has already compared each release's values with its chart. The resu
 
 import re
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import NamedTuple
 
 from foretell.errors import InvalidRequest
@@ -112,9 +111,9 @@ def _is_new_mistake(cluster: Transition, pair: _ChartPair, value: UnreadValue) -
         # A new release can get a shared values file, with values for other charts.
         return is_like_a_typo and not value.may_be_read
     if value.path in pair.old.value_paths:
-        return False
+        return False  # pre-existing
     if not value.may_be_read:
-        return True
+        return True  # no template can read it
 
     # A template uses the whole map around the value, as in `toYaml .Values.resources`. If any
     # object of the release changes, the value may be the cause.
@@ -143,7 +142,9 @@ def check_repeated_keys(cluster: Transition) -> Iterator[RawFinding]:
         for path in _list_yaml_texts(new):
             old_text = get_at(old.value, path) if old else None
             new_text = get_at(new.value, path)
-            keys = _list_repeated_keys(new_text) if old_text != new_text else set()
+            if old_text == new_text:
+                continue
+            keys = _list_repeated_keys(new_text)
             if not keys:
                 continue
             for key in sorted(keys - _list_repeated_keys(old_text)):
@@ -160,10 +161,13 @@ def _list_yaml_texts(resource: ClusterObject) -> list[FieldPath]:
 
 
 def _list_repeated_keys(text: object) -> set[str]:
-    with suppress(InvalidRequest):
-        documents = load_documents(text, source="values") if isinstance(text, str) else []
+    if not isinstance(text, str):
+        return set()
+    try:
+        documents = load_documents(text, source="values")
         return {key.path for document in documents for key in document.duplicate_keys}
-    return set()
+    except InvalidRequest:
+        return set()
 
 
 def check_large_numbers(cluster: Transition) -> Iterator[RawFinding]:
@@ -175,8 +179,10 @@ def check_large_numbers(cluster: Transition) -> Iterator[RawFinding]:
     The container gets `--max=2.097152e+06`, which it probably can't parse as an integer.
     """
     for old, new in cluster.list_written():
-        if new.release and not new.release.charts:
+        may_come_from_chart = new.release is None or new.release.charts
+        if not may_come_from_chart:
             continue
+
         old_numbers = {number for _, number in _list_exponents(old)} if old else set()
         added = [
             (path, number)
