@@ -639,3 +639,22 @@ async def test_a_secret_in_a_large_skipped_file_is_masked(planner: Planner) -> N
     done = await planner.commit(files, edits)
     assert list_changes(done) == ["add ConfigMap/shop/notes"]
     assert_absent(CANARY, repr(done))
+
+
+async def test_the_file_of_a_failed_secret_generator_is_no_public_setting(planner: Planner) -> None:
+    login = "correcthorsebattery"
+    generator = "secretGenerator: [{name: settings, files: [../common/app.yaml]}]"
+    files = {
+        ROOT: flux("db") + flux("web"),
+        "db/kustomization.yaml": f"resources: [missing.yaml]\n{generator}",
+        "common/app.yaml": f"server:\n  login: {login}\n  password: {CANARY}\n",
+        "web/kustomization.yaml": f"resources: [notes.yaml]\n{generator}",
+        "web/notes.yaml": manifest("ConfigMap", "notes", data={"a": "none"}),
+    }
+    edits = {
+        "db/kustomization.yaml": files["db/kustomization.yaml"] + "\n# edited",
+        "web/notes.yaml": manifest("ConfigMap", "notes", data={"a": login}),
+    }
+    done = await planner.commit(files, edits)
+    assert "modify ConfigMap/default/notes" in list_changes(done)
+    assert_absent(login, repr(done))

@@ -16,6 +16,7 @@ from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource, Release, ResourceSet
 from foretell.secrets.names import SecretNames
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.system.reads import Reads
 from foretell.text.nested import find_strings, get_maps
 from foretell.text.yaml import load_documents
@@ -54,7 +55,7 @@ def read_possible_secrets(
 
     The documents of a kustomization include the Secrets that it generates.
     """
-    reads = Reads(root.resolve())
+    generator_reads = Reads(root.resolve())
     documents_by_path = {}
     for path in paths:
         if not path.endswith((".yaml", ".yml", ".json", "Kustomization")):
@@ -70,11 +71,16 @@ def read_possible_secrets(
             values = (document.value for document in load_documents(content, source=path))
             documents = [value for value in values if isinstance(value, dict)]
             secrets = [
-                _generate_secret(reads, posixpath.dirname(path), generator)
+                _generate_secret(generator_reads, posixpath.dirname(path), generator)
                 for document in documents
                 for generator in _list_secret_generators(document)
             ]
             documents_by_path[path] = [*documents, *secrets]
+
+    # A generated Secret already has the content of its files. As separate documents, they would
+    # count as Helm values, whose plain settings stay readable even if a Secret contains them.
+    for path in documents_by_path.keys() & generator_reads.paths:
+        documents_by_path[path] = list(filter(is_secret_manifest, documents_by_path[path]))
     return documents_by_path
 
 
