@@ -658,3 +658,32 @@ async def test_the_file_of_a_failed_secret_generator_is_no_public_setting(planne
     done = await planner.commit(files, edits)
     assert "modify ConfigMap/default/notes" in list_changes(done)
     assert_absent(login, repr(done))
+
+
+async def test_a_chain_of_variables_that_is_too_long_is_unknown(planner: Planner) -> None:
+    """Each Kustomization passes `A` to the next one, so `web` really gets `default0`."""
+    files = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "${A:=none}"})}
+    root = flux("web", postBuild=substitute_from("vars6"))
+    for link in range(7):
+        root = flux(f"k{link}", postBuild=substitute_from(f"vars{link - 1}")) + root
+        variables = {"A": f"${{A:=default{link}}}"}
+        files[f"k{link}/vars.yaml"] = manifest("ConfigMap", f"vars{link}", data=variables)
+
+    edits = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "default1"})}
+    done = await planner.commit(files | {ROOT: root}, edits)
+    assert done.results[0].has_changes is None
+
+
+async def test_a_variable_from_a_config_map_that_gets_another_name_is_unknown(
+    planner: Planner,
+) -> None:
+    files = {
+        ROOT: flux("web", postBuild=substitute_from("vars-fallback"))
+        + flux("middle", postBuild=substitute_from("top"))
+        + flux("config", postBuild=substitute_from("absent")),
+        "config/top.yaml": manifest("ConfigMap", "top", data={"B": "one"}),
+        "middle/vars.yaml": manifest("ConfigMap", '"vars-${B:=fallback}"', data={"A": "stale"}),
+        "web/web.yaml": manifest("ConfigMap", "web", data={"a": "${A:=none}"}),
+    }
+    edits = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "stale"})}
+    assert (await planner.commit(files, edits)).results[0].has_changes is None

@@ -43,6 +43,11 @@ class LatestDefinitions:
         self._redefinitions[key] += 1
         return self._redefinitions[key] <= _MAX_REDEFINITIONS
 
+    @property
+    def exceeds_limit(self) -> bool:
+        """Whether an object has changed so often that its users weren't read again."""
+        return any(count > _MAX_REDEFINITIONS for count in self._redefinitions.values())
+
     def find_stale(self) -> set[FluxReference]:
         """Return a reference to each object whose node was discarded."""
         latest = self._latest.values()

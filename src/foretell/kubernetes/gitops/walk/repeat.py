@@ -28,6 +28,10 @@ _UNSETTLED = RenderProblem(
     "its ApplicationSets keep adding and removing clusters", Reason.UNKNOWN_CLUSTERS
 )
 """Names the likely cause, although it's also reported if the APIs of CRDs never settle."""
+_OUTDATED_VARIABLES = RenderProblem(
+    "its Flux variables depend on each other in a way that Foretell can't follow",
+    lacks_objects=False,
+)
 _REPEAT_REASON = "again, with the CRDs, clusters or variables that other sources have shown"
 
 
@@ -75,6 +79,8 @@ async def walk_sources(
 
         new_facts = await facts.learn(pairs, contexts)
         if new_facts == facts:
+            if any(side and side.uses_outdated_objects() for side in (base_side, head_side)):
+                pairs = _add_problem(pairs, _OUTDATED_VARIABLES)
             return _add_values(pairs, values_to_mask), contexts[-1]
 
         if new_facts.unresolved_variables != facts.unresolved_variables:
@@ -84,7 +90,7 @@ async def walk_sources(
                 values_to_mask += render.values
         facts = new_facts
 
-    return _report_unsettled(_add_values(pairs, values_to_mask)), contexts[-1]
+    return _add_problem(_add_values(pairs, values_to_mask), _UNSETTLED), contexts[-1]
 
 
 def _add_values(pairs: SourcePairs, values: Sequence[Mapping[str, Any]]) -> SourcePairs:
@@ -95,8 +101,8 @@ def _add_values(pairs: SourcePairs, values: Sequence[Mapping[str, Any]]) -> Sour
     return _replace_root(pairs, render, is_affected=pairs.root.is_affected)
 
 
-def _report_unsettled(pairs: SourcePairs) -> SourcePairs:
-    render = pairs.root.latest.extend(values=(), problems=[_UNSETTLED])
+def _add_problem(pairs: SourcePairs, problem: RenderProblem) -> SourcePairs:
+    render = pairs.root.latest.extend(values=(), problems=[problem])
     return _replace_root(pairs, render, is_affected=True)  # or the problem wouldn't be reported
 
 

@@ -147,6 +147,14 @@ class WalkedSide:
             return set()
         return stale & set().union(*map(self._list_all_references, self._visited.values()))
 
+    def uses_outdated_objects(self) -> bool:
+        """Return whether a render of the finished tree has used a replaced or lost object."""
+        if self._definitions.exceeds_limit:
+            return True
+        stale = self._definitions.find_stale()
+        rendered = (node for node in self._visited.values() if node.render is not None)
+        return bool(stale) and any(stale & self._list_all_references(node) for node in rendered)
+
     def _find_referring_nodes(self, manifest: RenderedObject) -> list[Node]:
         references = set(list_references_to(manifest))
         return [
