@@ -6,7 +6,15 @@ records a `RenderProblem`. `gitops/diagnostics/` compares the problems of the ba
 and reports each as an error, as a reason for Unknown, or as pre-existing.
 
 Most problems need only a message and a reason. One that needs special treatment also has a `cause`,
-which holds the data for that case.
+which holds the data for that case. The flags combine like this:
+
+    Case                                            is_error  lacks_objects  has_placeholder
+    Foretell can't render it (the default)          no        yes            no
+    Foretell can't determine some fields            no        no             no
+    The source is invalid                           yes       yes            no
+    Flux or Argo CD would refuse rendered objects   yes       no             no
+    An input is secret, or supplied outside git     no        no             yes
+    An input is missing, with no known supplier     yes       no             yes
 """
 
 import re
@@ -59,7 +67,7 @@ class ValueOrigin(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class MissingValue:
-    """A chart fails without a Helm value that isn't in git, such as `("image", "tag")`."""
+    """A Helm value that isn't in git got a placeholder. `path` is like `("image", "tag")`."""
 
     path: tuple[str, ...]
     origin: ValueOrigin
@@ -75,7 +83,10 @@ class MissingFile:
 
 @dataclass(frozen=True, slots=True)
 class UnsetValue:
-    """A chart fails even with a placeholder, for a value that no CI command sets."""
+    """The placeholder for a `MissingValue` didn't help, and no CI command sets that value.
+
+    The chart has no objects then. This problem is recorded in addition to the `MissingValue`.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,12 +134,18 @@ ProblemCause = (
 class RenderProblem:
     """A reason why the render of one source in one revision is incomplete.
 
+    Use `==` within one revision, for example to remove duplicates. To match a problem of the base
+    with one of the head, use `identity`: `==` fails if the line number in the message has changed.
+
     Attributes:
-        is_error: The real deployment would fail too.
+        is_error: The real deployment would fail too, unless it has the input that a placeholder
+            replaces. `is_failure` leaves out that uncertain case.
         lacks_objects: Objects may be missing. If false, at most some of their fields are unknown.
         has_placeholder: The source was rendered with a substitute for a missing or hidden input.
-        file: The repository path of the one file that is missing or unreadable, or "".
+        file: The repository path of the one file that is missing or unreadable, or "". The scope
+            `FILE` and the cause `MissingFile` require it.
         fingerprint: A digest of the unreadable text, which shows whether a pull request edits it.
+            The scope `FINGERPRINT` requires it.
         suggestion: YAML for the inventory that would solve the problem.
     """
 
@@ -160,7 +177,9 @@ class RenderProblem:
     @property
     def is_failure(self) -> bool:
         """Whether the source can't be deployed from git, not even with placeholders."""
-        return (self.is_error and not self.has_placeholder) or isinstance(self.cause, UnsetValue)
+        if isinstance(self.cause, UnsetValue):
+            return True
+        return self.is_error and not self.has_placeholder
 
     @property
     def omits_values(self) -> bool:
@@ -194,6 +213,7 @@ def make_placeholder_problem(
 
     Args:
         message: The error to report if only the head has the problem.
+        cause: For a `MissingFile`, the caller must set `file` on the result.
         is_expected: The input isn't meant to be in git: git ignores the file, or CI sets the value.
     """
     return RenderProblem(
