@@ -116,9 +116,13 @@ class RepositoryReader:
         return not follows_link and self.artifact.has(real_name)
 
     def find_kustomization(self, directory: Path) -> Path | None:
-        """Return the kustomization file of a directory. Raises AgentRejected if it has several."""
+        """Return the kustomization file of a directory. Raises AgentRejected if it has several.
+
+        Mirrors `LoadKustFile` in api/internal/target/kusttarget.go (Kustomize 5.8.1).
+        """
         names = [name for name in KUSTOMIZATION_FILES if os.path.lexists(directory / name)]
-        names = [name for name in names if not self.is_flux or self.exists(directory, name)]
+        if self.is_flux:  # the artifact may lack a file that the checkout has
+            names = [name for name in names if self.exists(directory, name)]
         if len(names) > 1:
             raise AgentRejected(
                 f"directory {directory.name} has several kustomization files: keep one"
@@ -162,6 +166,7 @@ class RepositoryReader:
             ProblemScope.FILE if is_standalone and not path.is_symlink() else ProblemScope.SOURCE
         )
         problem = replace(problem, file=self.relative_path(path), scope=scope)
+        # This must come last: it widens the scope if the file has Flux or Argo CD objects.
         self.problems.append(add_hidden_deployers(problem, content.decode(errors="replace")))
         self.record_possible_inputs(path)
 
