@@ -19,7 +19,7 @@ from foretell.kubernetes.diff.identity import (
     read_crd_scopes,
     read_hook_phases,
 )
-from foretell.kubernetes.diff.manifests import Manifest, RawRender, parse_renders
+from foretell.kubernetes.diff.manifests import Manifest, ParsedRender, RawRender, parse_renders
 from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument, parse_objects
 from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, Placeholder, find_placeholders
@@ -68,13 +68,7 @@ def read_objects(documents: Sequence[YamlDocument], deploy_spec: DeploySpec) -> 
     else:
         entries = [_Substituted(document) for document in documents]
 
-    documents = [entry.document for entry in entries]
-    raw_renders = [
-        RawRender(document.text, document.file or "the render", deploy_spec.namespace)
-        for document in documents
-    ]
-    already_parsed = {document.text: document.value for document in documents if document.value}
-    renders = parse_renders(raw_renders, already_parsed)
+    renders = _parse_documents([entry.document for entry in entries], deploy_spec.namespace)
     scopes = read_crd_scopes(manifest.value for render in renders for manifest in render.manifests)
 
     identities = []
@@ -91,6 +85,15 @@ def read_objects(documents: Sequence[YamlDocument], deploy_spec: DeploySpec) -> 
     if deploy_spec.is_applied_by_flux:
         result.refusals += _refuse_duplicates(identities)
     return result
+
+
+def _parse_documents(documents: Sequence[YamlDocument], namespace: str) -> list[ParsedRender]:
+    """Return one render for each document. A document that has a `value` isn't parsed again."""
+    raw_renders = [
+        RawRender(document.text, document.file or "the render", namespace) for document in documents
+    ]
+    already_parsed = {document.text: document.value for document in documents if document.value}
+    return parse_renders(raw_renders, already_parsed)
 
 
 def _split_documents(documents: Iterable[YamlDocument]) -> Iterator[YamlDocument]:
@@ -132,7 +135,7 @@ def _substitute(document: YamlDocument, substitution: Substitution) -> _Substitu
             "Set it, or write $${ for a literal ${",
         )
     if expansion.text != document.text:
-        document = replace(document, text=expansion.text, value=None)
+        document = replace(document, text=expansion.text, value=None)  # None: parse it again
     return _Substituted(document, expansion.placeholders, refusal)
 
 
