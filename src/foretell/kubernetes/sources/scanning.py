@@ -57,22 +57,22 @@ class _EntryType(Enum):
 
 @dataclass(slots=True)
 class _Scanner:
-    """Collects a `ManifestScan`. Each `name` is the `path` relative to the scanned directory."""
+    """Collects a `ManifestScan`. A `subpath` is relative to the scanned directory."""
 
     reader: RepositoryReader
     source: Directory
     resources: list[Path] = field(default_factory=list)
     needs_kustomize: bool = False
 
-    def add_directory(self, directory: Path, directory_name: Path) -> None:
+    def add_directory(self, directory: Path, directory_subpath: Path) -> None:
         is_flux = self.reader.is_flux
         paths = sorted(directory.iterdir())
         if not paths and self.reader.deploys_submodules:
             self.reader.record_submodule(directory)
 
         for path in paths:
-            name = directory_name / path.name
-            if path.name == ".git" or _matches_any(name, self.source.exclude):
+            subpath = directory_subpath / path.name
+            if path.name == ".git" or _matches_any(subpath, self.source.exclude):
                 self.reader.record_exclusion(path)
                 continue
 
@@ -86,10 +86,10 @@ class _Scanner:
                 case _EntryType.KUSTOMIZATION:
                     self.resources.append(path)
                 case _EntryType.DIRECTORY:
-                    self.add_directory(path, name)
+                    self.add_directory(path, subpath)
                 case _EntryType.SEPARATE_SOURCE:
-                    shown = self.reader.relative_path(path)
-                    problem = RenderProblem(f"{shown} is a chart or a link: plan it separately")
+                    name = self.reader.relative_path(path)
+                    problem = RenderProblem(f"{name} is a chart or a link: plan it separately")
                     self.reader.record_build_problem(problem, path)
 
     def _classify_for_flux(self, path: Path) -> _EntryType:
@@ -169,12 +169,12 @@ class _Scanner:
             self.resources.append(path)
         elif documents:  # for example, a Helm values file
             name = self.reader.relative_path(path)
-            reason = (
+            message = (
                 f"failed to decode Kubernetes YAML from {name}: missing kind. "
                 "Add a kustomization.yaml without it, or list it in .sourceignore"
             )
             problem = RenderProblem(
-                reason, is_error=True, lacks_objects=False, cause=FluxCheck.FILES
+                message, is_error=True, lacks_objects=False, cause=FluxCheck.FILES
             )
             self.reader.problems.append(problem)
 
@@ -204,5 +204,5 @@ def may_change_in_kustomize(document: LoadedDocument) -> bool:
     )
 
 
-def _matches_any(name: Path, patterns: tuple[str, ...]) -> bool:
-    return any(fnmatchcase(name.as_posix(), pattern) for pattern in patterns)
+def _matches_any(subpath: Path, patterns: tuple[str, ...]) -> bool:
+    return any(fnmatchcase(subpath.as_posix(), pattern) for pattern in patterns)
