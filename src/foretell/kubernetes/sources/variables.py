@@ -138,6 +138,7 @@ class Substitution:
             result = Expansion(expression.text)
         else:
             placeholders = self._find_placeholders(expression)
+            # Keep the first nonempty entry: `${A:-web}` ignores optional objects, unlike `${A}`.
             if not self.sources.get(expression.name):
                 titles = (placeholder.source for placeholder in placeholders)
                 self.sources[expression.name] = ", ".join(titles)
@@ -159,9 +160,9 @@ class Substitution:
     ) -> Expansion:
         name = expression.name
         is_set = name in self._variables.values
-        text = self._variables.values.get(name, "")
+        value = self._variables.values.get(name, "")
         if name in self._variables.hidden:
-            return self._hide(expression, text, placeholders or (_READABLE_VALUE,))
+            return self._hide(expression, value, placeholders or (_READABLE_VALUE,))
 
         may_be_set_in_cluster = bool(placeholders) and not is_set
         # A value with placeholders, such as `web.${DOMAIN}`, can be inserted but not transformed.
@@ -169,17 +170,17 @@ class Substitution:
             placeholders or any(argument.placeholders for argument in expression.arguments)
         )
         if may_be_set_in_cluster or transforms_placeholder:
-            return self._hide(expression, text, placeholders)
+            return self._hide(expression, value, placeholders)
 
-        if expression.has_default and not text:
+        if expression.has_default and not value:
             return _join(expression.arguments)
-        value = Expansion(text, frozenset(placeholders), unset=frozenset(() if is_set else (name,)))
+        unset = frozenset(() if is_set else (name,))
         if not expression.is_transformation:
-            return value
+            return Expansion(value, frozenset(placeholders), unset)
 
         arguments = [argument.text for argument in expression.arguments]
-        self._consume(steps=estimate_cost(text, expression.operator, arguments))
-        return replace(value, text=apply_operator(expression.operator, text, arguments))
+        self._consume(steps=estimate_cost(value, expression.operator, arguments))
+        return Expansion(apply_operator(expression.operator, value, arguments), unset=unset)
 
     def _find_placeholders(self, expression: _Expression) -> tuple[Placeholder, ...]:
         """Return the placeholders in a variable's value, or those of objects that may define it."""
