@@ -107,7 +107,8 @@ def read_helm_release_rules(
     suspension = "its HelmRelease is suspended" if spec.get("suspend") is True else ""
 
     # By default, Flux ignores edits to a chart in git until its version changes.
-    chart = get_map(spec, "chart", "spec") or _find_source(spec, deployer.namespace, objects)
+    inline_chart = get_map(spec, "chart", "spec")
+    chart = inline_chart or _find_source(_get_source_reference(spec), deployer.namespace, objects)
     is_from_git = get_field(chart, "sourceRef", "kind") == "GitRepository"
 
     # Changing one of these uninstalls the old release. Mirrors `ReleaseTargetChanged`, and for
@@ -174,9 +175,8 @@ def _get_source_reference(spec: Spec) -> Spec:
     )
 
 
-def _find_source(spec: Spec, namespace: str, objects: Sequence[RenderedObject]) -> Spec:
-    """Return the spec of the source that `spec` refers to, or {}."""
-    reference = _get_source_reference(spec)
+def _find_source(reference: Spec, namespace: str, objects: Sequence[RenderedObject]) -> Spec:
+    """Return the spec of the source that a reference names, or {} if `objects` lack it."""
     key = reference.get("kind"), reference.get("namespace") or namespace, reference.get("name")
     for source in objects:
         if (source.kind, source.namespace, source.name) == key:
@@ -186,13 +186,14 @@ def _find_source(spec: Spec, namespace: str, objects: Sequence[RenderedObject]) 
 
 def _find_suspended_source(spec: Spec, namespace: str, objects: Sequence[RenderedObject]) -> str:
     """Return a reason such as "its GitRepository is suspended", or ""."""
+    reference = _get_source_reference(spec)
     for _ in range(_MAX_SOURCE_HOPS):
-        reference = _get_source_reference(spec)
-        spec = _find_source(spec, namespace, objects)
-        if not spec:
+        source = _find_source(reference, namespace, objects)
+        if not source:
             break
         # Flux reads an OCI registry without reconciling its HelmRepository.
-        if spec.get("suspend") is True and spec.get("type") != "oci":
+        if source.get("suspend") is True and source.get("type") != "oci":
             return f"its {reference['kind']} is suspended"
         namespace = reference.get("namespace") or namespace
+        reference = _get_source_reference(source)
     return ""
