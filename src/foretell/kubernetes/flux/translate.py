@@ -111,15 +111,13 @@ def _read_variables(
 
     strategy = post_build.get_choice("substituteStrategy", "WithVariables", "Always")
     incomplete = [data for data in sources if not data.is_complete]
-    if known.values or strategy == "Always":
-        assumed_missing = optional_missing
-    elif incomplete:
-        # Without any variable, Flux leaves even `${NAME:=default}` as it is. Whether it substitutes
-        # at all now depends on the cluster, so don't assume that an optional object is missing.
-        assumed_missing = ()
-    else:
+    is_sure_to_substitute = bool(known.values) or strategy == "Always"
+    if not (is_sure_to_substitute or incomplete):
         return None
 
+    # Without any variable, Flux leaves even `${NAME:=default}` as it is. Whether it substitutes at
+    # all then depends on the cluster, so don't assume that an optional object is missing.
+    assumed_missing = optional_missing if is_sure_to_substitute else ()
     return replace(
         known,
         unreadable=tuple(
@@ -130,7 +128,7 @@ def _read_variables(
 
 
 def _merge_variables(sources: Sequence[ObjectData]) -> Variables:
-    """Return the variables that git defines, with placeholders for the secret ones."""
+    """Return the variables in git, with placeholders for the secret ones. Later sources win."""
     values: dict[str, str] = {}
     placeholders: dict[str, tuple[Placeholder, ...]] = {}
     for data in sources:
@@ -146,13 +144,14 @@ def _merge_variables(sources: Sequence[ObjectData]) -> Variables:
                 values[name] = text.replace("\n", "")
                 placeholders[name] = find_placeholders(data.placeholders, text)
 
-    placeholders = {name: items for name, items in placeholders.items() if items}
-    return Variables(values, is_flux=True, placeholders=placeholders)
+    non_empty = {name: items for name, items in placeholders.items() if items}
+    return Variables(values, is_flux=True, placeholders=non_empty)
 
 
 def make_deploy_spec(source: SourceSpec, spec: Fields, namespace: str) -> DeploySpec:
     """Return a spec with the cluster and the common metadata of a Flux object."""
-    # A remote cluster is named after the Secret or ConfigMap with its kubeconfig.
+    # A remote cluster is named after the Secret or ConfigMap with its kubeconfig. Without either,
+    # the name is "", which means the object's own cluster.
     kubeconfig = spec.get_map("kubeConfig")
     cluster = "".join(
         kubeconfig.get_map(key).get_str("name") for key in ("secretRef", "configMapRef")
