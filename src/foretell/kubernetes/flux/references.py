@@ -130,8 +130,8 @@ def _list_direct_references(deployer: RenderedObject) -> Iterator[FluxReference]
 def list_paths(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> list[GitPath]:
     """Return the paths in git that a Flux object names.
 
-    They may be in any repository. Only "." has the URL of its source, because every repository has
-    that path.
+    For `path: ./apps`, the result is `GitPath("apps")`, whichever repository the source is. Every
+    repository has the path ".", so only that one gets its source's URL, looked up in `objects`.
     """
     if deployer.kind == "ResourceSet":
         # `path: ./apps/<< inputs.name >>` becomes `apps/*`.
