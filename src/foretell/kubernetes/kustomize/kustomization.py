@@ -65,9 +65,12 @@ def parse_image(text: str) -> dict[str, str]:
     >>> parse_image("web=registry:5000/web:1.2")
     {'name': 'web', 'newName': 'registry:5000/web', 'newTag': '1.2'}
     """
-    name, _, image = text.rpartition("=")
-    image, _, digest = image.partition("@")
-    tag = image.rpartition("/")[2].partition(":")[2]
-    image = image.removesuffix(f":{tag}")
-    entry = {"name": name or image, "newName": name and image, "newTag": tag, "digest": digest}
+    old_name, _, reference = text.rpartition("=")
+    tagged_image, _, digest = reference.partition("@")
+    last_segment = tagged_image.rpartition("/")[2]  # an earlier `:` starts the registry's port
+    tag = last_segment.partition(":")[2]
+    image = tagged_image.removesuffix(f":{tag}")
+
+    names = {"name": old_name, "newName": image} if old_name else {"name": image}
+    entry = {**names, "newTag": tag, "digest": digest}
     return {key: value for key, value in entry.items() if value}
