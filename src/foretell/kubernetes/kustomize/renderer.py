@@ -67,8 +67,9 @@ class DirectoryRenderer(Renderer[Directory]):
         inputs |= await inspector.find_possible_inputs(
             remote for remote in external if not is_sibling_repository(remote, config)
         )
-        for release in result or ():
-            inputs |= await inspector.find_inputs(release)
+        if result is not None:  # `record` returns None if the step fails
+            for release in result:
+                inputs |= await inspector.find_inputs(release)
         return inputs
 
     async def render(self, context: RenderContext, source: Directory) -> RenderResult:
@@ -162,7 +163,10 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
 
 
 def _explain_failed_build(problems: Sequence[RenderProblem]) -> tuple[RenderProblem, ...]:
-    """Return the problems that may have removed an object which a patch needs."""
+    """Return the problems that may have made kustomize fail, or () if there is none.
+
+    For example, a private base can't be fetched, so a patch of one of its objects finds no target.
+    """
     # Placeholders and Flux's own checks remove no object.
     causes = [
         problem for problem in problems if not (problem.flux_check or problem.has_placeholder)
