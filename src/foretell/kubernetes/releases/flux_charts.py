@@ -38,10 +38,9 @@ class ArtifactChart(NamedTuple):
 
 def build_chart(chart: Chart, release: Release, cache: Path) -> Chart:
     """Return the chart without the files that its artifact lacks, and with its `valuesFiles`."""
-    excluded: set[str] = set()
-    values_files: list[str] = []
-    if chart.root:  # the chart is in git
-        excluded, values_files = read_artifact(Reads(chart.root.resolve()), release)
+    # A downloaded chart has no `root`, and no artifact that could exclude files.
+    artifact = read_artifact(Reads(chart.root.resolve()), release) if chart.root else None
+    excluded = set(artifact.excluded if artifact else ())
     if not (excluded or release.default_values):
         return chart
 
@@ -55,8 +54,8 @@ def build_chart(chart: Chart, release: Release, cache: Path) -> Chart:
     }
 
     if release.default_values:
-        if chart.root:
-            layers = {name: read_values_file(chart, name).values for name in values_files}
+        if artifact:
+            layers = {name: read_values_file(chart, name).values for name in artifact.values_files}
         else:
             layers = _read_packed_values(files, release)
         files["values.yaml"] = dump(_merge_default_values(layers, release)).encode()
