@@ -49,7 +49,7 @@ def _read_documents(
         _reject_repeated_keys(text, source)
 
     templates, crds = (parse_objects(section, source) for section in split_crds_directory(text))
-    crds = _select_crds(crds, templates, release)
+    deployed_crds = _select_crds(crds, templates, release)
 
     def make_documents(manifests: _Manifests, *, is_helm_crd: bool) -> Iterator[YamlDocument]:
         for manifest in manifests:
@@ -59,7 +59,7 @@ def _read_documents(
 
     # `crds/` is special only if Helm installs the release. Argo CD applies it like any other file.
     return (
-        *make_documents(crds, is_helm_crd=release.deployer_rules.runs_helm),
+        *make_documents(deployed_crds, is_helm_crd=release.deployer_rules.runs_helm),
         *make_documents(templates, is_helm_crd=False),
     )
 
@@ -89,13 +89,14 @@ def _make_document(
         annotations = get_map(manifest, "metadata", "annotations") | _HELM_GENERATED
         manifest = {**manifest, "metadata": {**manifest["metadata"], "annotations": annotations}}
     # Helm installs `crds/` separately, without a post-renderer: see `installCRDs` (Helm 3.19.0).
-    skips = is_helm_crd or (bool(_read_helm_hook(manifest)) and not release.post_renders_hooks)
+    skips = is_helm_crd or (_is_helm_hook(manifest) and not release.post_renders_hooks)
     document = YamlDocument.from_object(manifest, file, is_in_crds=is_helm_crd)
     return replace(document, skips_post_renderers=skips)
 
 
-def _read_helm_hook(manifest: Mapping[str, Any]) -> str:
-    return Fields(manifest).get_map("metadata").get_map("annotations").get_str("helm.sh/hook")
+def _is_helm_hook(manifest: Mapping[str, Any]) -> bool:
+    annotations = Fields(manifest).get_map("metadata").get_map("annotations")
+    return bool(annotations.get_str("helm.sh/hook"))
 
 
 def _get_kind_and_name(manifest: Mapping[str, Any]) -> tuple[str, str]:
@@ -103,7 +104,7 @@ def _get_kind_and_name(manifest: Mapping[str, Any]) -> tuple[str, str]:
 
 
 def _is_skipped_hook(manifest: Mapping[str, Any], release: Release) -> bool:
-    is_helm_hook = bool(_read_helm_hook(manifest))
+    is_helm_hook = _is_helm_hook(manifest)
     # Argo CD's own annotation takes precedence, and can run a test in a sync.
     # Mirrors `Types` in pkg/sync/hook/hook.go of Argo CD's gitops-engine (commit c9c369e).
     phases = [phase for entry in read_hook_phases(manifest) for phase in entry.split(",")]
