@@ -90,7 +90,7 @@ class _PlaceholderSearch:
                 self._add(MissingValue(path, ValueOrigin.CI), "the other revision needs it")
 
         previous_message = None
-        previous_paths: list[ValuePath] = []
+        paths_at_previous_error: list[ValuePath] = []
         while True:  # each retry adds a placeholder, up to `_MAX_PLACEHOLDERS`
             try:
                 output = await self._context.run_helm(self._make_inputs(self._placeholders))
@@ -101,16 +101,15 @@ class _PlaceholderSearch:
                 # If the last placeholders haven't changed the error, they aren't its cause. But a
                 # refusal (by `required`, `fail` or the schema) may demand several values at once.
                 if error.message == previous_message and not error.failure.is_refusal:
-                    return await self._explain_or_raise(error, previous_paths)
+                    return await self._explain_or_raise(error, paths_at_previous_error)
 
-                current_paths = list(self._placeholders)
                 missing = await self._find_missing_values(error)
                 if not missing:
-                    return await self._explain_or_raise(error, current_paths)
+                    return await self._explain_or_raise(error, list(self._placeholders))
 
-                await self._add_missing_values(missing, error)
                 previous_message = error.message
-                previous_paths = current_paths
+                paths_at_previous_error = list(self._placeholders)
+                await self._add_missing_values(missing, error)
             else:
                 return await self._remove_needless(output)
 
@@ -192,7 +191,7 @@ class _PlaceholderSearch:
 
         names = join_names([".".join(path) for path in suspects])
         first = self._placeholders[suspects[0]]
-        is_set_by_ci = not first.is_error
+        is_set_by_ci = not first.is_error  # `_add` makes any other placeholder an error
         # Unless CI is known to pass the value, the chart's demand for it is the better explanation.
         cause = f"With it: {error.message}" if is_set_by_ci else f"Without it: {first.message}"
         failure = RenderProblem(
