@@ -62,6 +62,8 @@ def is_inline(entry: str) -> bool:
 def parse_image(text: str) -> dict[str, str]:
     """Parse `[NAME=]IMAGE[:TAG][@DIGEST]`, the argument of `kustomize edit set image`.
 
+    Follows `parse` in kustomize/commands/edit/set/setimage.go (Kustomize 5.8.1).
+
     >>> parse_image("web=registry:5000/web:1.2")
     {'name': 'web', 'newName': 'registry:5000/web', 'newTag': '1.2'}
     """

@@ -28,7 +28,10 @@ _BUILTIN_KIND = re.compile(
     "(ConfigMap|Secret)Generator|(Annotations|Hash|ImageTag|Label|Namespace|Patch|PatchJson6902"
     "|PatchStrategicMerge|Prefix|Suffix|PrefixSuffix|Replacement|ReplicaCount)Transformer"
 )
-"""The allowed plug-ins. Before adding one, check that `copier.py` rewrites all its path fields."""
+"""The allowed plug-ins. Before adding one, check that `copier.py` rewrites all its path fields.
+
+They are a subset of those in api/internal/plugins/builtinhelpers/builtins.go (Kustomize 5.8.1).
+"""
 
 
 def read_builtin_plugins(directory: KustomizationDirectory, entry: str) -> Iterator[Fields]:

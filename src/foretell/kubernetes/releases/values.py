@@ -25,6 +25,8 @@ def read_inputs(
 ) -> HelmInputs:
     """Read the release's values, and return everything that `helm template` needs.
 
+    Files apply before `--set`, as in `MergeValues` in pkg/cli/values/options.go (Helm 3.19.0).
+
     `checkouts` maps each values file to the local checkout of its repository.
     """
     layers = []
