@@ -144,7 +144,7 @@ def read_spec(flux_object: RenderedObject, prefix: str = "") -> Fields:
 
     # Predict a failure only if it's certain. An older API version may have the field, and if
     # Argo CD or Helm 3 applies this object, the field is only dropped.
-    applied_by = flux_object.deployers[-1]  # a title, such as `HelmRelease/shop/web`
+    applied_by = flux_object.deployed_by  # a title, such as `HelmRelease/shop/web`
     is_applied_strictly = not applied_by.startswith(("Application", "HelmRelease"))
     if is_current and is_applied_strictly:
         raise UndeclaredField(

@@ -158,12 +158,12 @@ def _index_objects(
 
 
 def _fingerprint(definitions: Sequence[RenderedObject]) -> set[tuple[str, str, bool]]:
-    return {(obj.text, obj.deployers[-1], obj.is_in_crds) for obj in definitions}
+    return {(obj.text, obj.deployed_by, obj.is_in_crds) for obj in definitions}
 
 
 def get_deployer_key(obj: RenderedObject) -> DeployerKey:
     """Return the cluster and the title of the deployer that applies an object."""
-    return obj.cluster, obj.deployers[-1]
+    return obj.cluster, obj.deployed_by
 
 
 def _is_referable(obj: RenderedObject) -> bool:

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
-from foretell.kubernetes.sources.objects import RenderedObject, join_documents
+from foretell.kubernetes.sources.objects import ROOT_TITLE, RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 
@@ -77,8 +77,8 @@ def join_unique(objects: Iterable[RenderedObject]) -> str:
 def _has_edited_definition(
     definitions: Iterable[RenderedObject], others: Iterable[RenderedObject]
 ) -> bool:
-    other_texts = {obj.deployers[-1]: obj.text for obj in others}
-    return any(other_texts.get(obj.deployers[-1], obj.text) != obj.text for obj in definitions)
+    other_texts = {obj.deployed_by: obj.text for obj in others}
+    return any(other_texts.get(obj.deployed_by, obj.text) != obj.text for obj in definitions)
 
 
 def _have_separate_deployers(definitions: Sequence[RenderedObject]) -> bool:
@@ -87,11 +87,11 @@ def _have_separate_deployers(definitions: Sequence[RenderedObject]) -> bool:
     A definition without a deployer comes from the `path` in the agent's config. It's tolerated if
     it equals a deployer's definition, because that deployer then deploys the same path.
     """
-    deployed = [obj for obj in definitions if obj.deployers[-1]]
+    deployed = [obj for obj in definitions if obj.deployed_by != ROOT_TITLE]
     deployed_texts = {obj.text for obj in deployed}
     if any(obj.text not in deployed_texts for obj in definitions):
         return False
-    deployers = {obj.deployers[-1] for obj in deployed}
+    deployers = {obj.deployed_by for obj in deployed}
     return len(deployers) > 1 and len(deployers) == len(deployed)
 
 

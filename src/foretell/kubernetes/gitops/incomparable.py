@@ -42,7 +42,7 @@ class _Generator(NamedTuple):
     name: str
 
     def may_generate(self, obj: RenderedObject) -> bool:
-        if obj.kind not in ("ConfigMap", "Secret") or obj.deployers[-1] != self.deployer:
+        if obj.kind not in ("ConfigMap", "Secret") or obj.deployed_by != self.deployer:
             return False
         return self.name in obj.name  # Kustomize can turn `db` into `prod-db-7h2k5m9c4t`
 

@@ -37,7 +37,7 @@ def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs
         if old is None or old.text == new.text:
             return new
 
-        same_build = [obj for obj in incomparable if obj.deployers[-1] == new.deployers[-1]]
+        same_build = [obj for obj in incomparable if obj.deployed_by == new.deployed_by]
         value = _restore_names(old.value, new.value, same_build)
         text = dump(value)
         if text != new.text:

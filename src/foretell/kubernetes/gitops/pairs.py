@@ -3,7 +3,7 @@
 A *source* is the directories or charts that are deployed together. Its *deployer* is the Flux
 Kustomization, HelmRelease, Argo CD Application or helmfile release that deploys it, identified by a
 *title* such as `HelmRelease/shop/web`. The *root* is the source that the target's config names. It
-has no deployer, and its title is `_ROOT_TITLE`.
+has no deployer, and its title is `ROOT_TITLE`.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -15,7 +15,7 @@ from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.inputs import Inputs
-from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.objects import OWN_CLUSTER, ROOT_TITLE, RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, Release
 from foretell.model.diagnostic import Diagnostic
@@ -23,10 +23,6 @@ from foretell.model.evidence import RemoteVersion
 
 DeployerKey = tuple[str, str]
 """The cluster of a deployer's objects, and the deployer's title."""
-_ROOT_TITLE = ""
-_OWN_CLUSTER = ""
-ROOT_DEPLOYERS = (_ROOT_TITLE,)
-"""The `deployers` of the objects that the root itself renders."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -53,19 +49,19 @@ class ObjectSource:
 
     @property
     def title(self) -> str:
-        return self.deployer.title if self.deployer else _ROOT_TITLE
+        return self.deployer.title if self.deployer else ROOT_TITLE
 
     @property
     def deployers(self) -> tuple[str, ...]:
         """The titles from the root down to this source: `("", "HelmRelease/shop/web")`."""
-        return (*self.deployer.deployers, self.title) if self.deployer else ROOT_DEPLOYERS
+        return (*self.deployer.deployers, self.title) if self.deployer else (ROOT_TITLE,)
 
     @property
     def cluster(self) -> str:
         """The cluster that it deploys to: that of its spec, its deployer, or else the target."""
         if isinstance(self.spec, DeploySpec) and self.spec.cluster:
             return self.spec.cluster
-        return self.deployer.cluster if self.deployer else _OWN_CLUSTER
+        return self.deployer.cluster if self.deployer else OWN_CLUSTER
 
     @property
     def key(self) -> DeployerKey:

@@ -28,11 +28,10 @@ from foretell.kubernetes.flux.references import FluxReference, list_references
 from foretell.kubernetes.flux.releases import read_helm_release
 from foretell.kubernetes.flux.resource_sets import read_resource_set
 from foretell.kubernetes.flux.translate import read_kustomization
-from foretell.kubernetes.gitops.pairs import ROOT_DEPLOYERS
 from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.allow_lists import UndeclaredField
-from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.objects import ROOT_TITLE, RenderedObject
 from foretell.kubernetes.sources.problems import FluxCheck, RaisedError, RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, find_placeholders
 from foretell.reasons import Reason
@@ -173,7 +172,7 @@ def make_problem(
 
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = (
-        deployer is not None and deployer.deployers == ROOT_DEPLOYERS and "${" in deployer.text
+        deployer is not None and deployer.deployers == (ROOT_TITLE,) and "${" in deployer.text
     )
     # Flux and Argo CD read git, but a job may generate an ignored file before it deploys.
     may_be_generated = deployer is None and isinstance(error, MissingPath) and error.is_ignored

@@ -18,8 +18,10 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import RemoteVersion
 from foretell.text.yaml import dump
 
-START_PATH = ""
-"""The first entry of each chain of `deployers`: the path in the agent's config."""
+ROOT_TITLE = ""
+"""The first entry of each chain of `deployers`: the *root*, or the path in the agent's config."""
+OWN_CLUSTER = ""
+"""The `cluster` of the objects that stay in the planned cluster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +85,7 @@ class RenderedObject:
         text: The canonical YAML of `value`, which is faster to compare.
         value: The parsed object. Never change it in place, as `text` would no longer match.
         deployers: The chain of Flux and Argo CD objects that deploy it, such as
-            `(START_PATH, "Kustomization/flux-system/apps", "HelmRelease/shop/web")`.
+            `(ROOT_TITLE, "Kustomization/flux-system/apps", "HelmRelease/shop/web")`.
         name_affixes: The prefixes and suffixes that kustomize may have added to the name.
         placeholders: The texts in it that stand for unreadable or secret values.
     """
@@ -97,7 +99,7 @@ class RenderedObject:
     file: str = ""
     is_hook: bool = False
     is_in_crds: bool = False
-    cluster: str = ""
+    cluster: str = OWN_CLUSTER
     deployers: tuple[str, ...] = ()
     name_affixes: tuple[str, ...] = ()
     placeholders: tuple[Placeholder, ...] = ()
@@ -116,6 +118,11 @@ class RenderedObject:
     def title(self) -> str:
         """Return `KIND/NAMESPACE/NAME`."""
         return "/".join(filter(None, (self.kind, self.namespace, self.name)))
+
+    @property
+    def deployed_by(self) -> str:
+        """Return the title of its direct deployer, or `ROOT_TITLE` if the root renders it."""
+        return self.deployers[-1]
 
     @property
     def fields(self) -> Fields:

@@ -31,13 +31,11 @@ from foretell.kubernetes.gitops.pairs import (
     SourcePairs,
     list_objects,
 )
-from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.objects import ROOT_TITLE, RenderedObject
 from foretell.model.diagnostic import Diagnostic
 
 NO_APPLICATION = ""
 """The name of the group with the objects that belong to no application."""
-_ROOT_TITLE = ""
-"""Takes the place of a deployer's title for the `path` in the agent's config."""
 _ObjectKey = tuple[str, ...]
 
 
@@ -161,7 +159,7 @@ def _create_applications(
     """Return the applications with only their `titles` and `deployers`."""
     all_names = [NO_APPLICATION, *sorted({*names.by_title.values(), *names.listed})]
     applications = {name: ApplicationObjects(name) for name in all_names}
-    applications[NO_APPLICATION].titles.add(_ROOT_TITLE)
+    applications[NO_APPLICATION].titles.add(ROOT_TITLE)
     for obj in objects:
         application = applications[name_by_key[obj.key]]
         application.titles.add(obj.title)
@@ -265,10 +263,10 @@ def _list_changed_definitions(pairs: SourcePairs) -> list[RenderedObject]:
     if not (pairs.has_base and pairs.has_head):
         return []
     old_definitions = set(map(_identify_definition, list_objects(pairs.base)))
-    deployed = (obj for obj in list_objects(pairs.head) if obj.deployers[-1] != _ROOT_TITLE)
+    deployed = (obj for obj in list_objects(pairs.head) if obj.deployed_by != ROOT_TITLE)
     return [obj for obj in deployed if _identify_definition(obj) not in old_definitions]
 
 
 def _identify_definition(obj: RenderedObject) -> tuple[object, ...]:
     """Return a key that changes if the object is edited, or moves to another deployer."""
-    return obj.key, obj.text, obj.deployers[-1]
+    return obj.key, obj.text, obj.deployed_by

@@ -27,12 +27,9 @@ from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.duplicates import find_overwritten_objects, join_unique
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.pairs import SourcePairs
-from foretell.kubernetes.sources.objects import RenderedObject, join_documents
+from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import KindResult
-
-OWN_CLUSTER = ""
-"""The `cluster` of the objects that stay in the planned cluster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,7 +218,7 @@ def _list_releases(
     """Yield the rules of each Helm release, Kustomization or Application, with its `objects`."""
     by_deployer = defaultdict[str, list[RenderedObject]](list)
     for obj in objects:
-        by_deployer[obj.deployers[-1]].append(obj)
+        by_deployer[obj.deployed_by].append(obj)
 
     for (release_cluster, _), release in revision.deployer_rules.items():
         if release_cluster != cluster:

@@ -14,9 +14,10 @@ from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplicati
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
 from foretell.kubernetes.gitops.compare.applications import ApplicationObjects
-from foretell.kubernetes.gitops.compare.cluster_diff import OWN_CLUSTER, ClusterDiff
+from foretell.kubernetes.gitops.compare.cluster_diff import ClusterDiff
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
+from foretell.kubernetes.sources.objects import OWN_CLUSTER
 from foretell.model.result import Done
 
 

@@ -48,7 +48,7 @@ class TargetChange:
     @cached_property
     def deployers_with_edits(self) -> set[str]:
         """The titles of the Flux and Argo CD objects that directly deploy an edited object."""
-        return {obj.deployers[-1] for obj in self.edited_objects}
+        return {obj.deployed_by for obj in self.edited_objects}
 
     @cached_property
     def _pairs_by_deployers(self) -> dict[tuple[str, ...], SourcePair]:

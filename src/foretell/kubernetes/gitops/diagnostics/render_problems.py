@@ -107,7 +107,7 @@ def _uses_guessed_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
     See `KubernetesInClusterName` (Argo CD 3.5.13).
     """
     deployer = pair.source.deployer
-    if change.knows_clusters or not (deployer and "ApplicationSet/" in deployer.deployers[-1]):
+    if change.knows_clusters or not (deployer and "ApplicationSet/" in deployer.deployed_by):
         return False
     sources = [get_field(deployer.value, "spec", key) for key in ("source", "sources")]
     return any(LOCAL_CLUSTER.name in text for text in find_strings(sources))

@@ -128,7 +128,7 @@ def _may_need_project(objects: RevisionObjects) -> bool:
     base_keys = {manifest.key for manifest in objects.base}
     for manifest in objects.changed:
         is_new = manifest.key not in base_keys
-        if is_new and manifest.deployers[-1].startswith("Application/"):
+        if is_new and manifest.deployed_by.startswith("Application/"):
             return True
         if not is_new and manifest.title.startswith("Application/"):
             return True

@@ -221,6 +221,6 @@ class WalkedSide:
 def _make_cache_key(objects: Iterable[RenderedObject]) -> list[tuple[str, ...]]:
     """Besides the YAML, a spec depends on each object's placeholders and direct deployer."""
     return [
-        (manifest.cluster, manifest.text, manifest.deployers[-1], encode(manifest.placeholders))
+        (manifest.cluster, manifest.text, manifest.deployed_by, encode(manifest.placeholders))
         for manifest in objects
     ]
