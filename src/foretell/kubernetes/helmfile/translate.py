@@ -182,40 +182,28 @@ class _Translator:
 
     def translate(self, entry: Fields) -> HelmfileRelease:
         """Translate an entry of `releases`. If it can't be rendered, its spec has the reason."""
-        fields = Fields({**self.state.fields.get_map("helmDefaults").value, **entry.value})
-        release = self._identify(fields, self._choose_kube_context(entry))
-        if fields.value.get("installed") is False:
+        with_defaults = Fields({**self.state.fields.get_map("helmDefaults").value, **entry.value})
+        release = self._identify(with_defaults, self._choose_kube_context(entry))
+        if with_defaults.value.get("installed") is False:
             return release
 
-        steps = list(self.read_hooks(fields))
-        if secrets := fields.value.get("secrets"):
+        steps = list(self.read_hooks(with_defaults))
+        if secrets := with_defaults.value.get("secrets"):
             message = "its `secrets` changed, and a plan never decrypts them"
             steps.append(_make_step(message, Reason.ENCRYPTED, secrets))
 
-        release = replace(release, unevaluated_steps=tuple(steps))
-        return self._add_spec(release, entry, fields)
-
-    def _add_spec(
-        self, release: HelmfileRelease, entry: Fields, with_defaults: Fields
-    ) -> HelmfileRelease:
-        """Return the release with its settings, and with what to render or why that fails."""
-        unmerged = {key: value for key, value in entry.value.items() if key not in _NOT_IN_SETTINGS}
+        settings = {key: value for key, value in entry.value.items() if key not in _NOT_IN_SETTINGS}
+        spec: DeploySpec | UnevaluatedStep
         if unreadable := entry.value.get(UNREADABLE_KEY):
-            failure = self._describe_failure(unreadable.error, with_defaults, unmerged, unreadable)
-            return replace(release, spec=failure, settings=unmerged)
-
-        try:
-            merged = {**unmerged, "values": merge_release_values(with_defaults, self._read_file)}
-        except (AgentRejected, InvalidRequest) as error:
-            failure = self._describe_failure(error, with_defaults, unmerged, unreadable=None)
-            return replace(release, spec=failure, settings=unmerged)
-
-        try:
-            spec = self._make_spec(with_defaults, release.deployer.namespace, merged)
-        except (AgentRejected, InvalidRequest) as error:
-            failure = self._describe_failure(error, with_defaults, merged, unreadable=None)
-            return replace(release, spec=failure, settings=merged)
-        return replace(release, spec=spec, settings=merged)
+            spec = self._describe_failure(unreadable.error, with_defaults, settings, unreadable)
+        else:
+            try:
+                # If the merge fails, `values` remains the list of layers.
+                settings["values"] = merge_release_values(with_defaults, self._read_file)
+                spec = self._make_spec(with_defaults, release.deployer.namespace, settings)
+            except (AgentRejected, InvalidRequest) as error:
+                spec = self._describe_failure(error, with_defaults, settings, unreadable=None)
+        return replace(release, spec=spec, settings=settings, unevaluated_steps=tuple(steps))
 
     def _identify(self, fields: Fields, kube_context: str) -> HelmfileRelease:
         """Return a release without its chart. Top-level fields win, as in `ApplyOverrides`."""
@@ -260,16 +248,14 @@ class _Translator:
     ) -> UnevaluatedStep:
         """Return the step for a release that can't be rendered, with its settings and files."""
         path_fields = fields.pick(*_PATH_FIELDS)
-        paths = self._find_paths(path_fields)
-        values_digest = None
-        if unreadable:
-            paths += unreadable.files
-            values_digest = unreadable.digest
+        named_paths = self._find_paths(path_fields)
+        values_files = unreadable.files if unreadable else ()
+        values_digest = unreadable.digest if unreadable else None
 
         # `settings` lacks these if the values couldn't be merged.
         set_entries = fields.pick("set", "setString")
         # helmfile evaluates a patch such as `patch.yaml.gotmpl` with the environment's values.
-        has_templates = any(path.endswith(".gotmpl") for path in self._find_paths(path_fields))
+        has_templates = any(path.endswith(".gotmpl") for path in named_paths)
         state_values = self.state.fields.value.get("renderedvalues") if has_templates else None
 
         inputs = [path_fields, settings, values_digest, set_entries, state_values]
@@ -277,7 +263,9 @@ class _Translator:
         problem = make_problem(
             None, error, may_be_spurious=bool(unreadable) and self.has_placeholders
         )
-        return UnevaluatedStep(replace(problem, fingerprint=fingerprint), paths)
+        return UnevaluatedStep(
+            replace(problem, fingerprint=fingerprint), named_paths + values_files
+        )
 
     def _read_file(self, name: str) -> bytes:
         return self.reader.read(self.reader.find(self._to_path(name)))
