@@ -87,18 +87,12 @@ class HelmfileAgent(ManifestsAgent):
         reason = "a mandatory rule applies" if is_strict else "the change may affect it"
         with explain_tools(f"to list the releases of the helmfile, because {reason}"):
             computed = await self._compute_sides(opened, finder, is_strict=is_strict)
-        base = computed[0] if sides.current else None
-        head = computed[-1] if sides.proposed else None
+        release_sets, notes = _reconcile(
+            base=computed[0] if sides.current else None,
+            head=computed[-1] if sides.proposed else None,
+            is_strict=is_strict,
+        )
 
-        if base and head:
-            base, head = _keep_comparable(base, head)
-        if head and is_strict:
-            head = _flag_new_uses(base or ReleaseSet(), head)
-        notes: list[Diagnostic] = []
-        if base:
-            base, notes = _mark_abandoned(base, head or ReleaseSet())
-
-        release_sets = [release_set for release_set in (base, head) if release_set]
         contexts = {
             release.kube_context for release_set in release_sets for release in release_set.releases
         }
@@ -112,7 +106,7 @@ class HelmfileAgent(ManifestsAgent):
     async def _compute_sides(
         self, opened: Sequence[OpenSide], finder: InputFinder | None, *, is_strict: bool
     ) -> list[ReleaseSet]:
-        """Run helmfile for each revision, or only once if both would give the same result."""
+        """Return the releases of each revision, base first. Run helmfile once if that suffices."""
         compute = partial(self._compute_side, tries_variables=is_strict)
         if len(opened) == 1:  # the environment is new or removed
             return [await compute(opened[0])]
@@ -169,6 +163,26 @@ def _edits_only_other_files(changes: Changes, read_files: frozenset[str]) -> boo
 
 def _is_regular_file(path: Path) -> bool:
     return path.is_file() and not path.is_symlink()
+
+
+def _reconcile(
+    *, base: ReleaseSet | None, head: ReleaseSet | None, is_strict: bool
+) -> tuple[list[ReleaseSet], list[Diagnostic]]:
+    """Adjust the revisions to each other. Return them, base first, and notes about the change.
+
+    `base` is None for a new environment, and `head` for a removed one.
+    """
+    # This comes first: it clears `unevaluated_steps`, which `_flag_new_uses` adds to. And if
+    # helmfile has failed for the head, `_mark_abandoned` would report every release of the base.
+    if base and head:
+        base, head = _keep_comparable(base, head)
+
+    if head and is_strict:
+        head = _flag_new_uses(base or ReleaseSet(), head)
+    notes: list[Diagnostic] = []
+    if base:
+        base, notes = _mark_abandoned(base, head or ReleaseSet())
+    return [release_set for release_set in (base, head) if release_set], notes
 
 
 def _keep_comparable(base: ReleaseSet, head: ReleaseSet) -> tuple[ReleaseSet, ReleaseSet]:
