@@ -25,6 +25,7 @@ _HELMFILE_KEY = re.compile(r"(?m)^(?:releases|templates|environments|hooks):")
 
 _COMMAND_FUNCTIONS = ("exec", "envExec")
 _READERS = ("requiredEnv", "env", "expandenv", *_COMMAND_FUNCTIONS)
+"""The functions that read a variable or run a command."""
 _RANDOM_TEXT_FUNCTIONS = ("randAlphaNum", "randAlpha", "randNumeric", "randAscii")
 _FIXED_RESULTS = {"uuidv4": f'"{PLACEHOLDER_PREFIX}random"', "now": '(toDate "2006" "2000")'}
 _UNEDITED_FUNCTIONS = (
@@ -86,7 +87,7 @@ class EditedFile:
         secret_files: The paths in references such as `ref+sops://secrets.yaml`.
         hidden_uses: The actions and lines that get a value which a plan can't know. Comparing them
             between two revisions shows whether a pull request adds one.
-        variables: The names in calls of `env`.
+        variables: The literal names in calls of `env`: `TAG` for `env "TAG"`.
     """
 
     text: str
@@ -103,14 +104,11 @@ def edit_file(path: str, text: str) -> EditedFile:
 
     calls = list(_find_calls(text))
     features = set(_list_features(text) if calls else ())
-    if is_template:
-        edited = _ACTION.sub(_edit_action, text)
-    else:
-        # Its actions are usually for another tool, such as Helm, so they must stay. But helmfile
-        # can evaluate any file with `tpl`, so its features and its `_READERS` still count.
-        edited = text
-        calls = [(action, call) for action, call in calls if call["function"] in _READERS]
-    hidden_uses = {action for action, _ in calls}
+
+    # The actions in other files are usually for another tool, such as Helm, so they must stay. But
+    # helmfile can evaluate any file with `tpl`, so their features and their `_READERS` still count.
+    edited = _ACTION.sub(_edit_action, text) if is_template else text
+    hidden_uses = {action for action, call in calls if is_template or call["function"] in _READERS}
 
     if _OVERRIDDEN.search(text):
         hidden_uses.update(filter(_OVERRIDDEN.search, text.split("\n")))
@@ -130,12 +128,13 @@ def edit_file(path: str, text: str) -> EditedFile:
     if is_helmfile:
         edited = move_secrets_to_values(edited.replace("\r\n", "\n"))
 
+    env_names = (call["name"] for _, call in calls if call["function"] == "env")
     return EditedFile(
         edited,
         features=frozenset(features),
         secret_files=tuple(_REFERENCED_FILE.findall(text)),
         hidden_uses=frozenset(hidden_uses),
-        variables=frozenset(call["name"] or "" for _, call in calls if call["function"] == "env"),
+        variables=frozenset(filter(None, env_names)),
     )
 
 
