@@ -90,9 +90,10 @@ class Build:
 
     Attributes:
         states: The evaluated content of the helmfile, and of each one that it includes.
+            Empty after a `failure`, and also if the environment is undefined or has no release.
         opened: The files that helmfile has read.
         edited: Those of them that use something that a plan can't evaluate.
-        failure: Why there are no states.
+        failure: Why the helmfile couldn't be evaluated.
         is_error: The real deployment would have that failure too.
         has_hidden_variable: The result depends on a variable that no call of `env` names.
         is_version_0: The file has templates that only helmfile 0.x evaluates.

@@ -17,6 +17,7 @@ WHOLE_REPOSITORY = "."
 _PATH = re.compile(r"(?:(?<![\w./@+-])|(?<=://))(?>\./)?+([\w.][\w./@+-]*+)([{$*%?\[]?)")
 """Matches a word, and the start of a variable or a wildcard that continues it."""
 _READ_CALL = re.compile(r"""\b(?:readFile|readDir\w*+|isFile|isDir)\b *+("[^"]*+")?""")
+"""Captures `"a.yaml"` in `readFile "a.yaml"`, and nothing for a computed path: `readFile $name`."""
 _EXEC_CALL = re.compile(r"\{\{[^{}]{0,200}?\b(?:exec|envExec) ")
 _COMPUTED_START = re.compile(
     r"""(?mx) (?: ^[ ]*+- | \b(?:path|chart|file): | [\[,] ) [ ]*+
@@ -25,13 +26,15 @@ _COMPUTED_START = re.compile(
           | ["']? \./? ["']? [ ]*+ (?:$|[\],}]) )          # the directory itself
     """
 )
+"""Matches an entry whose first directory may be any: `path: {{ .Values.x }}`, `- "*/a"`, `- .`."""
 _BASES = re.compile(r"(?m)^bases:.*+(?>\n[^a-zA-Z\n].*+|\n(?=\n))*+")
+"""Matches the top-level key `bases` and its lines, up to the next top-level key."""
 
 
 def list_named_paths(text: str, *, is_in_root: bool) -> Iterator[str]:
     """Yield the paths in a helmfile or a values template that may start at the root.
 
-    A path may end in the start of a variable or a wildcard.
+    A path ends at the first character of a variable or a wildcard: `apps/*.yaml` yields `apps/*`.
 
     Args:
         is_in_root: Whether the text is the root helmfile or one of its bases. Then any word may be
