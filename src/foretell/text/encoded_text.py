@@ -26,7 +26,7 @@ _BASE64_BLOCK = re.compile(
     re.MULTILINE | re.VERBOSE,
 )
 """Matches base64 inside other text, including its continuation on indented lines."""
-_SEPARATOR = re.compile(r"[\s:]")
+_SPACE_OR_COLON = re.compile(r"[\s:]")
 _DATA_URL = re.compile(
     r"(?P<prefix>data:[^,;\s]*(?:;[^,;\s]+)*?(?P<base64>;base64)?,)(?P<content>.*)", re.DOTALL
 )
@@ -80,10 +80,13 @@ class _Gunzipped(NamedTuple):
 
 
 def gunzip_text(value: str) -> str | None:
-    """Decode and decompress a value that is gzipped base64. Return "" for any other value.
+    """Return the text in gzipped base64, to search it for secrets. Invalid UTF-8 becomes U+FFFD.
 
-    Returns None if the text can't be read in full: it exceeds 4 MiB or 100 times the value's
-    length, or continues in a second gzip stream. Invalid UTF-8 becomes U+FFFD.
+    Callers must distinguish the two empty results:
+
+    - "": There is nothing to search, because the value isn't valid gzip or has no content.
+    - None: The value must count as a secret, because it can't be searched in full. Its text exceeds
+      4 MiB or 100 times the value's length, or continues in a second gzip stream.
     """
     if not value.startswith(_GZIP_PREFIX):
         return ""
@@ -133,30 +136,31 @@ def find_base64_blocks(text: str, *, gunzip: bool) -> Iterator[tuple[tuple[int, 
     """Yield (span, decoded text) for each base64 block in `text`, such as a file in cloud-init.
 
     A block can span several indented lines. With `gunzip`, gzipped blocks are decoded too. Their
-    decoded text is None if `gunzip_text` can't read it in full.
+    decoded text is None if they must count as secrets: see `gunzip_text`.
 
-    Yields nothing if `text` is a single word, without white space or a colon.
+    Yields nothing if `text` is a single word, without white space or a colon. To search such a
+    text too, append a space.
     """
-    if not _SEPARATOR.search(text):
+    if not _SPACE_OR_COLON.search(text):
         return
     for block in _BASE64_BLOCK.finditer(text):
         joined = "".join(block[0].split())
         if decoded := decode_text(joined):
             yield block.span(), decoded.text
-        elif gunzip:
-            decompressed = gunzip_text(joined)
-            is_unreadable = decompressed is None
-            if decompressed or is_unreadable:
-                yield block.span(), decompressed
+        elif gunzip and (decompressed := gunzip_text(joined)) != "":
+            yield block.span(), decompressed
 
 
 def decode_for_display(masked: str) -> str | None:
     """Decode a value whose secrets are masked. Return None if it must be shown as it is."""
     if decoded := decode_text(masked):
         return decoded.text
+    if masked.startswith(_GZIP_PREFIX) and _BASE64.fullmatch(masked):
+        return _gunzip_for_display(masked)
+    return None
 
-    if not (masked.startswith(_GZIP_PREFIX) and _BASE64.fullmatch(masked)):
-        return None
+
+def _gunzip_for_display(masked: str) -> str | None:
     stream = _gunzip(masked)
     if stream is None or stream.has_more_text or not stream.is_whole_value:
         return None  # a diff wouldn't show the rest
