@@ -21,9 +21,13 @@ def _detect_line_endings(text: str) -> str | None:
 
 
 def unify_line_endings(old: Any, new: Any) -> tuple[Any, Any] | None:
-    """Convert CRLF to LF in the strings whose line endings differ between two JSON values.
+    r"""Convert CRLF to LF in the strings whose line endings differ between two JSON values.
 
-    Returns None if no line endings differ, or if they are the only difference.
+    Returns None if no line endings differ. Also returns None if they are the only difference,
+    because the converted values would have an empty diff.
+
+    >>> unify_line_endings({"run.sh": "a\r\nb\r\n"}, {"run.sh": "a\nc\n"})
+    ({'run.sh': 'a\nb\n'}, {'run.sh': 'a\nc\n'})
     """
     old_lf, new_lf = _convert_changed_endings_to_lf(old, new)
     if (old_lf, new_lf) == (old, new) or old_lf == new_lf:
