@@ -41,7 +41,9 @@ _LABEL_LENGTH = 48
 class JsonnetObject(NamedTuple):
     """An object in a program's output.
 
-    `cluster` is its environment's cluster, or else the name of its inline environment, or "".
+    Attributes:
+        cluster: Keeps equal objects of two environments apart. It's the environment's API server,
+            or else its context names, or else the name of an inline environment, or else "".
     """
 
     manifest: Mapping[str, Any]
@@ -92,28 +94,31 @@ def read_project(reader: RepositoryReader, entry_point: str) -> TankaProject:
     return TankaProject(directory, entry_point, environment, hint)
 
 
-def list_objects(output: Any, project: TankaProject, name: str) -> Iterator[JsonnetObject]:
+def list_objects(output: Any, project: TankaProject, inline_name: str) -> Iterator[JsonnetObject]:
     """Yield the objects in a program's JSON output, with their environments applied.
 
     Args:
-        name: The inline environment to select, or "" for all of them.
+        inline_name: The inline environment to select, or "" for all of them.
     """
     file = project.entry_point
     objects = list(_find_objects(output, "the output"))
-    inline = [obj for obj in objects if obj["apiVersion"] == _API_VERSION]
-    if project.static_environment and inline:
+    inline_environments = [obj for obj in objects if obj["apiVersion"] == _API_VERSION]
+    if project.static_environment and inline_environments:
         raise AgentRejected(f"{file} has both a spec.json and an inline environment: remove one")
 
-    if name:
-        inline = [obj for obj in inline if get_dotted(obj, "metadata.name") == name]
-        if not inline:
-            raise AgentRejected(f"{file} has no inline environment {name}: check `environment`")
-
-    if project.static_environment:
+    if inline_name:
+        selected = [
+            obj for obj in inline_environments if get_dotted(obj, "metadata.name") == inline_name
+        ]
+        if not selected:
+            raise AgentRejected(
+                f"{file} has no inline environment {inline_name}: check `environment`"
+            )
+        yield from _list_inline_objects(selected, project)
+    elif inline_environments:
+        yield from _list_inline_objects(inline_environments, project)
+    elif project.static_environment:
         yield from _apply_environment(Fields(project.static_environment), objects)
-    elif inline:
-        for definition in inline:
-            yield from _list_inline_objects(definition, project)
     else:
         yield from map(JsonnetObject, objects)
 
@@ -152,22 +157,30 @@ def _read_static_environment(
 
 
 def _list_inline_objects(
-    definition: Mapping[str, Any], project: TankaProject
+    definitions: list[Mapping[str, Any]], project: TankaProject
 ) -> Iterator[JsonnetObject]:
-    environment = Fields(_normalize_environment(definition, project.directory, project.entry_point))
-    objects = list(_find_objects(definition.get("data"), "data"))
-    for manifest, cluster in _apply_environment(environment, objects):
-        # Without a cluster, the name keeps equal objects of two environments apart.
-        yield JsonnetObject(manifest, cluster or environment.get_map("metadata").get_str("name"))
+    for definition in definitions:
+        normalized = _normalize_environment(definition, project.directory, project.entry_point)
+        environment = Fields(normalized)
+        objects = list(_find_objects(definition.get("data"), "data"))
+        for manifest, cluster in _apply_environment(environment, objects):
+            cluster_or_name = cluster or environment.get_map("metadata").get_str("name")
+            yield JsonnetObject(manifest, cluster_or_name)
 
 
 def _normalize_environment(
-    environment: Mapping[str, Any], project_dir: str, entry_point: str, **metadata: str
+    environment: Mapping[str, Any], project_dir: str, entry_point: str, *, name: str | None = None
 ) -> dict[str, Any]:
-    """Return an Environment without its `data`, and with the fields that Tanka fills in."""
+    """Return an Environment without its `data`, and with the fields that Tanka fills in.
+
+    Args:
+        name: Replaces `metadata.name`, because a static environment is named after its directory.
+    """
     defaults = {"apiVersion": _API_VERSION, "kind": "Environment", "spec": {"namespace": "default"}}
+    metadata = {} if name is None else {"name": name}
     # This is no Kubernetes namespace: Tanka stores the entry point's path in that field.
     metadata["namespace"] = posixpath.relpath(entry_point, project_dir or ".")
+    # Later layers win, and None removes a key.
     return merge_config(defaults, {**environment, "data": None}, {"metadata": metadata})
 
 
@@ -209,6 +222,7 @@ def _apply_environment(
     for obj in objects:
         metadata = Fields(obj).get_map("metadata")
         namespace = metadata.get_str("namespace") or spec.get_str("namespace")
+        # Later layers win: an object overrides `resourceDefaults`, but not the injected label.
         merged = merge_config(defaults, metadata.value, {"namespace": namespace}, injected)
         yield JsonnetObject({**obj, "metadata": merged}, cluster)
 
