@@ -12,8 +12,8 @@ from foretell.text.paths import find_reachable, join, list_parents
 def find_programs(files: RepositoryFiles, paths: Sequence[str]) -> dict[str, set[str]]:
     """Return the files to evaluate, each with its direct and indirect imports.
 
-    Jsonnet also generates dashboards and pipelines. So a program must be a Tanka environment, or
-    have the word `apiVersion` in its files.
+    A program is a Tanka environment, or a `.jsonnet` file that no other file imports. The latter
+    needs the word `apiVersion` in its files, as Jsonnet also generates dashboards and pipelines.
     """
     imports = {path: set(_find_imports(files, path)) for path in paths}
     imported = set[str]().union(*imports.values())
@@ -21,31 +21,37 @@ def find_programs(files: RepositoryFiles, paths: Sequence[str]) -> dict[str, set
     programs = {}
     for path in paths:
         is_environment = _is_environment(files, path)
-        if is_environment or (path.endswith(".jsonnet") and path not in imported):
-            program_files = find_reachable(path, lambda file: imports.get(file, ()))
-            if is_environment or any("apiVersion" in files.read(file) for file in program_files):
-                programs[path] = program_files - {path}
+        is_top_level = path.endswith(".jsonnet") and path not in imported
+        if not (is_environment or is_top_level):
+            continue
+
+        program_files = find_reachable(path, lambda file: imports.get(file, ()))
+        if is_environment or any("apiVersion" in files.read(file) for file in program_files):
+            programs[path] = program_files - {path}
     return programs
 
 
 def _find_project(files: RepositoryFiles, path: str) -> str | None:
-    projects = (
-        directory
-        for directory in list_parents(path)
-        if any(join(directory, name) in files.files for name in PROJECT_FILES)
-    )
-    return next(projects, None)
+    """Return the nearest Tanka project above a file: "" for the root, or None if there is none."""
+    for directory in list_parents(path):
+        if any(join(directory, name) in files.files for name in PROJECT_FILES):
+            return directory
+    return None
 
 
 def _find_imports(files: RepositoryFiles, path: str) -> Iterator[str]:
-    directories = posixpath.dirname(path), join(_find_project(files, path) or "", "lib")
+    """Yield the files that a file may import from its own directory or from the project's `lib`."""
+    project_dir = _find_project(files, path) or ""
+    directories = (posixpath.dirname(path), join(project_dir, "lib"))
     for name, _ in list_imports(files.read(path)):
         yield from {join(directory, name) for directory in directories} & files.files
 
 
 def _is_environment(files: RepositoryFiles, path: str) -> bool:
+    """Return whether a file is the entry point of a Tanka environment."""
     directory, name = posixpath.split(path)
-    return name == MAIN_FILE and (
-        "tanka.dev" in files.read(join(directory, "spec.json"))
-        or ("environments" in directory.split("/") and _find_project(files, path) is not None)
-    )
+    if name != MAIN_FILE:
+        return False
+    if "tanka.dev" in files.read(join(directory, "spec.json")):
+        return True
+    return "environments" in directory.split("/") and _find_project(files, path) is not None
