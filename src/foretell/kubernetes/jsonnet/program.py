@@ -75,12 +75,11 @@ def prepare_program(reads: Reads, source: JsonnetSource) -> JsonnetProgram:
         libraries += project.list_libraries()
         variables.append(project.make_environment_variable())
 
-    # A variable whose value is code can import files too.
-    variable_code = (variable.value for variable in variables if variable.is_code)
+    # `child.py` evaluates `import "FILE"`. A variable whose value is code can import files too.
+    root_code = [f"import {json.dumps(file)}"]
+    root_code += [variable.value for variable in variables if variable.is_code]
     finder = _ImportFinder(reader, libraries)
-    code_by_file = finder.read_imported_code(
-        "\n".join((f"import {json.dumps(file)}", *variable_code))
-    )
+    code_by_file = finder.read_imported_code("\n".join(root_code))
     _record_rendered_directories(reader, code_by_file)
 
     hint = project.missing_import_hint if project else None
@@ -114,7 +113,10 @@ def list_imports(code: str) -> Iterator[tuple[str, bool]]:
 class _ImportFinder:
     """Looks for each import next to the importing file, then in the libraries from last to first.
 
+    `read_imported_code` fills both attributes.
+
     Attributes:
+        imports: See `JsonnetProgram.imports`.
         submodule: A git submodule that may contain a file which wasn't found.
     """
 

@@ -92,6 +92,7 @@ def _raise_error(
     """Raise the error for a failed evaluation. Run it in the sandbox: it reads the files."""
     status = completed.returncode
     file = program.file
+    # For MISSING_IMPORT this is the imported name, and for INVALID_PROGRAM it's Jsonnet's error.
     error_text = completed.stderr.rpartition(child.ERROR_SEPARATOR)[2].decode(errors="replace")
 
     if status == child.MISSING_LIBRARY:
@@ -147,6 +148,7 @@ def _shorten_error(error_text: str) -> str:
 
 
 def _find_position(error_text: str) -> str:
+    r"""Return the first position in a runtime error: `MESSAGE\n\tPOSITION\tFUNCTION\n\t...`."""
     stack_trace = error_text.partition("\n\t")[2]
     return stack_trace.partition("\t")[0]
 
