@@ -17,7 +17,8 @@ from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.validation.dry_run import (
     DryRunResult,
-    DryRunStatus,
+    MissingApi,
+    StepErrors,
     StepFailure,
     Validation,
 )
@@ -176,13 +177,13 @@ SCENARIOS: dict[Check, dict[str, Cluster | Terraform]] = {
     Check.REFUSED: {
         "field": validate(
             workload(replicas=-1),
-            StepFailure(server_side=NEGATIVE_REPLICAS, client_side=NEGATIVE_REPLICAS),
+            StepErrors(server_side=NEGATIVE_REPLICAS, client_side=NEGATIVE_REPLICAS),
         ),
-        "api-version": validate(make("v1/Deployment", "api"), StepFailure(DryRunStatus.UNSERVED)),
+        "api-version": validate(make("v1/Deployment", "api"), MissingApi.UNSERVED),
     },
     Check.REFUSED_PODS: {
         "pod-security": validate(
-            workload(container={"ports": [{"hostPort": 80}]}), StepFailure(pod=POD_SECURITY)
+            workload(container={"ports": [{"hostPort": 80}]}), StepErrors(pod=POD_SECURITY)
         ),
         "image": edit_container(image="api:"),
         "root": edit_container(securityContext={"runAsNonRoot": True, "runAsUser": 0}),
@@ -315,7 +316,7 @@ SCENARIOS: dict[Check, dict[str, Cluster | Terraform]] = {
         "destroyed": Terraform([DELETED_BUCKET], unguarded=["aws_s3_bucket.logs"])
     },
     Check.NOT_CHECKED: {
-        "no-crd": validate(make("zoo.io/v1/Cage", "lions"), StepFailure(DryRunStatus.NO_CRD)),
+        "no-crd": validate(make("zoo.io/v1/Cage", "lions"), MissingApi.NO_CRD),
         "no-server": Cluster([], [CONFIG], validation=Validation(problem="CAUSE")),
         "crash": Cluster([], [CONFIG], validation=Validation(problem="CAUSE", has_crashed=True)),
     },

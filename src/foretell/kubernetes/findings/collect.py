@@ -18,7 +18,7 @@ from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import needs_server
 from foretell.kubernetes.findings.validation.catalog import list_types_without_crd, make_crds
-from foretell.kubernetes.findings.validation.dry_run import DryRun, Validation
+from foretell.kubernetes.findings.validation.dry_run import DryRun, StepErrors, Validation
 from foretell.kubernetes.findings.validation.selection import plan_baseline, plan_dry_run
 from foretell.kubernetes.findings.validation.verdicts import find_accepted_updates
 from foretell.model.change import ResourceChange
@@ -114,7 +114,7 @@ async def _validate(
 
     try:
         result = await perform_dry_run(servers, dry_run)
-        if not any(failure.is_refusal for failure in result.failures.values()):
+        if not any(isinstance(failure, StepErrors) for failure in result.failures.values()):
             return Validation(result)
         baseline = await isolation.run(plan_baseline, cluster, result)
         return Validation(result, await perform_dry_run(servers, baseline))

@@ -3,7 +3,12 @@
 import pytest
 
 from foretell.kubernetes.findings.cluster import ClusterInput
-from foretell.kubernetes.findings.validation.dry_run import DryRunResult, DryRunStatus, StepFailure
+from foretell.kubernetes.findings.validation.dry_run import (
+    DryRunResult,
+    MissingApi,
+    StepErrors,
+    StepFailure,
+)
 from foretell.kubernetes.findings.validation.verdicts import find_accepted_updates
 from tests.support.kubernetes.findings import compare_application, workload
 
@@ -12,9 +17,9 @@ from tests.support.kubernetes.findings import compare_application, workload
     ("api_version", "failures", "is_accepted"),
     [
         ("apps/v1", {}, True),
-        ("apps/v1", {0: StepFailure(pod="{}")}, True),
-        ("apps/v1", {0: StepFailure(server_side="{}")}, False),
-        ("apps/v2", {0: StepFailure(DryRunStatus.UNSERVED)}, False),
+        ("apps/v1", {0: StepErrors(pod="{}")}, True),
+        ("apps/v1", {0: StepErrors(server_side="{}")}, False),
+        ("apps/v2", {0: MissingApi.UNSERVED}, False),
     ],
 )
 def test_only_an_applied_update_counts(

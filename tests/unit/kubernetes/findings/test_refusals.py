@@ -10,7 +10,7 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.table import run_checks
-from foretell.kubernetes.findings.validation.dry_run import DryRunResult, StepFailure, Validation
+from foretell.kubernetes.findings.validation.dry_run import DryRunResult, StepErrors, Validation
 from foretell.model.change import Action, ResourceChange
 from foretell.model.finding import Finding, Severity
 from foretell.model.result import ChangeValues, Unmasked
@@ -135,7 +135,7 @@ def test_an_object_can_opt_in_to_server_side_apply() -> None:
     typo = make("v1/ConfigMap", "typo", metadata, dtaa={"a": "b"})
     rules = DeployerRules(DeployTool.ARGO_CD, sync_options=("ServerSideApply=false",))
     cluster = ClusterInput([compare_application([], [typo], new_releases=[ReleaseObjects(rules)])])
-    failure = StepFailure(server_side='{"message": "field not declared in schema"}')
+    failure = StepErrors(server_side='{"message": "field not declared in schema"}')
 
     (finding,) = run_checks(cluster, Validation(DryRunResult("1.34.3", {0: failure})))[""]
 

@@ -19,7 +19,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
     CLAIM,
     POLICY_GROUP,
     QUOTA,
-    DryRunStatus,
+    MissingApi,
     make_object,
 )
 from foretell.system.api_server import ApiServer
@@ -87,7 +87,7 @@ class DryRunClient:
         self._built_in_groups = server.api_versions
         self._resources: dict[str, dict[str, _Resource]] = {}  # by API version, then by kind
 
-    async def find_missing_api(self, value: KubeObject) -> DryRunStatus | None:
+    async def find_missing_api(self, value: KubeObject) -> MissingApi | None:
         """Return why the server can't take the object, or None if it serves its kind."""
         api_version = str(value["apiVersion"])
         kind = value["kind"]
@@ -101,14 +101,14 @@ class DryRunClient:
                 for stored in self.stored.values()
             )
             # The group of a CRD must have a dot, so `app/v1` can only be a mistake.
-            return DryRunStatus.UNSERVED if has_crd or "." not in group else DryRunStatus.NO_CRD
+            return MissingApi.UNSERVED if has_crd or "." not in group else MissingApi.NO_CRD
 
         versions = self._built_in_groups[group]
         served_in = [version for version in versions if kind in await self._discover(version)]
         # A CronJob in `batch/v1beta1` is a plain mistake, because `batch/v1` serves the kind.
         known_versions = served_in or [api_version]
         is_prerelease = all(_PRERELEASE.search(version) for version in known_versions)
-        return DryRunStatus.PRERELEASE if is_prerelease else DryRunStatus.UNSERVED
+        return MissingApi.PRERELEASE if is_prerelease else MissingApi.UNSERVED
 
     def has_namespace(self, name: str) -> bool:
         """Return whether this client has stored the Namespace."""

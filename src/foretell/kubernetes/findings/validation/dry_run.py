@@ -63,11 +63,9 @@ class DryRun:
     kube_version: str = ""
 
 
-class DryRunStatus(Enum):
-    """Why the server didn't accept an object."""
+class MissingApi(Enum):
+    """Why an object wasn't sent: the server doesn't serve its kind in that `apiVersion`."""
 
-    REFUSED = auto()
-    """The object or its pod failed validation or admission."""
     UNSERVED = auto()
     """The `apiVersion` is wrong for the kind, such as `v1` for a Deployment."""
     PRERELEASE = auto()
@@ -76,32 +74,28 @@ class DryRunStatus(Enum):
     """The object is a custom resource whose CRD isn't on the server."""
 
 
-@dataclass(frozen=True, slots=True)
-class StepFailure:
-    """The failure of one step. Each error is an unmasked `Status` in JSON, or empty.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StepErrors:
+    """The server's refusal of an object or its pod. Each error is an unmasked `Status` in JSON.
+
+    A step makes up to three requests. One that succeeds or is skipped leaves its field empty:
+
+        server_side  client_side  pod
+        error        error        skipped      the object is refused
+        error        ok           ok or error  only client-side apply accepts the object
+        ok           skipped      error        the object is accepted, but its pod isn't
 
     Attributes:
-        server_side: The error of server-side apply.
-        client_side: The error of client-side apply, which is tried if server-side apply fails.
         warnings: The `Warning` header of client-side apply, which lists unknown fields.
-        pod: The error of creating the workload's pod, which is tried if either apply succeeds.
     """
 
-    status: DryRunStatus = DryRunStatus.REFUSED
     server_side: str = field(default="", repr=False)
     client_side: str = field(default="", repr=False)
-    warnings: str = field(default="", repr=False)
     pod: str = field(default="", repr=False)
+    warnings: str = field(default="", repr=False)
 
-    @property
-    def is_refusal(self) -> bool:
-        """Whether the server returned an error, as opposed to lacking the object's API."""
-        return bool(self.server_side or self.pod)
 
-    @property
-    def was_applied(self) -> bool:
-        """Whether the object itself passed server-side apply, so that only its pod failed."""
-        return self.status is DryRunStatus.REFUSED and not self.server_side
+StepFailure = MissingApi | StepErrors
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ import re
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from foretell.kubernetes.findings.validation.dry_run import StepFailure
+from foretell.kubernetes.findings.validation.dry_run import StepErrors
 from foretell.text.exact_json import parse_json_container
 from foretell.text.nested import get_field, get_maps
 
@@ -85,10 +85,10 @@ class FieldProblem:
         return _VARIABLE_PARTS.sub("", text).partition(": ")[0]
 
 
-def list_problems(result: StepFailure) -> list[FieldProblem]:
+def list_problems(errors: StepErrors) -> list[FieldProblem]:
     """Merge the errors of server-side apply, client-side apply and the pod, without repeats."""
-    server_side = _parse_server_side(result)
-    client_side = _parse_status(result.client_side)
+    server_side = _parse_server_side(errors)
+    client_side = _parse_status(errors.client_side)
 
     # For a wrong type ("expected string"), only server-side apply names the field.
     type_errors = [problem for problem in server_side if problem.reason.startswith("expected")]
@@ -102,15 +102,15 @@ def list_problems(result: StepFailure) -> list[FieldProblem]:
     problems = [
         *with_either_apply,
         *(replace(problem, is_server_side_only=True) for problem in server_side_only),
-        *(replace(problem, is_in_pod=True) for problem in _parse_status(result.pod)),
+        *(replace(problem, is_in_pod=True) for problem in _parse_status(errors.pod)),
     ]
     return problems[:_MAX_PROBLEMS]
 
 
-def _parse_server_side(result: StepFailure) -> list[FieldProblem]:
-    problems = _parse_status(result.server_side)
+def _parse_server_side(errors: StepErrors) -> list[FieldProblem]:
+    problems = _parse_status(errors.server_side)
     # Server-side apply names only some unknown fields. The client-side warnings have them all.
-    unknown_names = _UNKNOWN_FIELD_WARNING.findall(result.warnings)
+    unknown_names = _UNKNOWN_FIELD_WARNING.findall(errors.warnings)
     if not unknown_names:
         return problems
     others = [problem for problem in problems if problem.reason != UNKNOWN_FIELD]

@@ -37,6 +37,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
     DryRun,
     DryRunResult,
     DryRunStep,
+    StepErrors,
     StepFailure,
     read_parameter_kind,
 )
@@ -81,18 +82,22 @@ def match_results(cluster: Transition, result: DryRunResult) -> Iterator[Candida
 
 
 def plan_baseline(cluster_input: ClusterInput, result: DryRunResult) -> DryRun:
-    """Return the baseline for the refusals in `result`. Read it with `match_baseline_failures`."""
+    """Return the baseline for the refusals in `result`. Read it with `match_baseline_errors`."""
     cluster = Transition(cluster_input)
     pairs = [(old, old) for old in _list_baseline(cluster, result)]
     return _make_dry_run(pairs, cluster_input, cluster.base)
 
 
-def match_baseline_failures(
+def match_baseline_errors(
     cluster: Transition, result: DryRunResult, baseline: DryRunResult
-) -> list[tuple[ClusterObject, StepFailure]]:
-    """Return the current objects that the server didn't accept, each with its failure."""
+) -> list[tuple[ClusterObject, StepErrors]]:
+    """Return the current objects that the server refused, each with its errors."""
     objects = _list_baseline(cluster, result)
-    return [(objects[index], failure) for index, failure in baseline.failures.items()]
+    return [
+        (objects[index], failure)
+        for index, failure in baseline.failures.items()
+        if isinstance(failure, StepErrors)
+    ]
 
 
 def _list_baseline(cluster: Transition, result: DryRunResult) -> list[ClusterObject]:
@@ -102,7 +107,7 @@ def _list_baseline(cluster: Transition, result: DryRunResult) -> list[ClusterObj
     """
     objects = []
     for candidate, failure, _ in match_results(cluster, result):
-        if not failure or not failure.is_refusal:
+        if not isinstance(failure, StepErrors):
             continue
         if candidate.old:
             objects.append(candidate.old)

@@ -32,6 +32,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
     DryRun,
     DryRunResult,
     DryRunStep,
+    StepErrors,
     StepFailure,
     make_object,
     read_parameter_kind,
@@ -176,14 +177,14 @@ class _Session:
 
     async def _prepare_namespace(self, value: KubeObject) -> StepFailure | None:
         """Create the object's namespace. Return why the object can't be sent, or None."""
-        if status := await self._client.find_missing_api(value):
-            return StepFailure(status)
+        if missing_api := await self._client.find_missing_api(value):
+            return missing_api
         response = await self._create_namespace(value)
         if response is None or is_accepted(response):
             return None
         # An invalid name of the Namespace is a mistake in this object's `metadata.namespace`.
         error = _read_body(response).replace("metadata.name", "metadata.namespace")
-        return StepFailure(server_side=error, client_side=error)
+        return StepErrors(server_side=error, client_side=error)
 
     async def _create_namespace(self, value: KubeObject) -> Response | None:
         """Create the object's namespace once. Return that response, or None if none was needed."""
@@ -195,7 +196,7 @@ class _Session:
             self._namespace_responses[name] = await self._client.apply(namespace)
         return self._namespace_responses.get(name)
 
-    async def _apply_with_pod(self, value: KubeObject) -> StepFailure | None:
+    async def _apply_with_pod(self, value: KubeObject) -> StepErrors | None:
         """Apply an object and try its pod. Return the errors, or None if there are none."""
         server_side = warnings = pod_error = ""
         response = await self._client.apply(value)
@@ -205,7 +206,7 @@ class _Session:
             warnings = fallback.headers.get("warning", "")
             server_side = _read_body(response)
             if not is_accepted(fallback):
-                return StepFailure(
+                return StepErrors(
                     server_side=server_side, client_side=_read_body(fallback), warnings=warnings
                 )
 
@@ -216,7 +217,7 @@ class _Session:
                 pod_error = _read_body(response)
 
         if server_side or warnings or pod_error:
-            return StepFailure(server_side=server_side, warnings=warnings, pod=pod_error)
+            return StepErrors(server_side=server_side, warnings=warnings, pod=pod_error)
         return None
 
     async def _wait_for_caches(self, kinds: Collection[GroupKind]) -> None:

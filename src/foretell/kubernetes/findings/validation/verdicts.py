@@ -28,7 +28,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
     POLICY,
     SERVICE,
     DryRunResult,
-    DryRunStatus,
+    MissingApi,
     StepFailure,
     Validation,
 )
@@ -38,7 +38,7 @@ from foretell.kubernetes.findings.validation.refusal import ObjectRefusal
 from foretell.kubernetes.findings.validation.selection import (
     depends_on_user,
     list_allocations,
-    match_baseline_failures,
+    match_baseline_errors,
     match_results,
 )
 from foretell.kubernetes.findings.validation.unknown_values import (
@@ -94,7 +94,8 @@ def find_accepted_updates(cluster: ClusterInput, result: DryRunResult) -> frozen
         change = candidate.change
         if not (change and change.is_refused and was_old_stored):
             continue
-        if failure and not failure.was_applied:
+        # If only the pod was refused, the update itself has succeeded.
+        if isinstance(failure, MissingApi) or (failure and failure.server_side):
             continue
         # Success proves nothing for a field that the real cluster assigns, such as `clusterIP`.
         if not any(path.startswith(ASSIGNED_FIELD_PREFIXES) for path in change.immutable_fields):
@@ -168,8 +169,8 @@ class _ResultReader:
         cluster accepts the Deployment, but refuses its new pods, so the rollout never finishes.
         """
         new = candidate.new
-        if failure and failure.status is not DryRunStatus.REFUSED:
-            return self._check_missing_api(new, failure.status)
+        if isinstance(failure, MissingApi):
+            return self._check_missing_api(new, failure)
 
         placeholders = self.cluster.input.placeholders
         skip_reason = _UNRESOLVED if has_unchecked_values(new, placeholders) else None
@@ -218,14 +219,14 @@ class _ResultReader:
         replaces_pods = old is not None and old.pod != new.pod and not new.is_idle
         return refusal.problem.is_in_pod and replaces_pods and not is_repaired
 
-    def _check_missing_api(self, new: ClusterObject, status: DryRunStatus) -> _Verdict:
+    def _check_missing_api(self, new: ClusterObject, missing_api: MissingApi) -> _Verdict:
         """Report an object whose `apiVersion` doesn't have its kind.
 
             {apiVersion: v1, kind: Deployment}  # should be `apps/v1`
 
         The apply fails with "no matches for kind". It's a note if the cluster may have the API.
         """
-        if status is DryRunStatus.NO_CRD:
+        if missing_api is MissingApi.NO_CRD:
             is_flux_or_argo = is_gitops_object(new) or new.identity.group_kind == PROJECT
             return _Verdict(skip_reason=None if is_flux_or_argo else "no CRD in the manifests")
 
@@ -234,7 +235,7 @@ class _ResultReader:
         is_in_use = any(peer.value["apiVersion"] == api_version for peer in peers)
         server = f"kube-apiserver {self.result.version}"
         versions_differ = self._version_skew is not _Skew.NONE_KNOWN
-        if status is DryRunStatus.PRERELEASE or is_in_use or versions_differ:
+        if missing_api is MissingApi.PRERELEASE or is_in_use or versions_differ:
             return _Verdict(skip_reason=f"{server} doesn't serve `{api_version}`")
 
         message = f"{new}: `{api_version}` has no kind `{new.identity.kind}`"
@@ -274,8 +275,8 @@ class _ResultReader:
             return []
         return [
             ObjectRefusal(old, problem)
-            for old, failure in match_baseline_failures(self.cluster, self.result, self.baseline)
-            for problem in list_problems(failure)
+            for old, errors in match_baseline_errors(self.cluster, self.result, self.baseline)
+            for problem in list_problems(errors)
         ]
 
 
