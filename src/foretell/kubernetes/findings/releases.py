@@ -172,5 +172,4 @@ def _is_uninstalled(release: ReleaseObjects, application: ComparedApplication) -
     pairs = pair_deployers(application.old_releases, application.new_releases)
     # `release` comes from `old_releases`, and each of those is in a pair.
     change = next(pair for pair in pairs if pair.old and pair.old.deployer == release.deployer)
-    deletes_its_objects = change.is_deleted and not release.deployer_rules.no_cascade
-    return change.is_reinstalled or deletes_its_objects
+    return change.is_reinstalled or change.deletes_its_objects
