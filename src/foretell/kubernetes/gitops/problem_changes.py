@@ -45,7 +45,7 @@ def is_repaired(pair: SourcePair) -> bool:
     for problem in list_removed_problems(pair):
         if problem.has_placeholder:
             continue
-        if problem.is_failure:
+        if problem.is_undeployable:
             has_failed = True
         elif problem.lacks_objects:
             return False  # a limit of Foretell: these objects may well be deployed

@@ -297,10 +297,10 @@ class KustomizationCopier:
         name = self._reader.relative_path(path)
         problem = make_placeholder_problem(
             f"{name} doesn't exist: check the path",
-            MissingFile(),
+            MissingFile(name),
             is_expected=is_ignored_by_git(self._reader.reads or Reads(self._reader.root), name),
         )
-        self._build.problems.append(replace(problem, file=name))
+        self._build.problems.append(problem)
         return self._add_file(f"missing/{name}", b"")
 
     def _copy_patch(self, entry: str) -> str:

@@ -24,8 +24,8 @@ from foretell.kubernetes.releases.ci_commands import may_set_in_file
 from foretell.kubernetes.releases.missing_values import find_missing_values, find_suspects
 from foretell.kubernetes.sources.problems import (
     MissingValue,
+    PlaceholderFailed,
     RenderProblem,
-    UnsetValue,
     ValueOrigin,
     make_placeholder_problem,
 )
@@ -198,7 +198,7 @@ class _PlaceholderSearch:
             f"the chart fails with a placeholder for {names}. {cause}. To plan it, set that value "
             "in the inventory",
             Reason.HIDDEN_VALUE,
-            cause=None if is_set_by_ci else UnsetValue(),
+            cause=None if is_set_by_ci else PlaceholderFailed(),
         )
         return ChartRender(
             self._make_inputs(self._placeholders), None, (*self._placeholders.values(), failure)

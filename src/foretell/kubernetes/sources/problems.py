@@ -78,11 +78,13 @@ class MissingValue:
 
 @dataclass(frozen=True, slots=True)
 class MissingFile:
-    """A Kustomize generator reads a file that isn't in git. The problem's `file` names it."""
+    """A Kustomize generator reads a file that isn't in git. `path` is its repository path."""
+
+    path: str
 
 
 @dataclass(frozen=True, slots=True)
-class UnsetValue:
+class PlaceholderFailed:
     """The placeholder for a `MissingValue` didn't help, and no CI command sets that value.
 
     The chart has no objects then. This problem is recorded in addition to the `MissingValue`.
@@ -123,7 +125,7 @@ ProblemCause = (
     FluxCheck
     | MissingValue
     | MissingFile
-    | UnsetValue
+    | PlaceholderFailed
     | SkippedGenerator
     | UnreadableDeployers
     | RaisedError
@@ -139,11 +141,11 @@ class RenderProblem:
 
     Attributes:
         is_error: The real deployment would fail too, unless it has the input that a placeholder
-            replaces. `is_failure` leaves out that uncertain case.
+            replaces. `is_undeployable` leaves out that uncertain case.
         lacks_objects: Objects may be missing. If false, at most some of their fields are unknown.
         has_placeholder: The source was rendered with a substitute for a missing or hidden input.
         file: The repository path of the one file that is missing or unreadable, or "". The scope
-            `FILE` and the cause `MissingFile` require it.
+            `FILE` requires it.
         fingerprint: A digest of the unreadable text, which shows whether a pull request edits it.
             The scope `FINGERPRINT` requires it.
         suggestion: YAML for the inventory that would solve the problem.
@@ -175,9 +177,9 @@ class RenderProblem:
         return self.reason, self.is_error, subject, self.fingerprint
 
     @property
-    def is_failure(self) -> bool:
+    def is_undeployable(self) -> bool:
         """Whether the source can't be deployed from git, not even with placeholders."""
-        if isinstance(self.cause, UnsetValue):
+        if isinstance(self.cause, PlaceholderFailed):
             return True
         return self.is_error and not self.has_placeholder
 
@@ -202,7 +204,7 @@ class RenderProblem:
         if isinstance(self.cause, MissingValue):
             return f"the value {self.cause}"
         if isinstance(self.cause, MissingFile):
-            return f"the file {self.file}"
+            return f"the file {self.cause.path}"
         return None
 
 
@@ -213,7 +215,6 @@ def make_placeholder_problem(
 
     Args:
         message: The error to report if only the head has the problem.
-        cause: For a `MissingFile`, the caller must set `file` on the result.
         is_expected: The input isn't meant to be in git: git ignores the file, or CI sets the value.
     """
     return RenderProblem(
@@ -222,5 +223,6 @@ def make_placeholder_problem(
         is_error=not is_expected,
         lacks_objects=False,
         has_placeholder=True,
+        file=cause.path if isinstance(cause, MissingFile) else "",
         cause=cause,
     )

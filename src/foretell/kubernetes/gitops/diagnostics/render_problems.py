@@ -200,7 +200,7 @@ def _diagnose_removed_problems(pair: SourcePair) -> Iterator[Diagnostic]:
     title = pair.source.title
     problems = list_removed_problems(pair)
     if is_repaired(pair):
-        error = next(problem.message for problem in problems if problem.is_failure)
+        error = next(problem.message for problem in problems if problem.is_undeployable)
         yield Diagnostic(Reason.REPAIRED, f"it renders again. Before, it failed: {error}", title)
         return
 
