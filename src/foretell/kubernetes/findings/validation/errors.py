@@ -36,6 +36,8 @@ _REASON_WITH_VALUE = re.compile(
 )
 _SCALAR = re.compile(rf"(?P<value>{QUOTED}|[\w.+-]++)(?:: |$)")
 """Captures `-1` in `-1: must be positive`, or a quoted string in its place."""
+_GO_VALUE_END = re.compile(rf"{QUOTED}|(?P<end>[}})]: )")
+"""Captures `}: ` or `): `. It also matches strings, to skip these characters inside them."""
 _UNKNOWN_FIELD_WARNING = re.compile(r'unknown field \\"([^"\\]++)\\"')
 r"""Captures the path in the header `299 - "unknown field \"spec.prots\""`."""
 _SCHEMA_ERROR = re.compile(r"failed to create typed patch object \([^)]*+\): (?:errors:\n)?")
@@ -180,8 +182,8 @@ def _skip_structured_value(text: str) -> str:
         _, json_end = json.JSONDecoder().raw_decode(text)
         return text[json_end:].removeprefix(": ")
     # Before Kubernetes 1.34, values are in Go's syntax, such as `[]string{"a"}` or `[]string(nil)`.
-    pieces = re.split(r"[})]: ", text)
-    return pieces[-1] if len(pieces) > 1 else ""
+    ends = [match.end() for match in _GO_VALUE_END.finditer(text) if match["end"]]
+    return text[ends[-1] :] if ends else ""
 
 
 def _get_first_line(text: str) -> str:
