@@ -96,7 +96,8 @@ def _is_internal(service: ClusterObject) -> bool:
 def _limits_sources(service: ClusterObject) -> bool:
     annotation = service.annotations.get("service.beta.kubernetes.io/load-balancer-source-ranges")
     ranges = get_field(service.value, "spec", "loadBalancerSourceRanges") or annotation
-    return bool(ranges) and not any(text.endswith("/0") for text in find_strings(ranges))
+    networks = (network for text in find_strings(ranges) for network in text.split(","))
+    return bool(ranges) and not any(network.strip().endswith("/0") for network in networks)
 
 
 def check_host_names(cluster: Transition) -> Iterator[RawFinding]:

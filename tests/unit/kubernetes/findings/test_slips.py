@@ -20,6 +20,7 @@ BOT = [workload(pod={"serviceAccountName": "bot"}), binding("bot")]
 CLAIM = make("v1/PersistentVolumeClaim", "disk", spec={"storageClassName": "ssd"})
 RETAINING = make("storage.k8s.io/v1/StorageClass", "ssd", reclaimPolicy="Retain")
 INTERNAL = {"annotations": {"networking.gke.io/load-balancer-type": "Internal"}}
+SOURCE_RANGES = "service.beta.kubernetes.io/load-balancer-source-ranges"
 
 
 def ports(target: Any, *protocols: str) -> KubeObject:
@@ -137,6 +138,11 @@ CASES: dict[str, tuple[list[KubeObject], list[KubeObject], str]] = {
     "all sources": (
         [balancer(loadBalancerSourceRanges=["10.0.0.0/8"])],
         [balancer(loadBalancerSourceRanges=["0.0.0.0/0"])],
+        "note exposed",
+    ),
+    "all sources in an annotation": (
+        [balancer({"annotations": {SOURCE_RANGES: "10.0.0.0/8"}})],
+        [balancer({"annotations": {SOURCE_RANGES: "0.0.0.0/0, 10.0.0.0/8"}})],
         "note exposed",
     ),
     "second priority": ([priority("a")], [priority("a"), priority("b")], "fails several-defaults"),
