@@ -58,7 +58,10 @@ async def compile_flags(context: RenderContext, code: bytes, path: str) -> bytes
 
 
 def parse_output(output: bytes, path: str) -> YamlDocument:
-    data = dict(line.split("=") for line in output.decode().splitlines())
+    try:
+        data = dict(line.split("=") for line in output.decode().splitlines())
+    except ValueError:  # includes UnicodeDecodeError
+        raise AgentRejected(f"{path}: expected lines such as beta=on, in UTF-8") from None
     config_map = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": Path(path).stem}}
     return YamlDocument.from_object(config_map | {"data": data}, path)
 
@@ -121,6 +124,12 @@ def test_the_plan_compares_the_output_of_its_tool(capsys: pytest.CaptureFixture[
     (target,) = web["targets"]
     assert target["affected"]
     assert target["hasChanges"] is False
+
+
+@pytest.mark.parametrize("output", [b"beta", b"beta=\xff"])
+def test_invalid_output_is_rejected(output: bytes) -> None:
+    with pytest.raises(AgentRejected, match="expected lines such as beta=on"):
+        parse_output(output, "web.flags")
 
 
 def test_a_link_out_of_the_repository_is_not_read(tmp_path: Path) -> None:
