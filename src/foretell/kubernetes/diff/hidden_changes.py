@@ -23,7 +23,7 @@ from itertools import pairwise
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.random_text import PEM_BLOCK, have_same_words, is_shuffled_list
 from foretell.kubernetes.diff.secret_values import is_redacted_by_server
-from foretell.kubernetes.diff.timestamps import DATE_OR_TIME, DAY_OR_MONTH, WHOLE_TIMESTAMP
+from foretell.kubernetes.diff.timestamps import DATE_OR_TIME, DATE_WITH_TIME, DAY_OR_MONTH
 from foretell.kubernetes.diff.unstable import NAME_PATH
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.nested import MISSING, FieldPath, format_path, get_at, is_equal
@@ -150,15 +150,16 @@ def _read_list_contents(value: object) -> set[str]:
 def _encode_contents(value: object, path: str = "") -> Iterator[str]:
     """Yield each list item as a whole, and each scalar in case its item also has a random field.
 
-    Timestamps are omitted, because two renders can share a generated one.
+    Two renders can share a generated timestamp, so a scalar that may have one is skipped. A whole
+    item loses only unmistakable timestamps, so that an edit of an account number still shows.
 
-    >>> list(_encode_contents([{"host": "db", "at": "10:00"}]))
+    >>> list(_encode_contents([{"host": "db", "at": "2026-12-26T10:00:01Z"}]))
     ['={"at": "", "host": "db"}', '.host="db"']
     """
     if isinstance(value, list):
         for item in value:
             encoded = json.dumps(item, sort_keys=True, default=str)
-            yield f"{path}={WHOLE_TIMESTAMP.sub('', encoded)}"
+            yield f"{path}={DATE_WITH_TIME.sub('', encoded)}"
             yield from _encode_contents(item, path)
     elif isinstance(value, dict):
         for key, child in value.items():

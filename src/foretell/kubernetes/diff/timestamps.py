@@ -14,6 +14,8 @@ DATE_OR_TIME = re.compile(
 """Text that proves a timestamp. A match may cover only its start."""
 WHOLE_TIMESTAMP = re.compile(rf"{DATE_OR_TIME.pattern}[0-9TZ:./+-]*+")
 """A timestamp up to its end: `2026-12-26T10:00:01Z`."""
+DATE_WITH_TIME = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}[0-9Z:.+-]*+")
+"""Only a complete timestamp. Unlike the patterns above, it doesn't match a long number."""
 
 # These also match any number, so they only count near text that is known to be random.
 TIMESTAMP_WORD = re.compile(rf"[0-9TZ:./+-]+|{DAY_OR_MONTH}")

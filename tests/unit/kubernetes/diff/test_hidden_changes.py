@@ -64,3 +64,15 @@ def test_a_generated_timestamp_in_a_list_item_is_no_change(
     old = "copy to old at 2026-12-30T10:00:00Z"
     new = f"copy to {host} at 2026-12-30T10:00:01Z"
     assert has_changes(renders([old], [old, old]), renders([new], [new, new])) is expected
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("arn:aws:iam::111111111111:root", "arn:aws:iam::999999999999:root"),
+        ("web:20260101", "web:20261230"),
+        ("10:00", "23:00"),
+    ],
+)
+def test_an_edit_of_a_number_or_a_time_in_a_list_item_is_unknown(old: str, new: str) -> None:
+    assert has_changes(renders([old], [old, "p"]), renders([new], [new, "q"])) is None
