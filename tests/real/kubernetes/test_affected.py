@@ -660,6 +660,24 @@ async def test_the_file_of_a_failed_secret_generator_is_no_public_setting(planne
     assert_absent(login, repr(done))
 
 
+@pytest.mark.parametrize("inputs", ["envs: [a/v.yaml]", "files: [a/v.yaml, b/v.yaml]"])
+async def test_a_file_that_an_invalid_secret_generator_loses_is_masked(
+    planner: Planner, inputs: str
+) -> None:
+    skipped = IN_DEFAULT | {"targetNamespace": "elsewhere", "path": "db"}
+    files = {
+        ROOT: manifest("Kustomization", "db", **skipped) + flux("web"),
+        "db/kustomization.yaml": f"secretGenerator: [{{name: settings, {inputs}}}]",
+        "db/a/v.yaml": f"password: {CANARY}\n",
+        "db/b/v.yaml": "mode: fast\n",
+        "web/notes.yaml": manifest("ConfigMap", "notes", data={"a": "none"}),
+    }
+    edits = {"web/notes.yaml": manifest("ConfigMap", "notes", data={"a": CANARY})}
+    done = await planner.commit(files, edits)
+    assert "modify ConfigMap/default/notes" in list_changes(done)
+    assert_absent(CANARY, repr(done))
+
+
 async def test_a_chain_of_variables_that_is_too_long_is_unknown(planner: Planner) -> None:
     """Each Kustomization passes `A` to the next one, so `web` really gets `default0`."""
     files = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "${A:=none}"})}

@@ -55,8 +55,9 @@ def read_possible_secrets(
 
     The documents of a kustomization include the Secrets that it generates.
     """
-    generator_reads = Reads(root.resolve())
+    reads = Reads(root.resolve())
     documents_by_path = {}
+    generated_texts = set[str]()
     for path in paths:
         if not path.endswith((".yaml", ".yml", ".json", "Kustomization")):
             continue
@@ -71,16 +72,19 @@ def read_possible_secrets(
             values = (document.value for document in load_documents(content, source=path))
             documents = [value for value in values if isinstance(value, dict)]
             secrets = [
-                _generate_secret(generator_reads, posixpath.dirname(path), generator)
+                _generate_secret(reads, posixpath.dirname(path), generator)
                 for document in documents
                 for generator in _list_secret_generators(document)
             ]
             documents_by_path[path] = [*documents, *secrets]
+            for secret in secrets:
+                generated_texts.update(secret["stringData"].values())
 
-    # A generated Secret already has the content of its files. As separate documents, they would
-    # count as Helm values, whose plain settings stay readable even if a Secret contains them.
-    for path in documents_by_path.keys() & generator_reads.paths:
-        documents_by_path[path] = list(filter(is_secret_manifest, documents_by_path[path]))
+    # Don't repeat a file that a generated Secret contains in full. Its documents would count as
+    # Helm values, whose plain settings stay readable even if a Secret contains them.
+    for path in documents_by_path.keys() & reads.paths:
+        if read_input(root, path).decode(errors="replace") in generated_texts:
+            documents_by_path[path] = list(filter(is_secret_manifest, documents_by_path[path]))
     return documents_by_path
 
 
