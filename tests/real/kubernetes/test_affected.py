@@ -705,3 +705,23 @@ async def test_a_variable_from_a_config_map_that_gets_another_name_is_unknown(
     }
     edits = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "stale"})}
     assert (await planner.commit(files, edits)).results[0].has_changes is None
+
+
+async def test_only_the_secrets_among_estimated_inputs_count_as_values(planner: Planner) -> None:
+    """`db` can't be read, so any file below its path may be an input, or just an example."""
+    login = "correcthorsebattery"
+    settings = f"server:\n  login: {login}\n  password: other-9d2e\n"
+    files = {
+        ROOT: flux("db", unknownField=True) + flux("web"),
+        "db/secret.yaml": SECRET,
+        "db/example.yaml": settings,
+        "web/secret.yaml": manifest("Secret", "settings", stringData={"app.yaml": settings}),
+    }
+    edits = {
+        "db/other.yaml": "# edited",
+        "web/notes.yaml": manifest("ConfigMap", "notes", data={"a": CANARY, "b": login}),
+    }
+    done = await planner.commit(files, edits)
+    assert "add ConfigMap/default/notes" in list_changes(done)
+    assert_absent(CANARY, repr(done))
+    assert_absent(login, repr(done))

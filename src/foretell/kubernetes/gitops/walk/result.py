@@ -5,7 +5,7 @@ skipped or have failed. This module adds the data that masking and the checks ne
 """
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -16,7 +16,7 @@ from foretell.kubernetes.gitops.walk.selection import SourceEntry, SourceSelecti
 from foretell.kubernetes.gitops.walk.side import WalkedSide
 from foretell.kubernetes.gitops.walk.values import list_values, read_possible_secrets
 from foretell.kubernetes.gitops.walk.word_search import has_admission_policies, may_generate_secrets
-from foretell.kubernetes.inputs import InputFinder, Inputs
+from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
@@ -32,7 +32,7 @@ async def build_result(selection: SourceSelection, *, has_mandatory_rules: bool)
 
     values: dict[SourceEntry, list[Mapping[str, Any]]] = {}
     for side in selection.sides:
-        values |= await _read_unrendered_values(selection, side)
+        values |= await _read_unrendered_values(selection, side, finder)
     problems = _find_old_spec_problems(selection, finder.changes) if has_mandatory_rules else {}
 
     def get_render(entry: SourceEntry) -> Render:
@@ -52,29 +52,49 @@ async def build_result(selection: SourceSelection, *, has_mandatory_rules: bool)
 
 
 async def _read_unrendered_values(
-    selection: SourceSelection, side: WalkedSide
+    selection: SourceSelection, side: WalkedSide, finder: InputFinder
 ) -> dict[SourceEntry, list[Mapping[str, Any]]]:
     """Return the values of each skipped or failed source, so that its secrets are masked.
 
     A password from the skipped `db/secret.yaml` may also appear in an edited ConfigMap of `web`.
     """
-    entries = []
+    exact: list[SourceEntry] = []
+    estimated: list[SourceEntry] = []
     for entry in selection.entries:
         if entry.side is not side:
             continue
         if side is not selection.sides[-1] and not selection.is_affected(entry):
             continue  # it's the same in both revisions, so it's read only in the head
+
         is_skipped = entry.node.render is None
-        if is_skipped or entry.node.result.lacks_objects:
-            entries.append(entry)
+        has_failed = not is_skipped and entry.node.result.lacks_objects
+        if has_failed and entry.has_estimated_inputs:
+            estimated.append(entry)
+        elif has_failed or is_skipped:
+            exact.append(entry)
+
+    # An estimate can be the whole repository, most of which isn't the values of this source.
+    return {
+        **await _read_values(finder, side, exact, only_secret_objects=False),
+        **await _read_values(finder, side, estimated, only_secret_objects=True),
+    }
+
+
+async def _read_values(
+    finder: InputFinder,
+    side: WalkedSide,
+    entries: Sequence[SourceEntry],
+    *,
+    only_secret_objects: bool,
+) -> dict[SourceEntry, list[Mapping[str, Any]]]:
     if not entries:
         return {}
 
+    # The result is cached, because many targets can have the same estimate.
     paths = sorted({path for entry in entries for path in entry.inputs.paths})
     names = get_name_patterns(side.context.compare)
-    documents = await selection.isolation.run(
-        read_possible_secrets, side.context.root, paths, names
-    )
+    arguments = side.context.root, paths, names, only_secret_objects
+    documents = await finder.compute(encode(arguments), read_possible_secrets, *arguments)
 
     values = {}
     for entry in entries:

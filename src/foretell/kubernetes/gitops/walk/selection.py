@@ -22,6 +22,7 @@ from foretell.kubernetes.gitops.walk.deploying_charts import DeployingChart
 from foretell.kubernetes.gitops.walk.node import Node
 from foretell.kubernetes.gitops.walk.side import WalkedSide
 from foretell.kubernetes.inputs import InputFinder, Inputs, TokenIndex, encode
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.digest import digest
 
@@ -60,6 +61,7 @@ class SourceEntry:
     Attributes:
         fingerprint: Entries with equal fingerprints render the same, unless their files differ.
         inputs: The files and settings that it reads. Empty if the changed files are unknown.
+        has_hidden_inputs: `inputs` includes the files that its unrendered deployers may read.
         deploying_chart: Its remote chart, if that may deploy files of this repository.
     """
 
@@ -67,11 +69,17 @@ class SourceEntry:
     node: Node
     fingerprint: str
     inputs: Inputs = field(default_factory=Inputs)
+    has_hidden_inputs: bool = False
     deploying_chart: DeployingChart | None = None
 
     @property
     def source(self) -> ObjectSource:
         return self.node.source
+
+    @property
+    def has_estimated_inputs(self) -> bool:
+        """Whether `inputs` has every file that it may read, because the real ones are unknown."""
+        return self.has_hidden_inputs or isinstance(self.source.spec, RenderProblem)
 
 
 class SourceSelection:

@@ -122,6 +122,7 @@ class WalkPass:
             if self._finder:
                 hidden_inputs = await find_hidden_inputs(self._finder, entry, render)
                 entry.inputs |= hidden_inputs
+                entry.has_hidden_inputs = bool(hidden_inputs.paths)
                 if hidden_inputs.are_changed_by(self._finder.changes):
                     selection.mark_affected(entry.fingerprint)
         return bool(pending)

@@ -49,11 +49,12 @@ def list_values(source: ObjectSource) -> Iterator[Mapping[str, Any]]:
 
 
 def read_possible_secrets(
-    root: Path, paths: Sequence[str], names: SecretNames
+    root: Path, paths: Sequence[str], names: SecretNames, only_secret_objects: bool
 ) -> dict[str, list[dict[str, Any]]]:
     """Return by path the documents of each YAML file that has a word such as `password`.
 
-    The documents of a kustomization include the Secrets that it generates.
+    The documents of a kustomization include the Secrets that it generates. With
+    `only_secret_objects`, a document that defines no Secret is skipped.
     """
     reads = Reads(root.resolve())
     documents_by_path = {}
@@ -62,7 +63,7 @@ def read_possible_secrets(
         if not path.endswith((".yaml", ".yml", ".json", "Kustomization")):
             continue
         content = read_input(root, path)
-        if len(content) > _MAX_FULLY_PARSED_BYTES:
+        if only_secret_objects or len(content) > _MAX_FULLY_PARSED_BYTES:
             texts = _DOCUMENT_START.split(content)
             content = b"\n".join(text for text in texts if _DEFINES_SECRET.search(text))
         if not content or not names.may_occur_in(content.decode(errors="replace")):
