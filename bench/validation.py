@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from bench import Line
-from foretell.system.process_tree import measure_tree_memory
+from foretell.system.isolation.process_tree import measure_tree_memory
 from foretell.system.settings import read_settings
 from foretell.system.toolchain import ETCD, KUBE_APISERVER, Toolchain
 from tests.support.kubernetes.api_server import start_kubernetes

@@ -20,7 +20,7 @@ from psycopg_pool import ConnectionPool
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate
 from foretell.system import tool_log
-from foretell.system.sandbox import CopyingIsolation, ThreadIsolation
+from foretell.system.isolation.sandbox import CopyingIsolation, ThreadIsolation
 from foretell.system.settings import read_settings
 from foretell.system.toolchain import OPA
 from tests.support.shared_sandbox import open_shared_sandbox

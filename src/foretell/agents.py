@@ -17,9 +17,9 @@ from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import Done, Kind, KindResult, Outcome, Pending, Unsupported
 from foretell.reasons import Reason
+from foretell.system.isolation.process import Limits, ProcessError, run
+from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.output import tail
-from foretell.system.process import Limits, ProcessError, run
-from foretell.system.scratch import get_scratch_directory
 
 __all__ = [
     "STRICT",

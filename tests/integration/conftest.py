@@ -18,7 +18,9 @@ def _extend_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
         "routes.plans.READ_TIMEOUT_SECONDS",
     ):
         monkeypatch.setattr(f"foretell.server.api.{name}", TIMEOUT)
-    monkeypatch.setattr("foretell.system.sandbox._START_TIMEOUT", timedelta(seconds=TIMEOUT))
+    monkeypatch.setattr(
+        "foretell.system.isolation.sandbox._START_TIMEOUT", timedelta(seconds=TIMEOUT)
+    )
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from threading import Thread
 from typing import Any, TypeVar
 
-from foretell.system.sandbox import FunctionSandbox
+from foretell.system.isolation.sandbox import FunctionSandbox
 
 T = TypeVar("T")
 

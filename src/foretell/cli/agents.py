@@ -13,7 +13,7 @@ def agents() -> None:
     can't be loaded. The other agents still work.
     """
     from foretell.engine.local import find_installed_agents
-    from foretell.system.process import describe_network_isolation
+    from foretell.system.isolation.process import describe_network_isolation
 
     registry = find_installed_agents(read_settings())
     for name in registry.list_types():

@@ -20,8 +20,8 @@ from foretell.model.digest import MIN_KEY_BYTES
 from foretell.model.finding import Finding
 from foretell.report.sections.findings import describe_findings
 from foretell.report.terminal import make_console
+from foretell.system.isolation.process import search_path
 from foretell.system.output import tail
-from foretell.system.process import search_path
 from foretell.terraform.cli import EXECUTABLE_NAMES
 from foretell.terraform.driver import CommandFailed, Terraform, make_read_only_limits
 from foretell.terraform.fingerprints import save_fingerprint

@@ -54,7 +54,7 @@ from foretell.model.state import TargetState
 from foretell.policy.validator import Validator
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id
-from foretell.system.sandbox import Isolation, ThreadIsolation
+from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
 
 ProgressCallback = Callable[[int, int, str], None]
 """Called with the number of finished invocations, their total, and the reason for waiting."""

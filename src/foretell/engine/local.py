@@ -26,10 +26,10 @@ from foretell.model.digest import MIN_KEY_BYTES
 from foretell.policy.validator import Validator
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock, SystemClock
+from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
+from foretell.system.isolation.scratch import remove_leftovers
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.rate_limit import InMemoryRateLimiter, RateLimiter
-from foretell.system.sandbox import Isolation, ThreadIsolation
-from foretell.system.scratch import remove_leftovers
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.settings.agents import find_entry_points
 from foretell.system.toolchain import Toolchain

@@ -28,8 +28,13 @@ from foretell.inventory.selector_fields import (
 )
 from foretell.inventory.validation import suggest
 from foretell.model.target import SelectorMatcher, is_target_list
-from foretell.system.process import ProcessError
-from foretell.system.sandbox import ChildDied, Isolation, ThreadIsolation, reject_expensive_input
+from foretell.system.isolation.process import ProcessError
+from foretell.system.isolation.sandbox import (
+    ChildDied,
+    Isolation,
+    ThreadIsolation,
+    reject_expensive_input,
+)
 from foretell.text.patterns import has_match
 
 if TYPE_CHECKING:

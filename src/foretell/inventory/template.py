@@ -16,8 +16,8 @@ from datetime import timedelta
 from typing import Any, Final, Self
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
-from foretell.system.process import Limits, ProcessError
-from foretell.system.sandbox import ChildDied, FunctionFailed, Sandbox
+from foretell.system.isolation.process import Limits, ProcessError
+from foretell.system.isolation.sandbox import ChildDied, FunctionFailed, Sandbox
 from foretell.text.nested import get_dotted
 
 KeyPath = tuple[str | int, ...]

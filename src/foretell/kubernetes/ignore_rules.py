@@ -28,8 +28,8 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.model.change import format_object_title
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.secrets.names import get_name_patterns
-from foretell.system.process import Limits, ProcessError
-from foretell.system.sandbox import FunctionFailed, Sandbox
+from foretell.system.isolation.process import Limits, ProcessError
+from foretell.system.isolation.sandbox import FunctionFailed, Sandbox
 from foretell.text.nested import MISSING, replace_at
 from foretell.text.wording import pluralize
 

@@ -31,9 +31,9 @@ from foretell.kubernetes.file_search import (
 )
 from foretell.model.digest import digest
 from foretell.system.ids import new_id
+from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.reads import Changes, Reads
-from foretell.system.sandbox import Isolation
 from foretell.system.tree import list_entries
 
 GIT_CRYPT_HEADER = b"\0GITCRYPT\0"

@@ -19,7 +19,7 @@ from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, PlanRequest, ResultId
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import KindResult
-from foretell.system.sandbox import Isolation
+from foretell.system.isolation.sandbox import Isolation
 
 ProgressCallback = Callable[[str, int, int, str], None]
 """Called with a deployment's name, its settled and its total invocations, and a reason to wait."""

@@ -39,7 +39,7 @@ from foretell.planning.pull_request import PullRequestFiles, read_pull_request
 from foretell.planning.server_revisions import find_revisions
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.ids import new_id
-from foretell.system.sandbox import reject_expensive_input
+from foretell.system.isolation.sandbox import reject_expensive_input
 from foretell.text.urls import Url, parse_url_or_path
 
 T = TypeVar("T")

@@ -35,8 +35,8 @@ from foretell.policy.runtime import (
     describe_failure,
     dump_input,
 )
+from foretell.system.isolation.process import ProcessError
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.process import ProcessError
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
 
 RegoFiles = Mapping[str, str]

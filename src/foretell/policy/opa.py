@@ -27,8 +27,8 @@ from foretell.policy.runtime import (
     describe_failure,
     dump_input,
 )
+from foretell.system.isolation.process import Limits, ProcessError
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.process import Limits, ProcessError
 from foretell.system.toolchain import Toolchain
 
 _MAX_CACHED_RULES: Final = 1_000

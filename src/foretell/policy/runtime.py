@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from foretell.errors import ForetellError
+from foretell.system.isolation.process import Limits, MemoryExceeded, ProcessError, TimedOut, run
+from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.process import Limits, MemoryExceeded, ProcessError, TimedOut, run
-from foretell.system.scratch import get_scratch_directory
 from foretell.system.tool_log import explain_tools
 from foretell.system.toolchain import OPA, Toolchain
 

@@ -13,7 +13,7 @@ from foretell.errors import InvalidRequest
 from foretell.model.verdict import Rule, VerdictStatus
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import EvaluationFailed
-from foretell.system.process import ProcessError
+from foretell.system.isolation.process import ProcessError
 from foretell.text.yaml import load_documents
 
 RULE_SUFFIX = ".rego"

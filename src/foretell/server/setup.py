@@ -26,8 +26,8 @@ from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
 from foretell.server.worker.tasks import Tasks
 from foretell.system.clock import Clock
-from foretell.system.sandbox import FunctionSandbox, Isolation
-from foretell.system.scratch import remove_leftovers
+from foretell.system.isolation.sandbox import FunctionSandbox, Isolation
+from foretell.system.isolation.scratch import remove_leftovers
 from foretell.system.settings import Settings
 from foretell.system.tree import make_private_directory
 

@@ -1,7 +1,7 @@
-"""Operating system access: processes, sandbox, tools, HTTP, git and settings.
+"""Operating system access: subprocesses, tools, HTTP, git and settings.
 
 Much of what Foretell runs and reads comes from a pull request, so this package puts limits on it.
-Its modules are mostly independent. Start reading at `process.py`, which runs every third-party
-tool, and at `sandbox.py`, which runs Foretell's own code on untrusted files. `toolchain.py` finds
-or downloads a tool.
+Start reading at `isolation/`, which explains how tools and parsers run. `toolchain.py` finds or
+downloads a tool, and `git/` checks out commits. `http.py` sends requests, and `network.py` limits
+which servers they can reach. `settings/` reads the `FORETELL_*` variables.
 """

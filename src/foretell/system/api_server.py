@@ -18,11 +18,11 @@ from time import monotonic
 from typing import TYPE_CHECKING, Final
 
 from foretell.errors import ForetellError, Unavailable
+from foretell.system.isolation.process import CompletedProcess, Limits, run
+from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.output import tail
-from foretell.system.process import CompletedProcess, Limits, run
 from foretell.system.schema_catalog import SchemaCatalog
-from foretell.system.scratch import get_scratch_directory
 from foretell.system.toolchain import ETCD, KUBE_APISERVER, Toolchain
 from foretell.text.versions import KUBE_VERSION, read_minor_version
 

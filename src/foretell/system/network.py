@@ -16,7 +16,7 @@ from typing import Final
 
 from foretell.errors import InvalidRequest, Unavailable
 from foretell.system.agent_settings import AgentSettings
-from foretell.system.process import CompletedProcess, Limits, run
+from foretell.system.isolation.process import CompletedProcess, Limits, run
 from foretell.text.urls import Url, parse_url
 
 _IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address

@@ -21,9 +21,9 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from foretell.errors import ToolUnusable, Unavailable
-from foretell.system.process import Limits, ProcessError, run, search_path
+from foretell.system.isolation.process import Limits, ProcessError, run, search_path
+from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.quiet import IS_QUIET, get_log
-from foretell.system.scratch import make_staging_dir
 from foretell.system.tool_log import report_activity
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from foretell.errors import AgentRejected, InvalidRequest
-from foretell.system.scratch import make_staging_dir
+from foretell.system.isolation.scratch import make_staging_dir
 
 WORKTREE = "WORKTREE"
 """The revision that stands for the files as they are now, committed or not."""

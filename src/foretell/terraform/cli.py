@@ -8,8 +8,14 @@ from pathlib import Path
 from typing import Final
 
 from foretell.errors import AgentRejected, ToolUnusable
+from foretell.system.isolation.process import (
+    CompletedProcess,
+    Limits,
+    ProcessError,
+    run,
+    search_path,
+)
 from foretell.system.output import tail
-from foretell.system.process import CompletedProcess, Limits, ProcessError, run, search_path
 from foretell.system.toolchain import TERRAGRUNT, Toolchain
 from foretell.terraform.driver import AUTOMATION_ENV, parse_version
 from foretell.terraform.graph.units import Unit

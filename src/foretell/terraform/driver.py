@@ -16,8 +16,14 @@ from pathlib import Path
 from time import monotonic
 from typing import Final
 
-from foretell.system.confinement import Confinement
-from foretell.system.process import CompletedProcess, Limits, ProcessError, Supervisor, run
+from foretell.system.isolation.confinement import Confinement
+from foretell.system.isolation.process import (
+    CompletedProcess,
+    Limits,
+    ProcessError,
+    Supervisor,
+    run,
+)
 
 AUTOMATION_ENV: Final[Mapping[str, str]] = {
     "TF_IN_AUTOMATION": "1",

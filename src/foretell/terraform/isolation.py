@@ -13,9 +13,9 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
-from foretell.system.confinement import Confinement
-from foretell.system.process import Limits, ProcessError, run
-from foretell.system.scratch import list_scratch_directories
+from foretell.system.isolation.confinement import Confinement
+from foretell.system.isolation.process import Limits, ProcessError, run
+from foretell.system.isolation.scratch import list_scratch_directories
 from foretell.system.tree import is_inside_any
 
 FORGE_TOKEN_VARIABLES: Final = frozenset(

@@ -30,8 +30,8 @@ from foretell.model.plan import AgentId, InvocationId, JsonObject, PlanId, Works
 from foretell.model.result import Done, Pending, Unsupported, find_kind_problem
 from foretell.model.rule_input import RESERVED_INPUT_KEYS
 from foretell.system.clock import SystemClock
+from foretell.system.isolation.sandbox import CopyingIsolation
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.sandbox import CopyingIsolation
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.toolchain import Toolchain
 

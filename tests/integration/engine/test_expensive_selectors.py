@@ -19,7 +19,7 @@ from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.model.target import explain_no_targets
 from foretell.model.verdict import VerdictStatus
-from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
+from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from tests.support.engine.harness import EngineHarness, make_policy
 
 pytestmark = pytest.mark.slow

@@ -15,7 +15,7 @@ from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject, PlanStatus
 from foretell.model.result import Done, KindResult, PolicySides
 from foretell.model.verdict import Denial, Rule, Verdict, VerdictStatus
-from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
+from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.testing.scripted import ScriptedAgent, make_result
 from tests.support.engine.fakes import FakeAgents, ScriptedValidator
 from tests.support.engine.harness import EngineHarness, make_policy, make_resources

@@ -23,7 +23,7 @@ from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.scanning import scan_manifests
 from foretell.kubernetes.sources.specs import Directory, GitPath
 from foretell.model.file_formats import FILE_FORMATS, FileFormat
-from foretell.system.process import Limits, run
+from foretell.system.isolation.process import Limits, run
 from foretell.system.reads import Reads
 from foretell.system.toolchain import ExternalTool
 from tests.support.git import GitRepository

@@ -13,7 +13,7 @@ from foretell.model.inventory import PolicyRule
 from foretell.model.plan_report import PlanReport
 from foretell.model.roles import Role
 from foretell.system.http_server import serve_app
-from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
+from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.text.yaml import load_documents
 from tests.support.policy.harness import PolicyApi, PolicyHarness, make_policy
 

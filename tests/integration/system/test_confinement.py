@@ -8,8 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from foretell.system.confinement import Confinement
-from foretell.system.process import CompletedProcess, Killed, Limits, ProcessError, Supervisor, run
+from foretell.system.isolation.confinement import Confinement
+from foretell.system.isolation.process import (
+    CompletedProcess,
+    Killed,
+    Limits,
+    ProcessError,
+    Supervisor,
+    run,
+)
 from foretell.terraform.isolation import (
     can_isolate,
     confine_apply,

@@ -14,8 +14,8 @@ import pytest
 from foretell.errors import AgentRejected, InvalidRequest, Unavailable
 from foretell.system.git import Checkouts
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.system.isolation.process import Limits
 from foretell.system.network import UNRESTRICTED, Network
-from foretell.system.process import Limits
 from foretell.text.urls import parse_url_or_path
 
 PUBLIC_ONLY = Network(())

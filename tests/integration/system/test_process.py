@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from foretell.system import process, process_tree
-from foretell.system.process import Killed, Limits, run
-from foretell.system.scratch import OWNER_ENV_VAR
+from foretell.system.isolation import process, process_tree
+from foretell.system.isolation.process import Killed, Limits, run
+from foretell.system.isolation.scratch import OWNER_ENV_VAR
 from tests.support.waiting import TIMEOUT, skip_time
 
 MIB = 1024**2
@@ -294,8 +294,8 @@ async def test_a_child_with_a_file_limit_of_zero_writes_nothing(tmp_path: Path) 
 
 ABANDONING_SCRIPT = """
 import asyncio, datetime
-from foretell.system.process import Limits, run
-from foretell.system.sandbox import FunctionSandbox
+from foretell.system.isolation.process import Limits, run
+from foretell.system.isolation.sandbox import FunctionSandbox
 
 async def start_tool():
     await run(["sleep", "60"], limits=Limits(datetime.timedelta(seconds=60), 2**30, 1000, True))

@@ -14,9 +14,9 @@ from foretell.bugs import SandboxBug, format_stack, name_type
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.findings.cluster import Address
-from foretell.system import process
-from foretell.system.process import Limits, MemoryExceeded
-from foretell.system.sandbox import (
+from foretell.system.isolation import process
+from foretell.system.isolation.process import Limits, MemoryExceeded
+from foretell.system.isolation.sandbox import (
     ChildDied,
     FunctionFailed,
     FunctionSandbox,
@@ -24,7 +24,7 @@ from foretell.system.sandbox import (
     Sandbox,
     ThreadIsolation,
 )
-from foretell.system.scratch import OWNER_ENV_VAR
+from foretell.system.isolation.scratch import OWNER_ENV_VAR
 from foretell.text.yaml import LoadedDocument, load_documents
 from tests.support.waiting import TIMEOUT
 

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from foretell.engine.local import open_runner
-from foretell.system import scratch
-from foretell.system.scratch import OWNER_ENV_VAR
+from foretell.system.isolation import scratch
+from foretell.system.isolation.scratch import OWNER_ENV_VAR
 from foretell.system.settings import Settings
 from tests.support.waiting import TIMEOUT
 
@@ -22,9 +22,9 @@ from pathlib import Path
 from foretell.terraform.local.running_plans import create_working_directory
 from foretell.terraform.stack import read_stack
 from datetime import timedelta
-from foretell.system.process import Limits, run
-from foretell.system.sandbox import FunctionSandbox
-from foretell.system.scratch import get_scratch_directory
+from foretell.system.isolation.process import Limits, run
+from foretell.system.isolation.sandbox import FunctionSandbox
+from foretell.system.isolation.scratch import get_scratch_directory
 
 async def main():
     (get_scratch_directory() / "password").write_text("canary")

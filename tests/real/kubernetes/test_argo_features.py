@@ -14,7 +14,7 @@ from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.reasons import Reason
-from foretell.system.sandbox import FunctionSandbox
+from foretell.system.isolation.sandbox import FunctionSandbox
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.affected import README, assert_unaffected
 from tests.support.kubernetes.deployers import ROOT, application

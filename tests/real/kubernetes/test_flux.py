@@ -10,7 +10,7 @@ from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.model.result import Done
 from foretell.reasons import Reason
-from foretell.system.sandbox import FunctionSandbox
+from foretell.system.isolation.sandbox import FunctionSandbox
 from foretell.testing.agents import plan_until_done
 from tests.support.canary import assert_absent
 from tests.support.git import Files

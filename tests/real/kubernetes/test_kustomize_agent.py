@@ -15,7 +15,7 @@ from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.model.plan import CommitRef
 from foretell.reasons import Reason
-from foretell.system.sandbox import FunctionSandbox
+from foretell.system.isolation.sandbox import FunctionSandbox
 from foretell.system.settings import make_settings
 from foretell.testing.agents import (
     AgentCase,

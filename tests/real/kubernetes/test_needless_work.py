@@ -11,8 +11,8 @@ import pytest
 from foretell.kubernetes.kustomize import renderer
 from foretell.kubernetes.kustomize.build import ROOT_FILE
 from foretell.kubernetes.kustomize.cli import run_kustomize
-from foretell.system import process, sandbox
 from foretell.system.api_server import CannotStart
+from foretell.system.isolation import process, sandbox
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.sources import (
     BLUE,

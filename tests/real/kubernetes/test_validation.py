@@ -20,7 +20,7 @@ from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.model.finding import Check, Finding
 from foretell.model.result import Done
 from foretell.system.api_server import ApiServer, ApiServers
-from foretell.system.sandbox import FunctionSandbox, Isolation, ThreadIsolation
+from foretell.system.isolation.sandbox import FunctionSandbox, Isolation, ThreadIsolation
 from foretell.system.schema_catalog import SchemaCatalog
 from foretell.system.settings import Settings
 from foretell.system.toolchain import Toolchain

@@ -13,7 +13,7 @@ from foretell.errors import ToolUnusable
 from foretell.model.diagnostic import is_unknown
 from foretell.model.finding import NOT_VALIDATED, Check
 from foretell.reasons import Reason
-from foretell.system import process
+from foretell.system.isolation import process
 from foretell.system.toolchain import Toolchain
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import ROUTES, URL, App, write_argo_cd, write_flux

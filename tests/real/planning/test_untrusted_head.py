@@ -25,7 +25,7 @@ from foretell.model.plan import CommitRef
 from foretell.model.verdict import Rule, make_skipped_verdict
 from foretell.reasons import Reason
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.system.sandbox import FunctionSandbox, ThreadIsolation
+from foretell.system.isolation.sandbox import FunctionSandbox, ThreadIsolation
 from foretell.system.settings import read_settings
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import (

@@ -15,7 +15,7 @@ from pydantic import SecretStr
 from foretell.engine.store.queue import Job, Step
 from foretell.server.setup import open_backend, serve_metrics
 from foretell.system import api_server
-from foretell.system.scratch import get_scratch_directory
+from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.settings.agents import make_settings_model
 from foretell.system.settings.schema import Settings
 from foretell.system.toolchain import Toolchain

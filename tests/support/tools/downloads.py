@@ -9,7 +9,7 @@ import pytest
 from foretell.errors import InvalidRequest
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import LIMITS
-from foretell.system.process import Limits
+from foretell.system.isolation.process import Limits
 from foretell.system.settings import Settings, read_settings
 from foretell.system.toolchain import ExternalTool, Toolchain
 

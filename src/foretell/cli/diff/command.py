@@ -47,7 +47,7 @@ from foretell.secrets.names import SecretNames
 from foretell.system.api_server import ApiServers
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import get_outdated_branch_warning
-from foretell.system.sandbox import ThreadIsolation
+from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.system.toolchain import Toolchain
 from foretell.system.tree import WORKTREE, find_work_tree
 from foretell.text.invisible import escape_invisible

@@ -29,7 +29,7 @@ from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_default_branch, find_merge_base, has_ref, read_parents
 from foretell.system.ids import new_id
-from foretell.system.sandbox import FunctionSandbox, Isolation, reject_expensive_input
+from foretell.system.isolation.sandbox import FunctionSandbox, Isolation, reject_expensive_input
 from foretell.system.settings import Settings, make_agent_settings, read_settings
 from foretell.system.toolchain import Toolchain
 from foretell.system.tree import WORKTREE

@@ -21,7 +21,7 @@ from foretell.planning.local import name_version, read_local_change
 from foretell.planning.planner import Planner
 from foretell.policy.validator import Validator
 from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
-from foretell.system.sandbox import Isolation
+from foretell.system.isolation.sandbox import Isolation
 from foretell.system.settings import Settings, read_settings
 from foretell.system.tree import WORKTREE
 from foretell.text.invisible import escape_invisible

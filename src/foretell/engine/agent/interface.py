@@ -24,9 +24,9 @@ from foretell.model.result import Done, Outcome
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock
+from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.rate_limit import RateLimiter
-from foretell.system.sandbox import Isolation
 from foretell.system.toolchain import Toolchain
 
 EQUAL_INPUTS = Done((), is_affected=False)

@@ -32,7 +32,7 @@ from foretell.policy.input import make_policy_input
 from foretell.policy.validator import Validator
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
-from foretell.system.sandbox import Isolation, ThreadIsolation
+from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
 from foretell.text.wording import shorten
 
 _ATTEMPTS = 3

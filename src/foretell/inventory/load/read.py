@@ -39,7 +39,7 @@ from foretell.inventory.load.schema import (
 from foretell.inventory.validation import FieldError, describe_field_errors, find_places
 from foretell.model.approvers import ApproverRule
 from foretell.model.inventory import COMPARE_ALL, CompareSettings, Guesses, Inventory
-from foretell.system.sandbox import Isolation, reject_expensive_input
+from foretell.system.isolation.sandbox import Isolation, reject_expensive_input
 from foretell.text.nested import find_strings, get_map
 
 DEFAULT_WORKSPACE = "default"

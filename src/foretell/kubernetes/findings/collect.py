@@ -26,7 +26,7 @@ from foretell.model.change_summary import assess_change
 from foretell.model.finding import Finding, sort_findings
 from foretell.model.result import KindResult
 from foretell.system.api_server import ApiServers, CannotStart
-from foretell.system.sandbox import Isolation
+from foretell.system.isolation.sandbox import Isolation
 from foretell.system.schema_catalog import SchemaCatalog
 from foretell.system.tool_log import explain_tools
 

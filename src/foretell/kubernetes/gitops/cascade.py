@@ -36,7 +36,7 @@ from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import RemoteChart
 from foretell.model.change import Effect
-from foretell.system.sandbox import Isolation
+from foretell.system.isolation.sandbox import Isolation
 
 _MAX_ROUNDS = 5
 """A deleted Namespace can hold a deployer, which in turn deletes a Namespace, and so on.

@@ -7,7 +7,7 @@ from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.reading import SourceObjects, read_objects
 from foretell.kubernetes.sources.specs import DeploySpec, find_placeholders
-from foretell.system.sandbox import Isolation
+from foretell.system.isolation.sandbox import Isolation
 
 
 async def parse_documents(

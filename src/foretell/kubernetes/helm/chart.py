@@ -14,7 +14,7 @@ from foretell.kubernetes.helm.dependencies import (
 )
 from foretell.kubernetes.helm.outdated_copies import describe_outdated_copies
 from foretell.system.checkout_provider import CheckoutProvider, CheckoutTree
-from foretell.system.sandbox import Isolation
+from foretell.system.isolation.sandbox import Isolation
 
 _ARCHIVE_SUFFIXES = (".tgz", ".tar.gz")
 

@@ -16,9 +16,15 @@ from foretell.errors import (
     ToolUnusable,
     Unavailable,
 )
+from foretell.system.isolation.process import (
+    CompletedProcess,
+    Limits,
+    OutputTooLarge,
+    ProcessError,
+    run,
+)
 from foretell.system.network import Network
 from foretell.system.output import tail
-from foretell.system.process import CompletedProcess, Limits, OutputTooLarge, ProcessError, run
 from foretell.system.toolchain import HELM
 
 MAX_OUTPUT_BYTES = 20 * 1024 * 1024

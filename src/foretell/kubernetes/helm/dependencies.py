@@ -25,7 +25,7 @@ from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
 from foretell.kubernetes.helm.metadata import Dependency
 from foretell.system.checkout_provider import CheckoutTree
-from foretell.system.scratch import make_staging_dir
+from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.tree import safe_join_tree
 from foretell.text.urls import HTTP_SCHEMES
 

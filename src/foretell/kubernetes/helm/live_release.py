@@ -11,8 +11,8 @@ from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.kubernetes.helm.client import MAKE_RELATIVE, HelmBinary, HelmClient, format_helm_error
 from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.values import parse_single_map
+from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.network import Network
-from foretell.system.scratch import get_scratch_directory
 from foretell.text.nested import get_map, get_maps
 
 _KUBECONFIG = "kubeconfig"

@@ -36,8 +36,8 @@ from foretell.kubernetes.helm.values import encode_values
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings
 from foretell.secrets.names import get_name_patterns
-from foretell.system.process import CompletedProcess
-from foretell.system.scratch import get_scratch_directory
+from foretell.system.isolation.process import CompletedProcess
+from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.tool_log import explain_tools
 
 _LOW_ENTROPY_EXTRA_RENDERS = 5

@@ -42,10 +42,10 @@ from foretell.kubernetes.helmfile.values_files import (
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
 from foretell.secrets.masking import Secrets
-from foretell.system.landlock import OpenedFiles, can_confine
-from foretell.system.process import CompletedProcess
+from foretell.system.isolation.landlock import OpenedFiles, can_confine
+from foretell.system.isolation.process import CompletedProcess
+from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.reads import Reads
-from foretell.system.scratch import get_scratch_directory
 from foretell.system.toolchain import HELM, HELMFILE
 from foretell.system.tree import safe_join
 from foretell.text.wording import shorten

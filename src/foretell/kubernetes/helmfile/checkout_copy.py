@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from foretell.kubernetes.helmfile.placeholders import EditedFile, edit_file
-from foretell.system.landlock import ELF_MAGIC
+from foretell.system.isolation.landlock import ELF_MAGIC
 
 _MAX_EDITED_BYTES = 1024**2
 

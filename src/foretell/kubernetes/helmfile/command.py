@@ -16,8 +16,8 @@ from pathlib import Path
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
-from foretell.system.landlock import can_confine, confine
-from foretell.system.process import CompletedProcess, Limits, run
+from foretell.system.isolation.landlock import can_confine, confine
+from foretell.system.isolation.process import CompletedProcess, Limits, run
 from foretell.system.toolchain import ExternalTool
 
 _MISSING_HELM = re.compile(rb'exec: "(helm[\w.-]{1,40})": executable file not found')

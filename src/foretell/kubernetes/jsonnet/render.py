@@ -20,7 +20,7 @@ from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames
-from foretell.system.process import CompletedProcess, Limits, ProcessError, run
+from foretell.system.isolation.process import CompletedProcess, Limits, ProcessError, run
 
 _MISSING_VARIABLE = re.compile(
     r"RUNTIME ERROR: (?:Undefined external variable: (.*)|Missing argument: (.*)\n\tTop-level)"

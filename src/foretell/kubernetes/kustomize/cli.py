@@ -25,9 +25,9 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
 from foretell.secrets.masking import Secrets
+from foretell.system.isolation.process import Limits, run
+from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.output import tail
-from foretell.system.process import Limits, run
-from foretell.system.scratch import get_scratch_directory
 from foretell.system.toolchain import KUSTOMIZE
 
 _ORIGIN = "config.kubernetes.io/origin"

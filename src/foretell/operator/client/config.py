@@ -18,8 +18,8 @@ from urllib.parse import urlsplit
 import yaml
 
 from foretell.errors import InvalidRequest
+from foretell.system.isolation.process import Limits, run
 from foretell.system.output import tail
-from foretell.system.process import Limits, run
 
 _SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _FILE_KEYS: Final = {"certificate-authority", "client-certificate", "client-key", "tokenFile"}

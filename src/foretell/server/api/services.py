@@ -25,7 +25,7 @@ from foretell.report.document.schema import DiffMode
 from foretell.server.api.responses import ETaggedDocument, add_etag
 from foretell.server.auth.dependencies import Access
 from foretell.system.clock import Clock
-from foretell.system.sandbox import Isolation, ThreadIsolation
+from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
 
 
 @dataclass(frozen=True, slots=True)

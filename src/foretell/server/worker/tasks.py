@@ -35,7 +35,7 @@ from foretell.model.plan import (
 from foretell.model.pull_request import PullRequestFilters
 from foretell.policy.validator import Validator
 from foretell.system.clock import Clock
-from foretell.system.sandbox import Isolation, ThreadIsolation
+from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
 
 Task = Callable[[str], Awaitable[None]]
 

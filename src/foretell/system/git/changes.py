@@ -10,8 +10,8 @@ from pathlib import Path
 
 from foretell.errors import InvalidRequest
 from foretell.system.git.command import run_git
+from foretell.system.isolation.process import EMPTY_ENV
 from foretell.system.output import tail
-from foretell.system.process import EMPTY_ENV
 from foretell.system.tree import WORKTREE
 
 _LINK, _SUBMODULE = b"120000", b"160000"

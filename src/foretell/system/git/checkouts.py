@@ -32,11 +32,11 @@ from foretell.system.git.command import (
     run_git,
 )
 from foretell.system.git.merge import merge_commits
+from foretell.system.isolation.process import EMPTY_ENV, CompletedProcess
+from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import UNRESTRICTED, Network
 from foretell.system.output import tail
-from foretell.system.process import EMPTY_ENV, CompletedProcess
-from foretell.system.scratch import make_staging_dir
 from foretell.system.tree import is_inside_any, safe_join_tree
 from foretell.text.urls import Url, UrlOrPath
 

@@ -10,9 +10,16 @@ from pathlib import Path
 from typing import Final
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
+from foretell.system.isolation.process import (
+    CompletedProcess,
+    Killed,
+    Limits,
+    ProcessError,
+    TimedOut,
+    run,
+)
 from foretell.system.network import UNRESTRICTED, Network
 from foretell.system.output import tail
-from foretell.system.process import CompletedProcess, Killed, Limits, ProcessError, TimedOut, run
 from foretell.system.tool_log import explain_tools
 from foretell.text.urls import HTTP_SCHEMES, Url
 

@@ -8,8 +8,8 @@ from typing import Final
 
 from foretell.errors import AgentRejected
 from foretell.system.git.command import make_repository_with_alternates, run_git
+from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.output import tail
-from foretell.system.scratch import make_staging_dir
 from foretell.text.wording import join_names
 
 _FIXED_AUTHOR: Final = {

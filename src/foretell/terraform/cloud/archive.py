@@ -14,8 +14,8 @@ from typing import Final
 
 from foretell.errors import AgentRejected
 from foretell.model.digest import digest
+from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.sandbox import Isolation
 from foretell.system.tree import safe_join
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.missing_content import require_content

@@ -15,8 +15,8 @@ from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import Pending
 from foretell.secrets import masking
 from foretell.system.clock import Clock
+from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.sandbox import Isolation
 from foretell.terraform.cloud.archive import ArchiveCache
 from foretell.terraform.cloud.client import CloudClient
 from foretell.terraform.cloud.config import TerraformCloudConfig

@@ -18,8 +18,8 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.model.result import KindResult
 from foretell.model.verdict import Verdict
 from foretell.system.agent_settings import AgentSettings
-from foretell.system.confinement import Confinement
-from foretell.system.scratch import make_staging_dir, make_tool_tmp_dir
+from foretell.system.isolation.confinement import Confinement
+from foretell.system.isolation.scratch import make_staging_dir, make_tool_tmp_dir
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.driver import ERRORED_STATE, NO_WORKSPACE, CommandFailed, Terraform
 from foretell.terraform.execution.masking import Masker

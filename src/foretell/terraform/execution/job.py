@@ -12,7 +12,7 @@ from typing import Any, Final
 from msgspec import structs
 
 from foretell.errors import InvalidRequest
-from foretell.system.process import search_path
+from foretell.system.isolation.process import search_path
 from foretell.terraform.driver import AUTOMATION_ENV
 from foretell.terraform.execution.masking import Masker, find_sensitive_strings
 from foretell.terraform.execution.operations import (

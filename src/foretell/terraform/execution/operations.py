@@ -14,8 +14,8 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 
 from foretell.errors import InvalidRequest
-from foretell.system.confinement import Confinement
-from foretell.system.process import Supervisor
+from foretell.system.isolation.confinement import Confinement
+from foretell.system.isolation.process import Supervisor
 from foretell.terraform.driver import ERRORED_STATE, CommandFailed, Terraform, make_apply_limits
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.progress import ApplyProgress

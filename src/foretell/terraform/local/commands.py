@@ -12,8 +12,8 @@ from typing import Any, Final
 from foretell.errors import AgentError, AgentRejected, InvalidRequest
 from foretell.model.digest import digest
 from foretell.secrets.names import SecretNames
-from foretell.system.confinement import Confinement
-from foretell.system.process import TimedOut
+from foretell.system.isolation.confinement import Confinement
+from foretell.system.isolation.process import TimedOut
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.diagnostics import make_error
 from foretell.terraform.driver import (

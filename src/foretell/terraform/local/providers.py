@@ -18,7 +18,7 @@ from pathlib import Path
 
 from foretell.model.digest import digest
 from foretell.system import tree
-from foretell.system.scratch import make_staging_dir
+from foretell.system.isolation.scratch import make_staging_dir
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.installation import LOCK_FILE
 from foretell.terraform.local.running_plans import WorkingDirectory

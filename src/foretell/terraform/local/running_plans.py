@@ -14,8 +14,8 @@ from urllib.parse import quote
 
 from foretell.errors import AgentRejected
 from foretell.model.plan import InvocationId
-from foretell.system import process_tree
-from foretell.system.scratch import OWNER_LOCK_FILE, make_staging_dir, make_tool_tmp_dir
+from foretell.system.isolation import process_tree
+from foretell.system.isolation.scratch import OWNER_LOCK_FILE, make_staging_dir, make_tool_tmp_dir
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.stack import DATA_DIR, Stack
 from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit

@@ -17,7 +17,7 @@ from foretell.errors import AgentError, AgentRejected, InvalidRequest
 from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.digest import digest
 from foretell.secrets.names import get_name_patterns
-from foretell.system.confinement import Confinement
+from foretell.system.isolation.confinement import Confinement
 from foretell.system.toolchain import TOFU
 from foretell.system.tree import find_work_tree, safe_join
 from foretell.terraform.cli import (

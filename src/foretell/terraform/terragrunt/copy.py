@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.model.digest import digest
-from foretell.system.confinement import Confinement
+from foretell.system.isolation.confinement import Confinement
 from foretell.system.tree import safe_join
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.driver import Terraform

@@ -20,7 +20,7 @@ from foretell.model.inventory import CompareSettings
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import CommitRef, PlanId
 from foretell.model.result import Done, Pending, Unsupported
-from foretell.system.sandbox import FUNCTION_LIMITS, FunctionSandbox
+from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.terraform.cloud.agent import TerraformCloudAgent
 from foretell.terraform.cloud.archive import pack
 from foretell.terraform.cloud.invocation import CreatedRuns

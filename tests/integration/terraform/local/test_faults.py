@@ -21,8 +21,8 @@ from foretell.model.context import Checkout
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import CommitRef, InvocationId
 from foretell.model.result import Done
-from foretell.system.confinement import Confinement
-from foretell.system.scratch import OWNER_ENV_VAR
+from foretell.system.isolation.confinement import Confinement
+from foretell.system.isolation.scratch import OWNER_ENV_VAR
 from foretell.system.settings import make_settings
 from foretell.terraform import driver
 from foretell.terraform.isolation import allow_writing, confine_plan

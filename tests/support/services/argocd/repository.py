@@ -9,7 +9,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from foretell.system.process import Limits, run
+from foretell.system.isolation.process import Limits, run
 from foretell.text.yaml import load_documents
 
 Objects = Sequence[Mapping[str, Any]]

@@ -17,8 +17,8 @@ from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.gitops.walk.word_search import has_any_lookup_key
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.model.finding import Check, Severity
+from foretell.system.isolation.sandbox import CopyingIsolation
 from foretell.system.reads import Changes
-from foretell.system.sandbox import CopyingIsolation
 from foretell.text.nested import FieldPath, replace_at
 from tests.support.kubernetes.findings import compare_application, make, service, workload
 from tests.support.kubernetes.lookups import list_unreliable_checks

@@ -6,7 +6,7 @@ import pytest
 
 from foretell.kubernetes.helm.client import format_helm_error
 from foretell.kubernetes.helm.config import CONFIG, make_chart_reference
-from foretell.system.process import CompletedProcess
+from foretell.system.isolation.process import CompletedProcess
 
 
 @pytest.mark.parametrize(

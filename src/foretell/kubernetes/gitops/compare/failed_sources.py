@@ -22,7 +22,7 @@ from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_inpu
 from foretell.model.diagnostic import is_unknown
 from foretell.model.result import UNRENDERED, KindResult
 from foretell.secrets.names import get_name_patterns
-from foretell.system.sandbox import Isolation
+from foretell.system.isolation.sandbox import Isolation
 
 UNKNOWN_RESULT = KindResult(UNRENDERED, current="", proposed="", has_changes=None)
 

@@ -19,7 +19,7 @@ from foretell.model.inventory import CompareSettings
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.secrets.secret_manifests import is_secret_manifest
-from foretell.system.sandbox import Isolation
+from foretell.system.isolation.sandbox import Isolation
 
 
 async def find_shared_secrets(

@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from foretell.kubernetes.helm.cache import CACHE_TTL, prune_charts
-from foretell.system.scratch import make_staging_dir
+from foretell.system.isolation.scratch import make_staging_dir
 
 
 def find_archive(cache: Path, key: str) -> Path | None:

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.system.isolation.process import Limits, ProcessError, run
 from foretell.system.network import TlsFiles
-from foretell.system.process import Limits, ProcessError, run
 from foretell.text.nested import get_map, get_maps
 from foretell.text.urls import Url, parse_url
 from foretell.text.yaml import load_documents

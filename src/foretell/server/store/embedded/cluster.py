@@ -29,7 +29,7 @@ from foretell.server.store.embedded.binaries import (
     suggest_fix,
 )
 from foretell.server.store.embedded.reaper import is_server_process
-from foretell.system.daemon import Account, Daemon, spawn
+from foretell.system.isolation.daemon import Account, Daemon, spawn
 
 POLL_SECONDS = 0.01
 

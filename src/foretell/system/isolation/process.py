@@ -26,11 +26,11 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from foretell.errors import ForetellError, MachineFailure
-from foretell.system import process_tree
-from foretell.system.child_process import ChildProcess
-from foretell.system.confinement import Confinement
-from foretell.system.links import disable_links, restore_links
-from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_directory
+from foretell.system.isolation import process_tree
+from foretell.system.isolation.child_process import ChildProcess
+from foretell.system.isolation.confinement import Confinement
+from foretell.system.isolation.links import disable_links, restore_links
+from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directory
 from foretell.system.tool_log import describe_command, log_tool, report_activity
 
 EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})

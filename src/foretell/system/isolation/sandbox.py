@@ -30,9 +30,9 @@ from msgspec import Struct
 
 from foretell.bugs import SandboxBug
 from foretell.errors import ForetellError, InvalidRequest, Unavailable
-from foretell.system import process_tree
-from foretell.system.child_process import ChildProcess
-from foretell.system.process import (
+from foretell.system.isolation import process_tree
+from foretell.system.isolation.child_process import ChildProcess
+from foretell.system.isolation.process import (
     Killed,
     Limits,
     MemoryExceeded,
@@ -41,8 +41,8 @@ from foretell.system.process import (
     TimedOut,
     isolate_network,
 )
-from foretell.system.sandbox_child import NO_ENTRY_POINT, handle_pickled_call
-from foretell.system.scratch import OWNER_ENV_VAR, get_scratch_directory
+from foretell.system.isolation.sandbox_child import NO_ENTRY_POINT, handle_pickled_call
+from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directory
 
 _LENGTH_BYTES: Final = 4
 _START_TIMEOUT: Final = timedelta(seconds=30)
@@ -59,7 +59,7 @@ FUNCTION_LIMITS: Final = Limits(
     file_bytes=128 * 1024**2,
 )
 """Limits for one call in `FunctionSandbox`. Comparing two renders of 20 MB takes about 1 GB."""
-_CHILD_SCRIPT: Final = "from foretell.system.sandbox_child import main; main()"
+_CHILD_SCRIPT: Final = "from foretell.system.isolation.sandbox_child import main; main()"
 
 T = TypeVar("T")
 

@@ -1,4 +1,4 @@
-"""The child process of `foretell.system.sandbox`: set limits, import one function, handle calls.
+"""The child process of `sandbox`: set limits, import one function, and handle calls.
 
 It starts often, so it imports few modules. Parent and child exchange messages over stdin and
 stdout. Each message starts with its length (4 bytes, big-endian), followed by UTF-8 JSON.

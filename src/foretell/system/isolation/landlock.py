@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from foretell.errors import Unavailable
-from foretell.system import landlock_child
+from foretell.system.isolation import landlock_child
 
 ELF_MAGIC = b"\x7fELF"
 _LOADERS = ("/lib64/ld-linux-x86-64.so.2", "/lib/ld-linux-aarch64.so.1")

@@ -15,8 +15,8 @@ from glob import glob
 from pathlib import Path
 from typing import Final
 
-from foretell.system import process_tree
-from foretell.system.daemon import spawn
+from foretell.system.isolation import process_tree
+from foretell.system.isolation.daemon import spawn
 
 OWNER_ENV_VAR: Final = "FORETELL_OWNER"
 """The variable that marks this process's children. Its value is the scratch directory."""

@@ -1,6 +1,6 @@
 """Start a server as a child process that can outlive this program.
 
-Use `foretell.system.process` for tools that run to completion, under limits.
+Use `foretell.system.isolation.process` for tools that run to completion, under limits.
 """
 
 import os
