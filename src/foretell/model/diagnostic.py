@@ -102,11 +102,14 @@ class AssumptionKind(StrEnum):
     """The target exists only to show a changed file that no other target has rendered."""
     UNPLANNED_SOURCE = "unplanned-source"
     """Discovery skipped this source, but the change affects it and no planned target."""
+    LIVE_DEFINITION = "live-definition"
+    """Argo CD can't render the app of apps or ApplicationSet that defines this Application, so the
+    plan uses its live definition. The change may edit that definition."""
 
 
 @dataclass(frozen=True, slots=True)
 class Assumption:
-    """A guess that `discovery/` or `planning/fallback/` makes about a target before it's planned.
+    """A guess that `discovery/` or `planning/` makes about a target before it's planned.
 
     `engine/outcomes/assumptions.py` turns it into a diagnostic of the result.
 

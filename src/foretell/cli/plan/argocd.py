@@ -29,13 +29,9 @@ from foretell.kubernetes.argocd.server.discovery import (
     discover_applications,
 )
 from foretell.model.commit import CommitReport
+from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.inventory import Deployment, Inventory
-from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import TargetState
-from foretell.model.summary import summarize
 from foretell.planning.planner import Planner
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_branch, list_changed_files, read_origin_url
@@ -102,35 +98,7 @@ async def plan_argo_cd(options: ArgoPlanOptions, progress: ProgressCallback) -> 
         planner = Planner(runner, inventories.proposed.workspace, request, progress=progress)
         plans = await planner.plan(all_inputs)
     reports = [set_context_lines(plan, planner, options.context_lines) for plan in plans]
-    reasons = inventories.unknown_reasons
-    return CommitReport(options.sha, tuple(_mark_unknown(report, reasons) for report in reports))
-
-
-def _mark_unknown(report: PlanReport, reasons: Mapping[str, str]) -> PlanReport:
-    """Change "no changes" to "unknown" for the Applications in `reasons`, and add the reason."""
-
-    def mark_target_unknown(target: TargetState) -> TargetState:
-        reason = reasons.get(target.resource_identifier)
-        if reason is None:
-            return target
-        invocations = tuple(
-            replace(
-                invocation,
-                message="\n".join(filter(None, (reason, invocation.message))),
-                evidence=replace(invocation.evidence, notes=(reason, *invocation.evidence.notes)),
-                results=tuple(
-                    replace(result, has_changes=result.has_changes or None)
-                    for result in invocation.results
-                ),
-            )
-            if invocation.status is Status.COMPLETED
-            else invocation
-            for invocation in target.invocations
-        )
-        return replace(target, invocations=invocations)
-
-    targets = aggregate_targets([mark_target_unknown(row.target) for row in report.targets])
-    return replace(report, targets=targets, summary=summarize(targets)) if reasons else report
+    return CommitReport(options.sha, tuple(reports))
 
 
 async def _fill_defaults_from_git(
@@ -255,4 +223,8 @@ def _make_plan_inputs(deployment: Deployment, inventories: AffectedApplications)
         deployment=deployment,
         inventory=Inventory() if is_removed else proposed,
         base=inventories.current.inventory,
+        assumptions={
+            identifier: Assumption(AssumptionKind.LIVE_DEFINITION, reason)
+            for identifier, reason in inventories.unknown_reasons.items()
+        },
     )

@@ -12,10 +12,12 @@ That shows the change, but proves nothing, because the real deployer may add val
 The kind of assumption decides how far this applies:
 
     DEFAULT_VALUES   not at all: a chart's defaults are a real use of it, so it gets only a note
+    LIVE_DEFINITION  Argo CD's render is real, so errors stay, but an empty diff becomes unknown
     NO_DEPLOYER      to the directory's own objects: the applications in it have real deployers
     all others       to the outcome and each of its applications
 """
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
@@ -44,6 +46,8 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
         return response
     if assumption.kind is AssumptionKind.DEFAULT_VALUES:
         return _add_defaults_note(response, assumption)
+    if assumption.kind is AssumptionKind.LIVE_DEFINITION:
+        return _add_definition_note(response, assumption)
     if _must_keep_failure(response, assumption, context):
         return response
 
@@ -80,6 +84,20 @@ def _add_defaults_note(response: Done | FinalStatus, assumption: Assumption) -> 
         return response
     diagnostic = Diagnostic(Reason.DEFAULT_VALUES, assumption.detail, is_preexisting=True)
     return replace(response, diagnostics=(*response.diagnostics, diagnostic))
+
+
+def _add_definition_note(
+    response: Done | FinalStatus, assumption: Assumption
+) -> Done | FinalStatus:
+    if not isinstance(response, Done):
+        return response
+    notes = (assumption.detail, *response.notes)
+    return replace(response, results=_make_unchanged_unknown(response.results), notes=notes)
+
+
+def _make_unchanged_unknown(results: Iterable[KindResult]) -> tuple[KindResult, ...]:
+    """Change each `has_changes=False` to None, which means unknown."""
+    return tuple(replace(result, has_changes=result.has_changes or None) for result in results)
 
 
 def _mark_as_assumed(done: Done, assumption: Assumption, context: DispatchContext) -> Done:
@@ -120,9 +138,8 @@ def _exempt_failure(done: Done) -> Done:
     if not is_unknown(diagnostics):
         diagnostics += (Diagnostic(Reason.OLD_ERROR, f"it fails on its own: {done.failure}"),)
 
-    # A failed render can't prove "No changes", so False becomes None (unknown).
-    results = [replace(result, has_changes=result.has_changes or None) for result in done.results]
-    return replace(done, results=tuple(results), diagnostics=diagnostics, failure="", notes=())
+    results = _make_unchanged_unknown(done.results)  # a failed render can't prove "No changes"
+    return replace(done, results=results, diagnostics=diagnostics, failure="", notes=())
 
 
 def _report_certain_errors(done: Done, context: DispatchContext) -> Done:
