@@ -2,11 +2,13 @@
 
 from typing import Final
 
+import typer
 from structlog import DropEvent
 from structlog.typing import EventDict
 
 from foretell.system.log import configure_logging
 from foretell.system.settings import Settings
+from foretell.text.invisible import escape_invisible
 
 _WARNINGS: Final = {
     "agent.not_closed": "cannot stop the {type} agent: {error}",
@@ -16,6 +18,11 @@ _WARNINGS: Final = {
     "report.refused": "GitHub refused the {what}: {error}",
     "terraform_cloud.not_canceled": "cannot cancel the run {run}: {hint}",
 }
+
+
+def print_note(text: str) -> None:
+    """Print a line on standard error. It may quote a repository, so control codes are escaped."""
+    typer.echo(escape_invisible(text), err=True)
 
 
 def show_warnings(settings: Settings) -> None:

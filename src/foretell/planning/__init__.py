@@ -14,4 +14,8 @@ After `planner.py` has planned the known targets, these run in order:
     coverage.py         finds the changed files that no target reads
     fallback/           renders those files on assumptions
     suggestions.py      proposes the settings that would resolve the warnings
+
+Other commands have their own entry point:
+
+    argocd/             plans on the Applications of an Argo CD server, without an inventory
 """

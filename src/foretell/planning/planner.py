@@ -19,6 +19,7 @@ from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, PlanRequest, ResultId
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import KindResult
+from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
 from foretell.system.isolation.sandbox import Isolation
 
 ProgressCallback = Callable[[str, int, int, str], None]
@@ -87,6 +88,22 @@ class Planner:
     async def fetch_history(self, checkout: Checkout, depth: int) -> Path:
         """Return the existing clone. The server's subclass fetches the last `depth` commits."""
         return Path(checkout.repository)
+
+    def with_context_lines(
+        self, reports: Sequence[PlanReport], count: int | None
+    ) -> tuple[PlanReport, ...]:
+        """Return this planner's reports with `count` unchanged lines around each change.
+
+        If `count` is None, they keep the default.
+        """
+        if count is None:
+            return tuple(reports)
+
+        expanded = []
+        for report in reports:
+            changes = {id: self.results[id].resources for id in find_results_to_fetch(report)}
+            expanded.append(with_context_lines(report, changes, count))
+        return tuple(expanded)
 
     def for_internal_use(self) -> Self:
         """Return a planner for internal comparisons, with no rules, progress or kept results."""

@@ -9,12 +9,16 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.argocd import fetch_applications, make_argo_server, read_file_tree
 from foretell.cli.options import CaFileOption, RepoOption
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.inventory import build_inventory, build_manifest
 from foretell.kubernetes.argocd.repository import FileTree, is_same_repository
+from foretell.planning.argocd.applications import (
+    fetch_applications,
+    make_argo_server,
+    read_file_tree,
+)
 from foretell.system.git.changes import read_origin_url
 from foretell.system.tree import find_work_tree
 from foretell.text.wording import pluralize

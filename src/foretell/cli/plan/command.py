@@ -312,7 +312,15 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
             from foretell.cli.plan.argocd import ArgoPlanOptions, plan_argo_cd
 
             argo_options = ArgoPlanOptions(
-                argocd, repo, sha, base, target_branch, deployment, ca_file, context_lines, validate
+                server=argocd,
+                repository=repo,
+                sha=sha,
+                base=base,
+                branch=target_branch,
+                deployment=deployment,
+                ca_file=ca_file,
+                context_lines=context_lines,
+                validates=validate,
             )
             report = run_with_progress(lambda progress: plan_argo_cd(argo_options, progress))
         case PlanMode.SERVER:

@@ -6,25 +6,22 @@ from pathlib import Path
 
 import typer
 
-from foretell.cli.log import show_warnings
+from foretell.cli.log import print_note, show_warnings
 from foretell.cli.progress import ProgressCallback
 from foretell.engine.local import open_runner
 from foretell.errors import InvalidRequest, ToolUnusable
 from foretell.model.commit import CommitReport
 from foretell.model.inventory import Policy
 from foretell.model.plan import CommitRef, PlanRequest
-from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import list_rules
 from foretell.planning.change import PlannedChange
 from foretell.planning.commit import plan_commit
 from foretell.planning.local import name_version, read_local_change
 from foretell.planning.planner import Planner
 from foretell.policy.validator import Validator
-from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.settings import Settings, read_settings
 from foretell.system.tree import WORKTREE
-from foretell.text.invisible import escape_invisible
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +71,7 @@ async def read_change(options: LocalPlanOptions, settings: Settings) -> PlannedC
         settings,
         base_revision=options.base,
         head_revision=options.head,
-        log=_print_line,
+        log=print_note,
     )
 
 
@@ -109,21 +106,8 @@ async def plan_change(
         from foretell.cli.policy.inputs import write_policy_inputs  # slow to import
 
         await write_policy_inputs(report.plans, planner.invocations, directory)
-    plans = [set_context_lines(plan, planner, options.context_lines) for plan in report.plans]
-    report = replace(report, plans=tuple(plans))
+    report = replace(report, plans=planner.with_context_lines(report.plans, options.context_lines))
     return name_version(report, options.tag or change.head.revision or WORKTREE)
-
-
-def set_context_lines(report: PlanReport, planner: Planner, count: int | None) -> PlanReport:
-    """Return a planner's report with `count` unchanged lines around each change."""
-    if count is None:
-        return report
-    changes = {id: planner.results[id].resources for id in find_results_to_fetch(report)}
-    return with_context_lines(report, changes, count)
-
-
-def _print_line(text: str) -> None:
-    typer.echo(escape_invisible(text), err=True)
 
 
 def _create_policy_input_directory(directory: Path) -> None:

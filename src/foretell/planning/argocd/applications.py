@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class ArgoServer:
-    """The URL of an Argo CD server, and its API token."""
+    """The URL of an Argo CD server, its API token, and the PEM file of a private CA, if any."""
 
     url: str
     token: str = field(repr=False)
