@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-from dataclasses import replace
 from functools import partial
 from typing import Annotated, Final
 
@@ -14,14 +13,13 @@ from foretell.cli.plan.command import InventoryOption, run_with_progress
 from foretell.cli.plan.local import LocalPlanOptions, plan_change, read_change
 from foretell.cli.progress import ProgressCallback
 from foretell.cli.repository import describe_scope
-from foretell.engine.agent.interface import Agents
 from foretell.engine.local import find_installed_agents
-from foretell.engine.store.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.forges.issue import sync_drift_issue
 from foretell.forges.pipeline import retry_request
 from foretell.forges.registry import open_repository
 from foretell.model.drift import DriftReport, DriftStatus
+from foretell.planning.drift import make_drift_check
 from foretell.report.markdown.drift import format_drift_issue
 from foretell.system.settings import read_settings
 from foretell.text.invisible import escape_invisible
@@ -79,15 +77,13 @@ def drift(
 async def _check_drift(
     options: LocalPlanOptions, progress: ProgressCallback, *, needs_forge: bool
 ) -> DriftReport:
-    """Plan without rules, because nobody proposes a change. Raises ForetellError."""
+    """Plan every stack. Raises ForetellError."""
     settings = read_settings()
     if needs_forge:
         async with open_repository(settings, os.environ):
             pass  # a missing token fails the job before the plans start
     change = await read_change(options, settings)
-    agents = find_installed_agents(settings)
-    all_inputs = [_keep_drift_agents(inputs, agents) for inputs in change.all_inputs]
-    change = replace(change, all_inputs=all_inputs, policies=())
+    change = make_drift_check(change, find_installed_agents(settings))
     result = DriftReport.from_plans(await plan_change(change, options, progress, settings))
     if not result.report.plans:
         raise InvalidRequest(
@@ -95,20 +91,6 @@ async def _check_drift(
             "turn on their plans, set `plan.enabled` in the inventory that `foretell init` writes"
         )
     return result
-
-
-def _keep_drift_agents(inputs: PlanInputs, agents: Agents) -> PlanInputs:
-    """Remove the agents that would compare the commit with itself, and so find no changes."""
-    # Null removes a key from the config. Without approvals, the job doesn't need the plan key.
-    config = {**inputs.deployment.job_agent_config, "planKey": None}
-    deployment = replace(inputs.deployment, job_agent_config=config)
-    specs = tuple(
-        spec
-        for spec in inputs.inventory.agents
-        if (agent := agents.find(spec.type)) and agent.detects_drift
-    )
-    inventory = replace(inputs.inventory, deployments=(deployment,), agents=specs)
-    return replace(inputs, deployment=deployment, inventory=inventory, base=inventory)
 
 
 async def _sync_issue(result: DriftReport, scope: str) -> str:
