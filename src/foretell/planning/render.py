@@ -1,0 +1,136 @@
+"""Render the Kubernetes objects of one revision, without comparing it with another.
+
+Each target is planned as if it were new, so its objects are rendered and masked as in any plan.
+"""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from foretell.engine.in_memory import PlanRunner
+from foretell.errors import ForetellError, InvalidRequest
+from foretell.kubernetes.agent.base import KubernetesAgent
+from foretell.kubernetes.agent.manifests import MANIFEST
+from foretell.kubernetes.sources.objects import parse_objects
+from foretell.model.context import DispatchContext
+from foretell.model.plan import PlanRequest
+from foretell.model.result import Done
+from foretell.planning.change import PlannedChange
+from foretell.reasons import Reason
+from foretell.text.wording import join_names
+
+_MAX_LISTED_NAMES = 20
+
+
+@dataclass(frozen=True, slots=True)
+class RenderedTarget:
+    """The render of a cluster, or of one Flux or Argo CD application in it.
+
+    Attributes:
+        names: The deployment, the environment and the resource, and then the application, if any.
+        outcome: The plan of the target as a new one, in which every object is added.
+    """
+
+    names: tuple[str, ...]
+    outcome: Done
+
+    @property
+    def full_name(self) -> str:
+        return "/".join(self.names)
+
+    def list_objects(self, *, shows_secrets: bool) -> Iterator[dict[str, Any]]:
+        """Yield the Kubernetes objects."""
+        for result in self.outcome.results:
+            if result.kind != MANIFEST:
+                continue
+            if shows_secrets and result.unmasked:
+                yield from result.unmasked.proposed
+            else:
+                yield from parse_objects(result.proposed, "the render")
+
+    def list_problems(self) -> Iterator[str]:
+        """Yield a message for each reason why objects are missing."""
+        if self.outcome.failure:
+            yield self.outcome.failure
+
+        for diagnostic in self.outcome.diagnostics:
+            is_in_failure = diagnostic.reason is Reason.NEW_ERROR
+            if diagnostic.hides_objects and not is_in_failure:
+                subject = f" for {diagnostic.subject}" if diagnostic.subject else ""
+                yield f"no render{subject}: {diagnostic.detail}"
+
+
+async def render_head(change: PlannedChange, runner: PlanRunner, name: str) -> list[RenderedTarget]:
+    """Render the Kubernetes targets of the change's head revision.
+
+    Args:
+        name: Selects targets by consecutive parts of their `full_name`, or all if it's "".
+
+    Raises:
+        InvalidRequest: The targets can't be listed, or none matches `name`.
+    """
+    contexts = await _list_contexts(change, runner)
+    matching = [context for context in contexts if _matches(_name_target(context), name)]
+    # If no cluster matches, the name may be an application's. Only a render lists those.
+    candidates = matching or contexts
+    groups = await asyncio.gather(*(_render_target(runner, context) for context in candidates))
+
+    targets = [target for group in groups for target in group]
+    selected = [target for target in targets if _matches(target.names, name)]
+    if not selected:
+        known = join_names([target.full_name for target in targets], _MAX_LISTED_NAMES) or "none"
+        raise InvalidRequest(f"found no Kubernetes target {name!r} (the repository has: {known})")
+    return selected
+
+
+async def _list_contexts(change: PlannedChange, runner: PlanRunner) -> list[DispatchContext]:
+    """Return the agents' input for each target that exists at the head."""
+    request = PlanRequest(change.tag, plans_all=True)
+    prepared_plans = [
+        await runner.prepare(change.workspace, request, inputs) for inputs in change.all_inputs
+    ]
+
+    contexts: list[DispatchContext] = []
+    for prepared in prepared_plans:
+        if prepared.plan.message:
+            raise InvalidRequest(prepared.plan.message)
+        contexts.extend(context for context in prepared.list_contexts() if context.proposed)
+    return contexts
+
+
+async def _render_target(runner: PlanRunner, context: DispatchContext) -> list[RenderedTarget]:
+    """Return the render of a target, followed by those of its applications."""
+    agent = runner.agents.find(context.agent.type)
+    if not isinstance(agent, KubernetesAgent):
+        return []
+
+    compare = replace(context.compare, ignore=())
+    as_new = replace(context, current=None, revisions=None, compare=compare)
+    try:
+        async with runner.concurrency:
+            outcome = await agent.plan(as_new, None)
+    except ForetellError as error:
+        outcome = Done((), failure=error.message)
+    assert isinstance(outcome, Done)
+
+    names = _name_target(context)
+    applications = [
+        RenderedTarget((*names, name), application)
+        for name, application in outcome.applications.items()
+    ]
+    return [RenderedTarget(names, outcome), *applications]
+
+
+def _name_target(context: DispatchContext) -> tuple[str, ...]:
+    side = context.side
+    return side.deployment["slug"], side.environment["name"], side.resource["name"]
+
+
+def _matches(names: Sequence[str], name: str) -> bool:
+    """Return whether `name` is empty, or consists of consecutive `names`.
+
+    >>> _matches(["shop", "prod", "eu-1"], "prod/eu-1"), _matches(["shop", "prod", "eu-1"], "eu")
+    (True, False)
+    """
+    return not name or f"/{name}/" in f"/{'/'.join(names)}/"
