@@ -18,4 +18,7 @@ After `planner.py` has planned the known targets, these run in order:
 Other commands have their own entry point:
 
     argocd/             plans on the Applications of an Argo CD server, without an inventory
+    drift.py            compares a commit's Terraform files with the real infrastructure
+    render.py           renders one revision
+    example_change.py   chooses the first change to plan in a new repository
 """

@@ -24,13 +24,11 @@ from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport
 from foretell.model.summary_text import format_target_name
+from foretell.planning.example_change import choose_example_change
 from foretell.reasons import Reason
-from foretell.system.git.command import run_git
 from foretell.system.tree import WORKTREE, find_work_tree
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import pluralize
-
-_UNCHANGED = "unchanged files, to check that they render"
 
 
 def init(
@@ -104,12 +102,13 @@ def _reject_second_inventory(file: Path) -> None:
 
 def _show_first_plan(root: Path, file: Path, targets: Sequence[DiscoveredTarget]) -> int:
     """Plan the new inventory, print the reports, and return the exit code."""
-    base, description = asyncio.run(_choose_base(root, targets))
-    if not base:
+    example = asyncio.run(choose_example_change(root, targets))
+    if example is None:
         typer.echo("\nThe repository has no commit to compare with yet.")
         return 0
-    typer.echo(f"\nPlanning {escape_invisible(description)}\n")
-    options = LocalPlanOptions(file, base, WORKTREE, plans_all=description == _UNCHANGED)
+
+    typer.echo(f"\nPlanning {escape_invisible(example.description)}\n")
+    options = LocalPlanOptions(file, example.base, WORKTREE, plans_all=example.is_empty)
     with show_progress() as progress:
         report = asyncio.run(plan_locally(options, progress))
     if options.plans_all and (errors := _list_render_errors(report)):
@@ -130,32 +129,3 @@ def _list_render_errors(report: CommitReport) -> list[str]:
                     f"{format_target_name(rollup)} can't be rendered: {diagnostic.detail}"
                 )
     return errors
-
-
-async def _choose_base(root: Path, targets: Sequence[DiscoveredTarget]) -> tuple[str, str]:
-    """Return the base revision for the first plan, and a description of the planned change.
-
-    It picks the parent of the last commit that changed a deployed file, so that the plan shows
-    changes. It picks HEAD instead if such files have uncommitted changes, or if a target's path is
-    missing in that parent. The revision is "" if the repository has no commit.
-    """
-
-    async def git(*arguments: str) -> str:
-        completed = await run_git("-C", str(root.absolute()), *arguments, env={})
-        return completed.stdout.decode(errors="replace").strip() if not completed.returncode else ""
-
-    paths = {path or "." for target in targets for path in (target.path, *target.files)}
-    # Kustomizations, Flux and Argo CD can refer to YAML files anywhere in the repository.
-    may_use_other_directories = any(target.tool is not Tool.HELM for target in targets)
-    pathspecs = [*paths, "*.yaml", "*.yml", ":!.*"] if may_use_other_directories else paths
-    last_commit = await git("log", "-1", "--first-parent", "--format=%h %s", "--", *pathspecs)
-    parent = f"{last_commit.partition(' ')[0]}^"
-    parent_paths = await git("ls-tree", "-r", "-t", "-z", "--name-only", parent)
-    uncommitted_files = await git("diff", "--name-only", "HEAD", "--", *pathspecs)
-    exists_in_parent = parent_paths and paths.issubset([".", *parent_paths.split("\0")])
-    if exists_in_parent and not uncommitted_files:
-        return parent, f"the latest change, as an example: {last_commit}"
-    base = "HEAD" if await git("rev-parse", "HEAD") else ""
-    if uncommitted_files:
-        return base, "your uncommitted changes"
-    return base, _UNCHANGED
