@@ -29,7 +29,7 @@ _COMMANDS_BY_TASK: Final = {
             "plan.command",
             "Show what your branch or pull request changes in each environment.",
         ),
-        "diff": ("diff.command", "Compare Kubernetes manifests and show what changes."),
+        "diff": ("diff", "Compare Kubernetes manifests and show what changes."),
         "render": ("render", "Print the Kubernetes objects of a cluster or an application."),
         "tfplan": ("tfplan", "Show, hash and compare Terraform and OpenTofu plans."),
         "drift": ("drift", "Find the Terraform stacks that no longer match their files."),

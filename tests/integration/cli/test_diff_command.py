@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from foretell.cli.app import run
-from foretell.cli.diff import sources
+from foretell.kubernetes.file_diff import sides
 from tests.support.git import commit_files, run_git
 
 OUTPUTS = ("table", "unified", "side-by-side", "markdown", "html", "json")
@@ -359,14 +359,14 @@ def test_a_large_file_is_refused_before_it_is_read(command: DiffCommand, write: 
     with open("a.yaml", "wb") as file:
         file.truncate(100_000_000)
     message = command.expect_error("a.yaml", write("b.yaml", CONFIG % 1))
-    limit = f"The limit for one side is {sources.MAX_BYTES:,} bytes"
+    limit = f"The limit for one side is {sides.MAX_BYTES:,} bytes"
     assert message == f"a.yaml is 100,000,000 bytes. {limit}. Compare it in parts"
 
 
 def test_the_size_of_a_directory_is_limited(
     command: DiffCommand, write: Write, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sources, "MAX_BYTES", 100)
+    monkeypatch.setattr(sides, "MAX_BYTES", 100)
     write("a/1.yaml", CONFIG % 1)
     write("a/2.yaml", CONFIG % 2)
     assert "a/2.yaml is" in command.expect_error("a", "a")
@@ -378,7 +378,7 @@ def test_the_size_of_standard_input_is_limited(
     set_stdin: Callable[[str], None],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(sources, "MAX_BYTES", 200)
+    monkeypatch.setattr(sides, "MAX_BYTES", 200)
     set_stdin(CONFIG % ("x" * 200))
     assert "standard input is too large" in command.expect_error("-", write("b.yaml", CONFIG % 1))
 
