@@ -18,7 +18,8 @@ from foretell.server.api import requests, webhook
 from foretell.server.api.approvals import ApprovalReader
 from foretell.server.api.items import MODELS
 from foretell.server.api.middleware import RequestMiddleware
-from foretell.server.api.responses import add_error_handlers, build_response_schemas
+from foretell.server.api.openapi import build_response_schemas
+from foretell.server.api.problems import add_error_handlers
 from foretell.server.api.routes import deployments, health, inventory, overrides, plans
 from foretell.server.api.services import Services
 from foretell.server.auth.dependencies import Authentication

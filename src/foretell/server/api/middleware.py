@@ -9,7 +9,7 @@ from prometheus_client import Counter, Histogram
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from foretell.server.api.responses import make_problem_response
+from foretell.server.api.problems import make_problem_response
 from foretell.system.ids import new_id
 
 _REQUEST_COUNT = Counter(

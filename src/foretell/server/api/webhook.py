@@ -21,8 +21,8 @@ from foretell.engine.store.queue import Job, Step
 from foretell.errors import InvalidRequest, Problem
 from foretell.forges.github.events import parse_event
 from foretell.model.pull_request import Event, PlanComment, PullRequestEvent, get_pr_or_commit_key
+from foretell.server.api.openapi import describe_problems
 from foretell.server.api.requests import parse_json_object, read_chunks, read_media_type
-from foretell.server.api.responses import describe_problems
 from foretell.server.api.services import get_services
 
 MAX_BYTES = 25_000_000

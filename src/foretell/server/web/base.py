@@ -21,8 +21,8 @@ from foretell.errors import (
 )
 from foretell.model.roles import Role
 from foretell.report.html.render import load_assets
+from foretell.server.api.problems import handle_foretell_error
 from foretell.server.api.requests import read_chunks
-from foretell.server.api.responses import handle_foretell_error
 from foretell.server.api.services import get_services
 from foretell.server.auth.dependencies import Access, Authentication, PathRefs
 from foretell.server.auth.oidc import OidcCaller

@@ -19,7 +19,7 @@ from foretell.report.html.query import Query
 from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.server.api.approvals import get_approval_reader
-from foretell.server.api.responses import DeployedTargetDocument
+from foretell.server.api.documents import DeployedTargetDocument
 from foretell.server.api.routes.deployments import load_deployed_targets
 from foretell.server.api.services import get_services, require_deployment, require_uuid
 from foretell.server.web.base import authorize, render_response

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from foretell.model.inventory import InventoryKind
+from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
 from foretell.server.api.items import MODELS, make_item_document
-from foretell.server.api.responses import InventoryChangesDocument, ItemDocument
 from tests.support.server.api_harness import NO_WAIT, PLAN_PATH, ApiHarness, make_items
 
 SHOP = "/v1/workspaces/shop"

@@ -8,7 +8,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from foretell.errors import Unavailable
-from foretell.server.api.responses import ProblemDocument
+from foretell.server.api.documents import ProblemDocument
 from foretell.server.auth.dependencies import Authentication
 from tests.support.server.api_harness import CANARY, NO_WAIT, PLAN_PATH, ApiHarness
 

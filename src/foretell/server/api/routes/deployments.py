@@ -9,17 +9,15 @@ from foretell.model.plan import PlanRequest
 from foretell.model.target import select_inventory_targets
 from foretell.report.document.encoding import encode
 from foretell.report.document.schema import DeploymentRefDocument
-from foretell.server.api.responses import (
-    READ_ERRORS,
+from foretell.server.api.documents import (
     DeployedTargetDocument,
     DeploymentListDocument,
     ObservedVersionDocument,
     RecordedVersionDocument,
     TargetListDocument,
-    describe_problems,
-    describe_success,
-    make_json_response,
 )
+from foretell.server.api.openapi import READ_ERRORS, describe_problems, describe_success
+from foretell.server.api.responses import make_json_response
 from foretell.server.api.services import Services, get_services, require_deployment
 from foretell.server.auth.dependencies import Access, Viewer
 

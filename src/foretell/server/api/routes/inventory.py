@@ -16,6 +16,7 @@ from foretell.model.plan import EnvironmentId, ResourceId, WorkspaceId
 from foretell.model.secret_reference import reject_secret_references
 from foretell.report.document.encoding import encode
 from foretell.server.api.approvals import get_approval_reader
+from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
 from foretell.server.api.items import (
     MODELS,
     SINGULAR_NAMES,
@@ -23,6 +24,13 @@ from foretell.server.api.items import (
     make_item_document,
     save_inventory,
     save_item,
+)
+from foretell.server.api.openapi import (
+    READ_ERRORS,
+    WRITE_ERRORS,
+    describe_body,
+    describe_problems,
+    describe_success,
 )
 from foretell.server.api.requests import (
     DeployedVersionBody,
@@ -33,16 +41,7 @@ from foretell.server.api.requests import (
     read_media_type,
     read_model,
 )
-from foretell.server.api.responses import (
-    READ_ERRORS,
-    WRITE_ERRORS,
-    InventoryChangesDocument,
-    ItemDocument,
-    describe_body,
-    describe_problems,
-    describe_success,
-    make_json_response,
-)
+from foretell.server.api.responses import make_json_response
 from foretell.server.api.services import get_services, require_deployment
 from foretell.server.auth.dependencies import Admin, AnyAdmin, Planner, Viewer
 from foretell.server.auth.tokens import Caller, require_workspace

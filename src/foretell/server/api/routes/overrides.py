@@ -9,18 +9,20 @@ from foretell.engine.store.overrides import OverrideRecord
 from foretell.errors import Forbidden
 from foretell.model.roles import Role
 from foretell.report.document.encoding import encode
-from foretell.server.api.requests import OverrideBody, read_model
-from foretell.server.api.responses import (
-    READ_ERRORS,
-    WRITE_ERRORS,
+from foretell.server.api.documents import (
     OverrideEntryDocument,
     OverridePageDocument,
     OverrideResultDocument,
+)
+from foretell.server.api.openapi import (
+    READ_ERRORS,
+    WRITE_ERRORS,
     describe_body,
     describe_problems,
     describe_success,
-    make_json_response,
 )
+from foretell.server.api.requests import OverrideBody, read_model
+from foretell.server.api.responses import make_json_response
 from foretell.server.api.routes.plans import (
     DEFAULT_PAGE_SIZE,
     Cursor,

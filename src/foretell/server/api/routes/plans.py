@@ -40,7 +40,15 @@ from foretell.report.document.schema import (
     ResultContentDocument,
 )
 from foretell.server.api.approvals import link_terraform_plans
+from foretell.server.api.documents import PolicyInputDocument
 from foretell.server.api.events import END, stream_plan_events
+from foretell.server.api.openapi import (
+    READ_ERRORS,
+    WRITE_ERRORS,
+    describe_body,
+    describe_problems,
+    describe_success,
+)
 from foretell.server.api.requests import (
     NestedPlanBody,
     PlanBody,
@@ -50,14 +58,8 @@ from foretell.server.api.requests import (
     read_wait_seconds,
 )
 from foretell.server.api.responses import (
-    READ_ERRORS,
-    WRITE_ERRORS,
     ETaggedDocument,
-    PolicyInputDocument,
     add_etag,
-    describe_body,
-    describe_problems,
-    describe_success,
     make_etag_response,
     make_json_response,
 )
