@@ -14,7 +14,7 @@ from starlette.middleware.gzip import GZipMiddleware
 
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import InventoryModel
-from foretell.server.api import requests, webhook
+from foretell.server.api import bodies, webhook
 from foretell.server.api.approvals import ApprovalReader
 from foretell.server.api.items import MODELS
 from foretell.server.api.middleware import RequestMiddleware
@@ -35,11 +35,11 @@ checks needs `Authorization: Bearer ft_…`."""
 _MIN_COMPRESSED_BYTES = 16 * 1024
 
 _REQUEST_MODELS: tuple[type[BaseModel], ...] = (
-    requests.PlanBody,
-    requests.NestedPlanBody,
-    requests.DeployedVersionBody,
-    requests.OverrideBody,
-    requests.WorkspaceBody,
+    bodies.PlanBody,
+    bodies.NestedPlanBody,
+    bodies.DeployedVersionBody,
+    bodies.OverrideBody,
+    bodies.WorkspaceBody,
     InventoryModel,
     *MODELS.values(),
 )

@@ -23,7 +23,8 @@ from foretell.report.html.plan_view import PlanView
 from foretell.report.html.query import Query
 from foretell.report.sections.headline.model import DisplayStatus
 from foretell.server.api.approvals import get_approval_reader, list_plan_hashes
-from foretell.server.api.requests import OverrideBody, validate
+from foretell.server.api.bodies import OverrideBody
+from foretell.server.api.requests import validate
 from foretell.server.api.routes.overrides import require_person
 from foretell.server.api.services import Services, get_services, require_plan
 from foretell.server.auth.dependencies import Access

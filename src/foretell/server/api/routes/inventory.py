@@ -16,6 +16,7 @@ from foretell.model.plan import EnvironmentId, ResourceId, WorkspaceId
 from foretell.model.secret_reference import reject_secret_references
 from foretell.report.document.encoding import encode
 from foretell.server.api.approvals import get_approval_reader
+from foretell.server.api.bodies import DeployedVersionBody, WorkspaceBody
 from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
 from foretell.server.api.items import (
     MODELS,
@@ -33,8 +34,6 @@ from foretell.server.api.openapi import (
     describe_success,
 )
 from foretell.server.api.requests import (
-    DeployedVersionBody,
-    WorkspaceBody,
     decode_text,
     read_body,
     read_json_object,

@@ -9,6 +9,7 @@ from foretell.engine.store.overrides import OverrideRecord
 from foretell.errors import Forbidden
 from foretell.model.roles import Role
 from foretell.report.document.encoding import encode
+from foretell.server.api.bodies import OverrideBody
 from foretell.server.api.documents import (
     OverrideEntryDocument,
     OverridePageDocument,
@@ -21,7 +22,7 @@ from foretell.server.api.openapi import (
     describe_problems,
     describe_success,
 )
-from foretell.server.api.requests import OverrideBody, read_model
+from foretell.server.api.requests import read_model
 from foretell.server.api.responses import make_json_response
 from foretell.server.api.routes.plans import (
     DEFAULT_PAGE_SIZE,

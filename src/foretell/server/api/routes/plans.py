@@ -40,6 +40,7 @@ from foretell.report.document.schema import (
     ResultContentDocument,
 )
 from foretell.server.api.approvals import link_terraform_plans
+from foretell.server.api.bodies import NestedPlanBody, PlanBody, parse_plan_request
 from foretell.server.api.documents import PolicyInputDocument
 from foretell.server.api.events import END, stream_plan_events
 from foretell.server.api.openapi import (
@@ -49,14 +50,7 @@ from foretell.server.api.openapi import (
     describe_problems,
     describe_success,
 )
-from foretell.server.api.requests import (
-    NestedPlanBody,
-    PlanBody,
-    make_validation_error,
-    parse_plan_request,
-    read_json_object,
-    read_wait_seconds,
-)
+from foretell.server.api.requests import make_validation_error, read_json_object, read_wait_seconds
 from foretell.server.api.responses import (
     ETaggedDocument,
     add_etag,
