@@ -1,8 +1,20 @@
-"""Read and save inventory items with the same checks as inventory files."""
+"""Validate and save a workspace's inventory, as a whole or one item at a time.
+
+The inventory defines what Foretell plans. Its *items* are deployments, environments, resources
+(such as clusters), job agents and policies. An item's *ref* is its slug, identifier or name.
+
+Requests go through the parser of inventory files, so that both get the same checks. A single item
+is first wrapped in an inventory of its own:
+
+    PUT …/environments/prod  {"metadata": {}}
+    is parsed as             {"environments": [{"name": "prod", "metadata": {}}]}
+
+An item that already exists keeps its stored id, because its plans refer to that id.
+"""
 
 import json
 import re
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import Any
@@ -23,24 +35,15 @@ from foretell.inventory.load.schema import (
     ResourceModel,
 )
 from foretell.model.inventory import (
-    AgentSpec,
-    Deployment,
-    Environment,
-    IgnoreEntry,
     Inventory,
     InventoryItem,
     InventoryKind,
     Policy,
-    PolicyRule,
-    RepositorySettings,
-    Resource,
-    Variable,
 )
 from foretell.model.verdict import list_rules
 from foretell.server.api.inventory_losses import find_lost_versions, find_shared_repositories
 from foretell.server.api.requests import make_validation_error
 from foretell.server.api.services import Services
-from foretell.text.durations import format_duration
 
 MODELS: Mapping[InventoryKind, type[BaseModel]] = {
     InventoryKind.DEPLOYMENT: DeploymentModel,
@@ -81,7 +84,8 @@ class ItemLookup:
     def find(self, inventory: Inventory) -> InventoryItem | None:
         """Return the item, or None."""
         items_by_ref = index_items(inventory, self.kind)
-        if (id := parse_uuid(self.ref)) is not None:
+        id = parse_uuid(self.ref)
+        if id is not None:
             return next((item for item in items_by_ref.values() if item.id == id), None)
         return items_by_ref.get(self.ref)
 
@@ -104,13 +108,19 @@ class ItemLookup:
                 return "name"
 
 
+@dataclass(frozen=True, slots=True)
+class SavedItem:
+    """The result of `save_item`. Only a policy can have warnings, which are about its rules."""
+
+    item: InventoryItem
+    is_new: bool
+    warnings: list[Problem]
+
+
 async def save_item(
     services: Services, workspace: Workspace, lookup: ItemLookup, body: dict[str, Any]
-) -> tuple[InventoryItem, bool, list[Problem]]:
-    """Save the item, and return it, whether it is new, and the warnings about its rules.
-
-    Raises InvalidRequest and Conflict.
-    """
+) -> SavedItem:
+    """Add or replace the item that `lookup` refers to. Raises InvalidRequest and Conflict."""
     item = await _parse_item(services, workspace.slug, lookup, body)
     warnings = await _check_rules(services, [item]) if isinstance(item, Policy) else []
     async with _translate_conflict(), services.store.begin() as tx:
@@ -118,7 +128,7 @@ async def save_item(
         if old is not None:
             item = _copy_with_id(item, old.id)
         await tx.put_items(workspace.id, [item])
-    return item, old is None, warnings
+    return SavedItem(item, is_new=old is None, warnings=warnings)
 
 
 async def save_inventory(
@@ -130,33 +140,41 @@ async def save_inventory(
     ids. Raises InvalidRequest and Conflict.
     """
     loaded = await _parse_inventory(services, workspace.slug, text)
-    if loaded.inventory.is_empty:
+    new = loaded.inventory
+    if new.is_empty:
         message = "The inventory is empty. To delete everything, send DELETE to this URL."
         raise InvalidRequest(message, [Problem("body", "", message)])
-    rule_warnings = await _check_rules(services, loaded.inventory.policies)
+    rule_warnings = await _check_rules(services, new.policies)
+
     async with _translate_conflict(), services.store.begin() as tx:
         old = await tx.get_inventory(workspace.id)
-        if old.deployments and not loaded.inventory.deployments:
-            # Most likely, the file was truncated.
-            message = (
-                "The inventory has no deployments, so all existing ones would be deleted with their"
-                " plans. To do this, delete them one by one, or send DELETE to this URL."
-            )
-            raise InvalidRequest(message, [Problem("body", "deployments", message)])
-        changes = compare_inventories(old, loaded.inventory)
-        losses = await find_lost_versions(tx, old, loaded.inventory)
-        losses += await find_shared_repositories(tx, services, workspace, loaded.inventory)
+        _reject_deleting_all_deployments(old, new)
+        changes = compare_inventories(old, new)
+        # Count the recorded versions first, because they are deleted with their items.
+        loss_warnings = await find_lost_versions(tx, old, new)
+        loss_warnings += await find_shared_repositories(tx, services, workspace, new)
         if not dry_run:
-            await _replace_inventory(tx, workspace, old, loaded.inventory, changes)
-    warnings = [
+            await _replace_inventory(tx, workspace, old=old, new=new, changes=changes)
+
+    parser_warnings = [
         replace(warning, where=warning.where.replace(_BODY_FILE, "body"))
         for warning in loaded.warnings
     ]
-    return changes, [*warnings, *rule_warnings, *losses]
+    return changes, [*parser_warnings, *rule_warnings, *loss_warnings]
+
+
+def _reject_deleting_all_deployments(old: Inventory, new: Inventory) -> None:
+    """Raise InvalidRequest if no deployment would remain. Most likely, the file was truncated."""
+    if old.deployments and not new.deployments:
+        message = (
+            "The inventory has no deployments, so all existing ones would be deleted with their"
+            " plans. To do this, delete them one by one, or send DELETE to this URL."
+        )
+        raise InvalidRequest(message, [Problem("body", "deployments", message)])
 
 
 async def _replace_inventory(
-    tx: Tx, workspace: Workspace, old: Inventory, new: Inventory, changes: list[ItemChange]
+    tx: Tx, workspace: Workspace, *, old: Inventory, new: Inventory, changes: list[ItemChange]
 ) -> None:
     items_to_save = []
     for kind in InventoryKind:
@@ -168,6 +186,7 @@ async def _replace_inventory(
         ]
         if deleted_ids:
             await tx.delete_items(workspace.id, kind, deleted_ids)
+
         for ref, item in index_items(new, kind).items():
             items_to_save.append(
                 _copy_with_id(item, old_items[ref].id) if ref in old_items else item
@@ -200,26 +219,39 @@ async def _translate_conflict() -> AsyncIterator[None]:
 
 
 async def _parse_item(
-    services: Services, workspace: str, lookup: ItemLookup, body: Mapping[str, Any]
+    services: Services, workspace_slug: str, lookup: ItemLookup, body: dict[str, Any]
 ) -> InventoryItem:
     """Return the item in `body`, with the id or name from the URL.
 
     Raises InvalidRequest. Its field paths are relative to the body.
     """
-    key, id = _INVENTORY_KEYS[lookup.kind], parse_uuid(lookup.ref)
-    value = {lookup.ref_field: lookup.ref, **body} if id is None else dict(body)
-    # Wrap the item in an inventory file, to reuse its validation.
-    text = json.dumps({key: [value]}, ensure_ascii=False)
-    text = _UNSAFE_IN_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
-    try:
-        loaded = await _parse_inventory(services, workspace, text)
-    except InvalidRequest as error:
-        raise _convert_to_item_error(error, f"{key}[0]") from error
-    ((ref, item),) = index_items(loaded.inventory, lookup.kind).items()
-    if id is None and ref != lookup.ref:
+    url_id = parse_uuid(lookup.ref)
+    if url_id is not None:
+        _, item = await _parse_item_fields(services, workspace_slug, lookup.kind, body)
+        return _copy_with_id(item, url_id)
+
+    fields = {lookup.ref_field: lookup.ref, **body}
+    ref, item = await _parse_item_fields(services, workspace_slug, lookup.kind, fields)
+    if ref != lookup.ref:
         message = f"{ref!r} differs from {lookup.ref!r} in the URL; to rename, use the UUID"
         raise make_validation_error([Problem("body", lookup.ref_field, message)])
-    return item if id is None else _copy_with_id(item, id)
+    return item
+
+
+async def _parse_item_fields(
+    services: Services, workspace_slug: str, kind: InventoryKind, fields: dict[str, Any]
+) -> tuple[str, InventoryItem]:
+    """Parse `fields` as the only item of an inventory file. Return the item's ref and the item."""
+    key = _INVENTORY_KEYS[kind]
+    json_text = json.dumps({key: [fields]}, ensure_ascii=False)
+    yaml_text = _UNSAFE_IN_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", json_text)
+    try:
+        loaded = await _parse_inventory(services, workspace_slug, yaml_text)
+    except InvalidRequest as error:
+        raise _convert_to_item_error(error, f"{key}[0]") from error
+
+    [(ref, item)] = index_items(loaded.inventory, kind).items()
+    return ref, item
 
 
 def _convert_to_item_error(error: InvalidRequest, prefix: str) -> InvalidRequest:
@@ -234,11 +266,11 @@ def _convert_to_item_error(error: InvalidRequest, prefix: str) -> InvalidRequest
     )
 
 
-async def _parse_inventory(services: Services, workspace: str, text: str) -> LoadedInventory:
+async def _parse_inventory(services: Services, workspace_slug: str, text: str) -> LoadedInventory:
     """Parse the inventory in `text`. Raises InvalidRequest if it names another workspace."""
     # Add a file with the URL's workspace. If the body names another workspace, the parser rejects
     # the two files as inconsistent.
-    files = {_URL_FILE: f"workspace: {json.dumps(workspace)}\n", _BODY_FILE: text}
+    files = {_URL_FILE: f"workspace: {json.dumps(workspace_slug)}\n", _BODY_FILE: text}
     try:
         return await parse_untrusted_inventory(files, services.agents, services.isolation)
     except InvalidRequest as error:
@@ -255,117 +287,3 @@ async def _parse_inventory(services: Services, workspace: str, text: str) -> Loa
 
 def _copy_with_id(item: InventoryItem, id: str) -> InventoryItem:
     return replace(item, id=id)  # type: ignore[arg-type]  # every id type is a str
-
-
-def make_item_document(item: InventoryItem) -> dict[str, Any]:
-    """Return the item in the format of inventory files, with its id and without empty fields."""
-    match item:
-        case Deployment():
-            fields = _serialize_deployment(item)
-        case Environment():
-            fields = {"name": item.name, "resourceSelector": item.resource_selector}
-            fields |= {"metadata": dict(item.metadata)}
-        case Resource():
-            fields = _serialize_resource(item)
-        case AgentSpec():
-            fields = {"name": item.name, "type": item.type, "config": dict(item.config)}
-            if item.request_keys is not None:
-                # Keep the tuple: the filter below drops `[]`, but not `()`.
-                fields["requestKeys"] = item.request_keys
-        case Policy():
-            fields = _serialize_policy(item)
-    return {
-        "id": item.id,
-        **{key: value for key, value in fields.items() if value not in ("", {}, [])},
-    }
-
-
-def _serialize_resource(item: Resource) -> dict[str, Any]:
-    return {
-        "identifier": item.identifier,
-        "name": item.name,
-        "kind": item.kind,
-        "version": item.version,
-        "config": dict(item.config),
-        "metadata": dict(item.metadata),
-        "variables": dict(item.variables),
-    }
-
-
-def _serialize_deployment(item: Deployment) -> dict[str, Any]:
-    plan = {
-        "enabled": item.plan.enabled,
-        "timeout": item.plan.timeout and format_duration(item.plan.timeout),
-        "ignore": [_serialize_ignore_entry(entry) for entry in item.plan.compare.ignore] or None,
-        "maskNames": list(item.plan.compare.mask_names) or None,
-        "showNames": list(item.plan.compare.show_names) or None,
-        "checks": {name: level or "off" for name, level in item.plan.compare.checks} or None,
-    }
-    return {
-        "slug": item.slug,
-        "name": item.name,
-        "resourceSelector": item.resource_selector,
-        "jobAgentSelector": item.job_agent_selector,
-        "jobAgentConfig": dict(item.job_agent_config),
-        "variables": _serialize_variables(item.variables),
-        "metadata": dict(item.metadata),
-        "plan": {key: value for key, value in plan.items() if value is not None},
-        **({"repository": _serialize_repository(item.repository)} if item.repository else {}),
-    }
-
-
-def _serialize_repository(settings: RepositorySettings) -> dict[str, Any]:
-    return {
-        "url": settings.url,
-        "inventory": settings.inventory,
-        "allowedSources": list(settings.allowed_sources),
-    }
-
-
-def _serialize_ignore_entry(entry: IgnoreEntry) -> dict[str, Any]:
-    ignored_fields = {"pointers": entry.pointers, "names": entry.names, "jq": entry.jq}
-    globs = {name: getattr(entry, name) for name in ("group", "kind", "namespace", "name")}
-    return {
-        **{name: list(items) for name, items in ignored_fields.items() if items},
-        **{name: glob for name, glob in globs.items() if glob != "*"},
-    }
-
-
-def _serialize_variables(variables: Sequence[Variable]) -> list[dict[str, Any]]:
-    return [
-        {
-            "key": variable.key,
-            **({"default": variable.default} if variable.has_default else {}),
-            "values": [
-                {
-                    "value": value.value,
-                    "resourceSelector": value.resource_selector,
-                    "priority": value.priority,
-                }
-                for value in variable.values
-            ],
-        }
-        for variable in variables
-    ]
-
-
-def _serialize_policy(item: Policy) -> dict[str, Any]:
-    overrides = {"role": item.overrides_role, "count": item.overrides_count}
-    return {
-        "name": item.name,
-        "selector": item.selector,
-        "overrides": overrides if item.overrides_role else {},
-        **({"onIncomplete": "warn"} if item.warns_if_incomplete else {}),
-        **({"undeployedPaths": list(item.undeployed_paths)} if item.undeployed_paths else {}),
-        "rules": [{"planValidationOpa": _serialize_rule(rule)} for rule in item.rules],
-    }
-
-
-def _serialize_rule(rule: PolicyRule) -> dict[str, Any]:
-    source = {"conftest": rule.conftest} if rule.conftest else {"rego": rule.rego}
-    return {
-        "name": rule.name,
-        "description": rule.description,
-        **source,
-        "enforcement": "mandatory" if rule.mandatory else "advisory",
-    }

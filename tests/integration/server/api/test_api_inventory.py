@@ -7,7 +7,8 @@ import pytest
 
 from foretell.model.inventory import InventoryKind
 from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
-from foretell.server.api.items import MODELS, make_item_document
+from foretell.server.api.item_documents import make_item_document
+from foretell.server.api.items import MODELS
 from tests.support.server.api_harness import NO_WAIT, PLAN_PATH, ApiHarness, make_items
 
 SHOP = "/v1/workspaces/shop"

@@ -18,14 +18,8 @@ from foretell.report.document.encoding import encode
 from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.bodies import DeployedVersionBody, WorkspaceBody
 from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
-from foretell.server.api.items import (
-    MODELS,
-    SINGULAR_NAMES,
-    ItemLookup,
-    make_item_document,
-    save_inventory,
-    save_item,
-)
+from foretell.server.api.item_documents import make_item_document
+from foretell.server.api.items import MODELS, SINGULAR_NAMES, ItemLookup, save_inventory, save_item
 from foretell.server.api.openapi import (
     READ_ERRORS,
     WRITE_ERRORS,
@@ -245,14 +239,14 @@ def _add_item_routes(kind: InventoryKind) -> None:
 
     async def put_item(request: Request, ref: ItemRef, access: Admin) -> Response:
         body = await read_json_object(request)
-        body.pop("id", None)
+        body.pop("id", None)  # GET returns an id, but inventory files have none
         lookup = ItemLookup(kind, ref)
-        item, is_new, warnings = await save_item(
-            get_services(request), access.workspace, lookup, body
-        )
-        response = make_json_response(encode(make_item_document(item)), 201 if is_new else 200)
-        if warnings:  # in the form that Kubernetes uses
-            response.headers["Warning"] = f"299 - {json.dumps(str(warnings[0]))}"
+        saved = await save_item(get_services(request), access.workspace, lookup, body)
+
+        status = 201 if saved.is_new else 200
+        response = make_json_response(encode(make_item_document(saved.item)), status)
+        if saved.warnings:  # in the form that Kubernetes uses
+            response.headers["Warning"] = f"299 - {json.dumps(str(saved.warnings[0]))}"
         return response
 
     async def delete_item(request: Request, ref: ItemRef, access: Admin) -> Response:
