@@ -20,7 +20,7 @@ from foretell.server.api.items import MODELS
 from foretell.server.api.middleware import RequestMiddleware
 from foretell.server.api.openapi import build_response_schemas
 from foretell.server.api.problems import add_error_handlers
-from foretell.server.api.routes import deployments, health, inventory, overrides, plans
+from foretell.server.api.routes import deployments, health, inventory, overrides, plans, workspaces
 from foretell.server.api.services import Services
 from foretell.server.auth.dependencies import Authentication
 from foretell.server.auth.oidc import Oidc
@@ -85,7 +85,7 @@ def create_bare_app() -> FastAPI:
         telemetry={"tracing": False, "metrics": False, "logs": False},
     )
     add_error_handlers(app)
-    for module in (plans, overrides, deployments, inventory, webhook, health):
+    for module in (plans, overrides, deployments, workspaces, inventory, webhook, health):
         # Add the routes directly. include_router() would analyze them again for each new app, and
         # a request would have to wait for that.
         app.router.routes.extend(module.router.routes)

@@ -1,4 +1,9 @@
-"""What runs where: the deployments of a workspace, and their targets. No config is shown."""
+"""List the deployments of a workspace, and the version on each of their targets.
+
+A *deployment* is an application or a Terraform module. A *target* is a resource, such as a cluster,
+in an environment. A target can have a *recorded* version, which a client reported after deploying,
+and an *observed* one, which a plan read from Argo CD. The responses never contain config.
+"""
 
 from operator import attrgetter
 
@@ -38,8 +43,8 @@ async def list_deployments(request: Request, access: Viewer) -> Response:
     async with get_services(request).store.begin() as tx:
         inventory = await tx.get_inventory(access.workspace.id)
     deployments = tuple(
-        DeploymentRefDocument(id=item.id, slug=item.slug, name=item.name)
-        for item in inventory.deployments
+        DeploymentRefDocument(id=deployment.id, slug=deployment.slug, name=deployment.name)
+        for deployment in inventory.deployments
     )
     return make_json_response(encode(DeploymentListDocument(deployments=deployments)))
 
@@ -68,24 +73,29 @@ async def load_deployed_targets(services: Services, access: Access) -> list[Depl
         observed = await tx.list_observed_targets(deployment.id)
 
     if deployment.repository:
+        # The repository has its own inventory, so only a plan can find the targets.
         documents = [
             _describe_repository_target(target) for target in observed if target.deployment
         ]
         return sorted(documents, key=attrgetter("environment_name", "resource_identifier"))
 
-    observed_versions = {}
-    for target in observed:
-        if target.version:
-            document = ObservedVersionDocument(tag=target.version, observed_at=target.observed_at)
-            observed_versions[target.environment_id, target.resource_id] = document
+    observed_versions = {
+        (seen.environment_id, seen.resource_id): ObservedVersionDocument(
+            tag=seen.version, observed_at=seen.observed_at
+        )
+        for seen in observed
+        if seen.version
+    }
+    recorded_versions = {
+        (version.environment_id, version.resource_id): RecordedVersionDocument(
+            tag=version.tag, recorded_at=version.recorded_at
+        )
+        for version in recorded
+    }
 
-    versions = {}
-    for item in recorded:
-        version = RecordedVersionDocument(tag=item.tag, recorded_at=item.recorded_at)
-        versions[item.environment_id, item.resource_id] = version
-
+    unfiltered_request = PlanRequest(tag="")  # has no selectors, so it selects every target
     targets = await services.selectors.run(
-        select_inventory_targets, deployment, inventory, PlanRequest("")
+        select_inventory_targets, deployment, inventory, unfiltered_request
     )
     return [
         DeployedTargetDocument(
@@ -94,7 +104,7 @@ async def load_deployed_targets(services: Services, access: Access) -> list[Depl
             resource_id=target.resource.id,
             resource_name=target.resource.name,
             resource_identifier=target.resource.identifier,
-            current=versions.get((target.environment.id, target.resource.id)),
+            current=recorded_versions.get((target.environment.id, target.resource.id)),
             observed=observed_versions.get((target.environment.id, target.resource.id)),
         )
         for target in targets

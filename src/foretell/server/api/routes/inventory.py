@@ -1,22 +1,23 @@
-"""Routes for workspaces, inventories and single inventory items."""
+"""Routes for a workspace's inventory, its single items, and the versions deployed on its targets.
+
+The inventory's items are deployments, environments, resources (such as clusters), job agents and
+policies. `api/items.py` validates and saves them. A *target* is a resource in an environment.
+
+The routes for single items are the same for each kind, so `_add_item_routes` generates them.
+"""
 
 import json
 from typing import Annotated, Any
 
 from fastapi import APIRouter, HTTPException, Path, Query, Request, Response
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.inventory import Workspace
-from foretell.errors import Conflict, Forbidden, InvalidRequest, Problem
 from foretell.inventory.changes import index_items
-from foretell.inventory.identity import make_workspace_id, parse_uuid
-from foretell.inventory.load.schema import SLUG, InventoryModel
+from foretell.inventory.load.schema import InventoryModel
 from foretell.model.inventory import InventoryKind
-from foretell.model.plan import EnvironmentId, ResourceId, WorkspaceId
+from foretell.model.plan import EnvironmentId, ResourceId
 from foretell.model.secret_reference import reject_secret_references
 from foretell.report.document.encoding import encode
-from foretell.server.api.approvals import get_approval_reader
-from foretell.server.api.bodies import DeployedVersionBody, WorkspaceBody
+from foretell.server.api.bodies import DeployedVersionBody
 from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
 from foretell.server.api.item_documents import make_item_document
 from foretell.server.api.items import MODELS, SINGULAR_NAMES, ItemLookup, save_inventory, save_item
@@ -36,8 +37,7 @@ from foretell.server.api.requests import (
 )
 from foretell.server.api.responses import make_json_response
 from foretell.server.api.services import get_services, require_deployment
-from foretell.server.auth.dependencies import Admin, AnyAdmin, Planner, Viewer
-from foretell.server.auth.tokens import Caller, require_workspace
+from foretell.server.auth.dependencies import Admin, Planner, Viewer
 
 router = APIRouter(prefix="/v1/workspaces")
 
@@ -46,80 +46,16 @@ MAX_DEPLOYED_VERSIONS_BYTES = 128 * 1024**2
 _MIN_BYTES_PER_TARGET = 16 * 1024
 _YAML_TYPES = ("application/yaml", "application/x-yaml", "text/yaml", "text/x-yaml")
 _INVENTORY_MEDIA_TYPES = {
-    "",
+    "",  # no Content-Type header
     "application/json",
     "application/x-www-form-urlencoded",  # sent by `curl --data-binary @file`
     "text/plain",
     *_YAML_TYPES,
 }
 
-WorkspaceRef = Annotated[str, Path(alias="workspaceId", description="A UUID or a slug.")]
 ItemRef = Annotated[
     str, Path(alias="itemId", description="A UUID, or the slug, identifier or name.")
 ]
-
-
-@router.put(
-    "/{workspaceId}",
-    operation_id="putWorkspace",
-    summary="Create or rename a workspace",
-    responses={
-        200: describe_success(Workspace, "The workspace."),
-        201: describe_success(Workspace, "The new workspace."),
-        **describe_problems(*WRITE_ERRORS),
-    },
-    openapi_extra=describe_body(WorkspaceBody),
-    tags=["workspaces"],
-)
-async def put_workspace(request: Request, ref: WorkspaceRef, caller: AnyAdmin) -> Response:
-    """Only an instance admin can create workspaces."""
-    body = await read_model(request, WorkspaceBody)
-    try:
-        async with get_services(request).store.begin() as tx:
-            old = await _find_workspace(tx, ref, caller)
-            workspace = _build_workspace(old, ref, body)
-            if old and old.slug != workspace.slug:
-                _check_new_slug(request, caller, workspace.slug)
-            await tx.put_workspace(workspace)
-    except Conflict as error:
-        raise Conflict("another workspace has this slug") from error
-    return make_json_response(encode(workspace), 201 if old is None else 200)
-
-
-async def _find_workspace(tx: Tx, ref: str, caller: Caller) -> Workspace | None:
-    """Return the workspace, or None if it doesn't exist and the caller may create it.
-
-    Raises NotFound if the caller may not see it, or if it's missing and they may not create it.
-    """
-    workspace = await tx.find_workspace(ref)
-    if workspace is None and caller.workspace_id is None:
-        return None
-    return require_workspace(caller, workspace, ref)
-
-
-def _check_new_slug(request: Request, caller: Caller, slug: str) -> None:
-    """Raise Forbidden if a workspace admin picks a slug listed in FORETELL_APPROVAL_NAMESPACES.
-
-    With that slug, the workspace could read the TerraformPlans in the listed namespaces.
-    """
-    if caller.workspace_id is not None and slug in get_approval_reader(request).namespaces:
-        raise Forbidden(
-            f"the slug {slug!r} is reserved by FORETELL_APPROVAL_NAMESPACES. Choose another one, "
-            "or ask an instance admin to rename the workspace"
-        )
-
-
-def _build_workspace(old: Workspace | None, ref: str, body: WorkspaceBody) -> Workspace:
-    if old is not None:
-        return Workspace(old.id, body.slug or old.slug, body.name or old.name)
-    if not SLUG.match(ref) or parse_uuid(ref):
-        message = "expected a slug: at most 63 lowercase letters, digits and hyphens, not a UUID"
-        raise InvalidRequest(message, [Problem("path", "workspaceId", message)])
-    slug = body.slug or ref
-    if slug != ref:
-        message = f"workspace {ref!r} doesn't exist; to create it, omit `slug` from the body"
-        raise InvalidRequest(message, [Problem("path", "workspaceId", message)])
-    return Workspace(WorkspaceId(make_workspace_id(slug)), slug, body.name or slug)
 
 
 @router.put(
@@ -161,7 +97,7 @@ async def put_inventory(
     summary="Delete the whole inventory",
     status_code=204,
     response_class=Response,
-    responses={**describe_problems(*READ_ERRORS)},
+    responses=describe_problems(*READ_ERRORS),
     tags=["inventory"],
 )
 async def delete_inventory(request: Request, access: Admin) -> Response:
@@ -169,7 +105,8 @@ async def delete_inventory(request: Request, access: Admin) -> Response:
     async with get_services(request).store.begin() as tx:
         inventory = await tx.get_inventory(access.workspace.id)
         for kind in InventoryKind:
-            if ids := [item.id for item in index_items(inventory, kind).values()]:
+            ids = [item.id for item in index_items(inventory, kind).values()]
+            if ids:
                 await tx.delete_items(access.workspace.id, kind, ids)
     return Response(status_code=204)
 
@@ -180,7 +117,7 @@ async def delete_inventory(request: Request, access: Admin) -> Response:
     summary="Record the version deployed on a target",
     status_code=204,
     response_class=Response,
-    responses={**describe_problems(*WRITE_ERRORS)},
+    responses=describe_problems(*WRITE_ERRORS),
     openapi_extra=describe_body(DeployedVersionBody),
     tags=["inventory"],
 )
@@ -199,13 +136,15 @@ async def put_recorded_version(
         inventory = await tx.get_inventory(access.workspace.id)
         environment = ItemLookup(InventoryKind.ENVIRONMENT, environment_ref).get(inventory)
         resource = ItemLookup(InventoryKind.RESOURCE, resource_ref).get(inventory)
-        _check_deployed_version_size(body, len(inventory.environments) * len(inventory.resources))
+
+        max_target_count = len(inventory.environments) * len(inventory.resources)
+        _check_deployed_version_size(body, max_target_count)
         await tx.record_deployed(
             deployment.id,
             EnvironmentId(environment.id),
             ResourceId(resource.id),
-            body.to_model(),
-            services.clock.now(),
+            deployed=body.to_model(),
+            at=services.clock.now(),
         )
     return Response(status_code=204)
 
@@ -226,17 +165,36 @@ def _add_item_routes(kind: InventoryKind) -> None:
     # Names and identifiers can contain slashes, unlike slugs.
     parameter = "{itemId}" if kind is InventoryKind.DEPLOYMENT else "{itemId:path}"
     path = f"/{{workspaceId}}/{kind}/{parameter}"
+
     name = SINGULAR_NAMES[kind]
     pascal_name = name.title().replace(" ", "")
     article = "an" if name[0] in "aeiou" else "a"
+    ok = describe_success(ItemDocument, "The item.")
+    created = describe_success(ItemDocument, "The new item.")
+
     # Only admins can read job agents, because their config says where secrets are stored.
     Reader: Any = Admin if kind is InventoryKind.AGENT else Viewer
 
+    @router.get(
+        path,
+        operation_id=f"get{pascal_name}",
+        summary=f"Get {article} {name}",
+        responses={200: ok, **describe_problems(*READ_ERRORS)},
+        tags=["inventory"],
+    )
     async def get_item(request: Request, ref: ItemRef, access: Reader) -> Response:
         async with get_services(request).store.begin() as tx:
             item = ItemLookup(kind, ref).get(await tx.get_inventory(access.workspace.id))
         return make_json_response(encode(make_item_document(item)))
 
+    @router.put(
+        path,
+        operation_id=f"put{pascal_name}",
+        summary=f"Add or replace {article} {name}",
+        responses={200: ok, 201: created, **describe_problems(*WRITE_ERRORS)},
+        openapi_extra=describe_body(MODELS[kind]),
+        tags=["inventory"],
+    )
     async def put_item(request: Request, ref: ItemRef, access: Admin) -> Response:
         body = await read_json_object(request)
         body.pop("id", None)  # GET returns an id, but inventory files have none
@@ -249,40 +207,20 @@ def _add_item_routes(kind: InventoryKind) -> None:
             response.headers["Warning"] = f"299 - {json.dumps(str(saved.warnings[0]))}"
         return response
 
-    async def delete_item(request: Request, ref: ItemRef, access: Admin) -> Response:
-        async with get_services(request).store.begin() as tx:
-            item = ItemLookup(kind, ref).get(await tx.get_inventory(access.workspace.id))
-            await tx.delete_items(access.workspace.id, kind, [item.id])
-        return Response(status_code=204)
-
-    ok, created = (
-        describe_success(ItemDocument, "The item."),
-        describe_success(ItemDocument, "The new item."),
-    )
-    router.get(
-        path,
-        operation_id=f"get{pascal_name}",
-        summary=f"Get {article} {name}",
-        responses={200: ok, **describe_problems(*READ_ERRORS)},
-        tags=["inventory"],
-    )(get_item)
-    router.put(
-        path,
-        operation_id=f"put{pascal_name}",
-        summary=f"Add or replace {article} {name}",
-        responses={200: ok, 201: created, **describe_problems(*WRITE_ERRORS)},
-        openapi_extra=describe_body(MODELS[kind]),
-        tags=["inventory"],
-    )(put_item)
-    router.delete(
+    @router.delete(
         path,
         operation_id=f"delete{pascal_name}",
         summary=f"Delete {article} {name}",
         status_code=204,
         response_class=Response,
-        responses={**describe_problems(*READ_ERRORS)},
+        responses=describe_problems(*READ_ERRORS),
         tags=["inventory"],
-    )(delete_item)
+    )
+    async def delete_item(request: Request, ref: ItemRef, access: Admin) -> Response:
+        async with get_services(request).store.begin() as tx:
+            item = ItemLookup(kind, ref).get(await tx.get_inventory(access.workspace.id))
+            await tx.delete_items(access.workspace.id, kind, [item.id])
+        return Response(status_code=204)
 
 
 for _kind in InventoryKind:

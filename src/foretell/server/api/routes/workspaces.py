@@ -1,0 +1,101 @@
+"""Create and rename workspaces. A workspace is a team's inventory, plans and tokens.
+
+An *instance admin* has an admin token for all workspaces (`caller.workspace_id` is None). A
+*workspace admin* has a token for one workspace, and can only rename that one.
+"""
+
+from typing import Annotated
+
+from fastapi import APIRouter, Path, Request, Response
+
+from foretell.engine.store.interface import Tx
+from foretell.engine.store.inventory import Workspace
+from foretell.errors import Conflict, Forbidden, InvalidRequest, Problem
+from foretell.inventory.identity import make_workspace_id, parse_uuid
+from foretell.inventory.load.schema import SLUG
+from foretell.model.plan import WorkspaceId
+from foretell.report.document.encoding import encode
+from foretell.server.api.approvals import get_approval_reader
+from foretell.server.api.bodies import WorkspaceBody
+from foretell.server.api.openapi import (
+    WRITE_ERRORS,
+    describe_body,
+    describe_problems,
+    describe_success,
+)
+from foretell.server.api.requests import (
+    read_model,
+)
+from foretell.server.api.responses import make_json_response
+from foretell.server.api.services import get_services
+from foretell.server.auth.dependencies import AnyAdmin
+from foretell.server.auth.tokens import Caller, require_workspace
+
+router = APIRouter(prefix="/v1/workspaces")
+
+WorkspaceRef = Annotated[str, Path(alias="workspaceId", description="A UUID or a slug.")]
+
+
+@router.put(
+    "/{workspaceId}",
+    operation_id="putWorkspace",
+    summary="Create or rename a workspace",
+    responses={
+        200: describe_success(Workspace, "The workspace."),
+        201: describe_success(Workspace, "The new workspace."),
+        **describe_problems(*WRITE_ERRORS),
+    },
+    openapi_extra=describe_body(WorkspaceBody),
+    tags=["workspaces"],
+)
+async def put_workspace(request: Request, ref: WorkspaceRef, caller: AnyAdmin) -> Response:
+    """Only an instance admin can create workspaces."""
+    body = await read_model(request, WorkspaceBody)
+    try:
+        async with get_services(request).store.begin() as tx:
+            old = await _find_workspace(tx, ref, caller)
+            workspace = _build_workspace(old, ref, body)
+            if old and old.slug != workspace.slug:
+                _check_new_slug(request, caller, workspace.slug)
+            await tx.put_workspace(workspace)
+    except Conflict as error:
+        raise Conflict("another workspace has this slug") from error
+    return make_json_response(encode(workspace), 201 if old is None else 200)
+
+
+async def _find_workspace(tx: Tx, ref: str, caller: Caller) -> Workspace | None:
+    """Return the workspace, or None if it doesn't exist and the caller may create it.
+
+    Raises NotFound if the caller may not see it, or if it's missing and they may not create it.
+    """
+    workspace = await tx.find_workspace(ref)
+    if workspace is None and caller.workspace_id is None:
+        return None
+    return require_workspace(caller, workspace, ref)
+
+
+def _check_new_slug(request: Request, caller: Caller, slug: str) -> None:
+    """Raise Forbidden if a workspace admin picks a slug listed in FORETELL_APPROVAL_NAMESPACES.
+
+    With that slug, the workspace could read the TerraformPlans in the listed namespaces.
+    """
+    if caller.workspace_id is not None and slug in get_approval_reader(request).namespaces:
+        raise Forbidden(
+            f"the slug {slug!r} is reserved by FORETELL_APPROVAL_NAMESPACES. Choose another one, "
+            "or ask an instance admin to rename the workspace"
+        )
+
+
+def _build_workspace(old: Workspace | None, ref: str, body: WorkspaceBody) -> Workspace:
+    """Return `old` with the changes in `body`, or a new workspace whose slug is the URL's `ref`."""
+    if old is not None:
+        return Workspace(old.id, body.slug or old.slug, body.name or old.name)
+
+    if not SLUG.match(ref) or parse_uuid(ref):
+        message = "expected a slug: at most 63 lowercase letters, digits and hyphens, not a UUID"
+        raise InvalidRequest(message, [Problem("path", "workspaceId", message)])
+    slug = body.slug or ref
+    if slug != ref:
+        message = f"workspace {ref!r} doesn't exist; to create it, omit `slug` from the body"
+        raise InvalidRequest(message, [Problem("path", "workspaceId", message)])
+    return Workspace(WorkspaceId(make_workspace_id(slug)), slug, body.name or slug)
