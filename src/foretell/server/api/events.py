@@ -47,6 +47,7 @@ def stream_plan_events(
     plan: Plan,
     mode: DiffMode,
     last_event_id: str | None,
+    *,
     authorize: Callable[[], Awaitable[object]],
 ) -> AsyncIterator[bytes]:
     """Yield the events after `last_event_id`, until the plan has ended or is deleted.
@@ -54,9 +55,9 @@ def stream_plan_events(
     Calls `authorize` on every update. If it rejects the client, for example because the token has
     expired, the stream ends without a summary.
     """
-    return _Stream(
-        services, plan.id, mode, authorize, parse_sent_bitmap(last_event_id)
-    ).stream_events()
+    sent_bitmap = parse_sent_bitmap(last_event_id)
+    stream = _Stream(services, plan.id, mode, authorize=authorize, sent_bitmap=sent_bitmap)
+    return stream.stream_events()
 
 
 @dataclass(slots=True)
@@ -95,7 +96,9 @@ class _Stream:
             return [], True  # the client connects again, and gets the error as an HTTP status
         except Unavailable:
             self.last_plan_state = ()  # the next update reads the report again
-            report, has_ended = None, False
+            report = None
+            has_ended = False
+
         events = self._make_new_events(report, has_ended=has_ended) if report else []
         is_idle = time.monotonic() - self.last_write_time >= HEARTBEAT_SECONDS
         if not events and not has_ended and is_idle:

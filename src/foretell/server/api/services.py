@@ -32,9 +32,16 @@ from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
 class Services:
     """The services and settings that the routes use.
 
-    Without a `webhook_secret`, the webhook is disabled. `github_host` is where Foretell posts
-    comments and checks, such as github.com. It's None without GitHub credentials, and "" if the
-    host can't be derived from the URL of GitHub's API.
+    Attributes:
+        selectors: Evaluates the expressions that select resources and agents.
+        validator: Checks and evaluates policy rules.
+        agents: The agents that compute changes, such as Helm and Terraform, by type.
+        repositories: Finds the deployments that refer to a GitHub repository.
+        github_host: Where Foretell posts comments and checks, such as github.com. It's None without
+            GitHub credentials, and "" if the host can't be derived from the URL of GitHub's API.
+        public_url: The server's base URL, for links to its pages, or "" if it isn't configured.
+        webhook_secret: The key of GitHub's signatures. None disables the webhook.
+        isolation: Runs the functions that process untrusted input, such as parsing an inventory.
     """
 
     store: Store
@@ -51,7 +58,9 @@ class Services:
 
     async def submit(self, submission: Submission) -> Plan:
         """Save and return a new plan; see `engine/steps/submit.py`."""
-        return await submit(self.store, self.selectors, self.clock, self.limits, submission)
+        return await submit(
+            self.store, self.selectors, self.clock, self.limits, submission=submission
+        )
 
 
 def get_services(request: Request) -> Services:
@@ -80,7 +89,8 @@ async def require_deployment(tx: Tx, access: Access) -> Deployment:
 
 def require_plan(services: Services, access: Access) -> Plan:
     """Return the plan in the URL. Raises NotFound if it doesn't exist or has expired."""
-    plan, refs = access.plan, access.refs
+    plan = access.plan
+    refs = access.refs
     if plan is None:
         raise NotFound(
             f"plan {refs.plan!r} of deployment {refs.deployment!r} not found, or expired"
@@ -92,6 +102,7 @@ def require_plan(services: Services, access: Access) -> Plan:
 
 
 def _explain_new_plan(plan: Plan) -> str:
+    """Return how to replace an expired plan, which depends on how it was requested."""
     ref = plan.request.github
     if ref is None or ref.pr_number is None:
         return f"To plan again, request a new plan for the version {plan.request.tag}"
@@ -102,15 +113,19 @@ def _explain_new_plan(plan: Plan) -> str:
 
 
 async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> ETaggedDocument:
-    """Return the plan as JSON. That of a completed plan is stored, with all diffs and with none."""
-    is_stored = mode is not DiffMode.RESOURCES and plan.status is PlanStatus.COMPLETED
+    """Return the plan as JSON.
+
+    A completed plan's JSON is stored in two forms: with full diffs, and without diffs. In all other
+    cases, or if an older version of Foretell stored it with other keys, it's encoded now.
+    """
+    is_stored = plan.status is PlanStatus.COMPLETED and mode is not DiffMode.RESOURCES
     async with services.store.begin() as tx:
         if is_stored:
             body = await tx.get_report_json(plan.id, is_brief=mode is DiffMode.NONE)
             if body and has_current_keys(body):
                 return add_etag(body)
 
-        # Clients poll a computing plan, whose JSON has no targets.
+        # The JSON of a computing plan has no targets, so don't load them on every poll.
         report = await tx.get_report(plan.id, omits_running_targets=True)
         if report is None:
             raise NotFound(f"plan {plan.id!r} not found, or expired")

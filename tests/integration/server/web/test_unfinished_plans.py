@@ -40,7 +40,7 @@ async def test_a_finished_target_shows_its_diff_and_verdict_at_once(fleet: Fleet
     check, id = make_target_check(report, target), target.agents[0].invocation.id
     assert check.conclusion == "failure"
     events = stream_plan_events(
-        fleet.api.app.state.services, plan, DiffMode.FULL, None, AsyncMock()
+        fleet.api.app.state.services, plan, DiffMode.FULL, None, authorize=AsyncMock()
     )
     assert (await anext(events)).startswith(b"retry:")
     document = (await api.get(url)).json()
@@ -90,7 +90,7 @@ async def test_streams_include_the_applications_that_appear_while_a_plan_runs(fl
     plan = await fleet.submit()
     await fleet.advance(plan, 1)
     events = stream_plan_events(
-        fleet.api.app.state.services, plan, DiffMode.NONE, None, AsyncMock()
+        fleet.api.app.state.services, plan, DiffMode.NONE, None, authorize=AsyncMock()
     )
     sent = [await anext(events) for _ in range(3)]
     await fleet.advance(plan)

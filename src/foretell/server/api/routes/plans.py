@@ -1,4 +1,17 @@
-"""Plans: request, read, follow and cancel them."""
+"""Routes to request, read, follow and cancel plans.
+
+A *plan* previews a version of a deployment (an application or Terraform module) on each of its
+*targets*, such as the cluster `eu-1` in the environment `prod`. An *agent*, such as Helm or
+Terraform, computes the changes. One run of an agent for one target is an *invocation*.
+
+Workers compute the plan. `create_plan` only validates and saves the request, then waits briefly:
+
+    POST …/plan              200 with the plan if it ends in time, otherwise 202 with `Location`
+    GET  …/plan/ID           poll until the plan has ended
+    GET  …/plan/ID/events    or receive each target as it finishes
+
+The docstrings of routes are published in docs/reference/openapi.json.
+"""
 
 import asyncio
 from typing import Annotated
@@ -112,67 +125,54 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
     """
     services = get_services(request)
     plan_request = parse_plan_request(await read_json_object(request, ignore_content_type=True))
-    async with services.store.begin() as tx:
-        deployment = await require_deployment(tx, access)
-        if services.github_host is not None:
-            plan_request = await services.repositories.check_request(
-                tx, services.github_host, plan_request, access.workspace.id, deployment.id
-            )
-    if deployment.repository:
-        _check_repository_request(plan_request)
-    await _check_agent_config(services, access, deployment, plan_request)
-    new_plan = await services.submit(
-        Submission(access.workspace.id, deployment.id, plan_request, key)
-    )
+    deployment, plan_request = await _check_plan_request(services, access, plan_request)
+
+    submission = Submission(access.workspace.id, deployment.id, plan_request, key)
+    new_plan = await services.submit(submission)
+
     wait_seconds = read_wait_seconds(request.headers.getlist("prefer"))
     try:
         plan, document = await _wait_for_document(services, new_plan, wait_seconds)
     except Unavailable as error:
         if new_plan.status is not PlanStatus.COMPUTING:
-            raise
+            raise  # without its targets, a plan that has ended would look empty
         # Don't fail: the plan is saved, and a client that retries would create a duplicate.
         _log.warning("request.without_targets", plan=new_plan.id, error=error.message)
-        plan, document = new_plan, _encode_without_targets(access, deployment, new_plan)
-    if plan.status is not PlanStatus.COMPUTING:
+        plan = new_plan
+        document = _encode_without_targets(access, deployment, new_plan)
+
+    if plan.status is PlanStatus.COMPUTING:
+        response = _make_accepted_response(access, plan, document, wait_seconds)
+    else:
         document = await link_terraform_plans(request, access.workspace.slug, document)
-        return _add_page_link(services, access, plan, make_etag_response(request, document))
-    workspace_ref = quote(access.refs.workspace, safe="")
-    deployment_ref = quote(access.refs.deployment, safe="")
-    headers = {
-        "Location": f"/v1/workspaces/{workspace_ref}/deployments/{deployment_ref}/plan/{plan.id}",
-        "Retry-After": str(POLL_INTERVAL_SECONDS),
-        "Preference-Applied": f"wait={wait_seconds}",
-    }
-    return _add_page_link(services, access, plan, make_json_response(document.body, 202, headers))
+        response = make_etag_response(request, document)
+    return _add_page_link(services, access, plan, response)
 
 
-def _add_page_link(services: Services, access: Access, plan: Plan, response: Response) -> Response:
-    """Add a `Link` header with the URL of the plan's web page.
+async def _check_plan_request(
+    services: Services, access: Access, request: PlanRequest
+) -> tuple[Deployment, PlanRequest]:
+    """Return the deployment in the URL, and the request to submit for it.
 
-    The URL isn't in the body, because the body is stored and the URL can change later.
+    Raises InvalidRequest if the deployment can't plan the request, or may not report to the GitHub
+    repository that it names. That check also adds the number of the repository's other deployments
+    to the returned request.
     """
-    if services.public_url and access.deployment_slug:
-        path = make_page_path(access.workspace.slug, access.deployment_slug, plan.id)
-        response.headers["Link"] = f'<{services.public_url}{path}>; rel="alternate"'
-    return response
+    async with services.store.begin() as tx:
+        deployment = await require_deployment(tx, access)
+        if services.github_host is not None:
+            request = await services.repositories.check_request(
+                tx,
+                services.github_host,
+                request,
+                workspace_id=access.workspace.id,
+                deployment_id=deployment.id,
+            )
 
-
-def _encode_without_targets(access: Access, deployment: Deployment, plan: Plan) -> ETaggedDocument:
-    """Return the plan's JSON without targets, for use when the database is unavailable."""
-    names = (deployment.slug, deployment.name)
-    return add_etag(encode_report(make_report(plan, access.workspace.slug, names, ())))
-
-
-async def _wait_for_document(
-    services: Services, plan: Plan, seconds: int
-) -> tuple[Plan, ETaggedDocument]:
-    """Return the plan and its JSON when it has ended, or after `seconds`. Raises Unavailable."""
-    try:
-        async with asyncio.timeout(seconds + READ_TIMEOUT_SECONDS):
-            plan = await wait_for_plan(services, plan, seconds)
-            return plan, await read_plan_document(services, plan, DiffMode.FULL)
-    except TimeoutError as error:
-        raise Unavailable(f"reading the plan timed out after {READ_TIMEOUT_SECONDS} s") from error
+    if deployment.repository:
+        _check_repository_request(request)
+    await _check_agent_config(services, access, deployment, request)
+    return deployment, request
 
 
 def _check_repository_request(request: PlanRequest) -> None:
@@ -188,17 +188,20 @@ async def _check_agent_config(
 ) -> None:
     """Raise InvalidRequest unless all agents of the deployment accept the request's config.
 
-    The fan-out step repeats this check, because the inventory may change before that step runs.
+    The worker that creates the plan's targets repeats this check, because the inventory may have
+    changed by then.
     """
     if not request.job_agent_config:
         return
     reject_secret_references({"jobAgentConfig": request.job_agent_config})
+
     async with services.store.begin() as tx:
         inventory = await tx.get_inventory(access.workspace.id)
     try:
         agents = await services.selectors.run(find_agents, deployment, inventory, request)
     except InvalidRequest:  # a selector can't be evaluated, so check against every agent
         agents = list(inventory.agents)
+
     for spec in agents:
         check_request_config(request.job_agent_config, spec, services.agents)
         agent = services.agents.find(spec.type)
@@ -209,6 +212,51 @@ async def _check_agent_config(
             ]
             if problems:
                 raise make_validation_error(problems)
+
+
+async def _wait_for_document(
+    services: Services, plan: Plan, seconds: int
+) -> tuple[Plan, ETaggedDocument]:
+    """Return the plan and its JSON when it has ended, or after `seconds`. Raises Unavailable."""
+    try:
+        async with asyncio.timeout(seconds + READ_TIMEOUT_SECONDS):
+            plan = await wait_for_plan(services, plan, seconds)
+            return plan, await read_plan_document(services, plan, DiffMode.FULL)
+    except TimeoutError as error:
+        raise Unavailable(f"reading the plan timed out after {READ_TIMEOUT_SECONDS} s") from error
+
+
+def _make_accepted_response(
+    access: Access, plan: Plan, document: ETaggedDocument, wait_seconds: int
+) -> Response:
+    """Return 202 for a plan that is still computing, with the URL to poll."""
+    workspace_ref = quote(access.refs.workspace, safe="")
+    deployment_ref = quote(access.refs.deployment, safe="")
+    headers = {
+        "Location": f"/v1/workspaces/{workspace_ref}/deployments/{deployment_ref}/plan/{plan.id}",
+        "Retry-After": str(POLL_INTERVAL_SECONDS),
+        "Preference-Applied": f"wait={wait_seconds}",
+    }
+    return make_json_response(document.body, 202, headers)
+
+
+def _add_page_link(services: Services, access: Access, plan: Plan, response: Response) -> Response:
+    """Add a `Link` header with the URL of the plan's web page.
+
+    The URL isn't in the body, because the body is stored and the URL can change later.
+    """
+    if services.public_url and access.deployment_slug:
+        path = make_page_path(access.workspace.slug, access.deployment_slug, plan.id)
+        response.headers["Link"] = f'<{services.public_url}{path}>; rel="alternate"'
+    return response
+
+
+def _encode_without_targets(access: Access, deployment: Deployment, plan: Plan) -> ETaggedDocument:
+    """Return the plan's JSON without targets, for use when the database is unavailable."""
+    report = make_report(
+        plan, access.workspace.slug, (deployment.slug, deployment.name), targets=()
+    )
+    return add_etag(encode_report(report))
 
 
 @router.get(
@@ -252,11 +300,12 @@ async def cancel_plan(request: Request, access: Planner) -> Response:
     async with services.store.begin() as tx:
         deployment = await require_deployment(tx, access)
     plan = await cancel(services.store, services.clock, plan.id) or plan
+
     try:
         document = await read_plan_document(services, plan, DiffMode.NONE)
     except Unavailable:
         if plan.status is PlanStatus.COMPLETED:
-            raise
+            raise  # without its targets, a completed plan would look empty
         document = _encode_without_targets(access, deployment, plan)
     return make_json_response(document.body)
 
@@ -283,10 +332,13 @@ async def list_plans(
         if cursor:
             await _check_cursor(tx, deployment, cursor)
         plans = await tx.list_plans(access.workspace.id, deployment.id, cursor, limit + 1)
-    page, now = plans[:limit], services.clock.now()
+
+    page = plans[:limit]
+    has_next_page = len(plans) > limit
+    now = services.clock.now()
     document = PlanPageDocument(
         plans=tuple(make_plan_entry_document(plan) for plan in page if not plan.is_expired(now)),
-        next=page[-1].id if len(plans) > limit else None,
+        next=page[-1].id if has_next_page else None,
     )
     return make_json_response(encode(document))
 
@@ -329,7 +381,7 @@ async def follow_plan(
     if last_event_id == END:
         return Response(status_code=204)
     events = stream_plan_events(
-        services, plan, diff, last_event_id, lambda: authorize_viewer(request)
+        services, plan, diff, last_event_id, authorize=lambda: authorize_viewer(request)
     )
     return StreamingResponse(events, media_type=EVENT_STREAM, headers=STREAM_HEADERS)
 
@@ -365,6 +417,7 @@ async def get_policy_input(
         raise NotFound(
             f"invocation {invocation_ref!r} of plan {plan.id!r} not found, or not finished"
         )
+
     try:
         document = await services.isolation.run(
             make_policy_input, invocation.context, invocation.results
@@ -393,8 +446,10 @@ async def get_result(
     services = get_services(request)
     plan = require_plan(services, access)
     async with services.store.begin() as tx:
-        result = await tx.get_result(plan.id, ResultId(require_uuid(result_ref, "result")))
-    if result is None:
+        status_and_result = await tx.get_result(
+            plan.id, ResultId(require_uuid(result_ref, "result"))
+        )
+    if status_and_result is None:
         raise NotFound(f"result {result_ref!r} of plan {plan.id!r} not found")
-    document = make_full_result_document(ResultId(result_ref), *result)
+    document = make_full_result_document(ResultId(result_ref), *status_and_result)
     return make_etag_response(request, add_etag(encode(document)))
