@@ -1,5 +1,18 @@
 """Receive GitHub's webhook events, so that pull requests are planned without a pipeline.
 
+This route needs no token, so anybody can call it. It must never parse or queue a body that isn't
+signed with the webhook secret. The steps run in this order:
+
+1. Check the form of the signature header, so that an unsigned body isn't even read.
+2. Read the body, up to `MAX_BYTES`, and verify its signature.
+3. Parse the event, and ignore it if it's older than `DELIVERY_RETENTION`.
+4. Save the event as a *delivery* and queue a job, in one transaction. A worker does the planning.
+
+Steps 3 and 4 prevent replays. GitHub signs only the body, so an attacker could resend a captured
+one with a new delivery id. The store therefore also recognizes a body by its digest. It keeps
+digests for `DELIVERY_RETENTION`, which is why older events are ignored. Only pull request events
+and comments have a time for that check; other events are protected by the digest alone.
+
 Source: GitHub's documentation, "Validating webhook deliveries" (an HMAC-SHA-256 of the body in hex)
 and "Webhook events and payloads" (at most 25 MB).
 """
@@ -7,7 +20,6 @@ and "Webhook events and payloads" (at most 25 MB).
 import hashlib
 import hmac
 import re
-from collections.abc import AsyncIterator
 from datetime import datetime
 from tempfile import SpooledTemporaryFile
 from typing import Annotated
@@ -30,6 +42,7 @@ _MAX_BYTES_IN_MEMORY = 1_000_000
 SIGNATURE_HEADER = "X-Hub-Signature-256"
 _SIGNATURE_VALUE = re.compile(r"sha256=[0-9a-f]{64}\Z")
 _HEADER_VALUE = re.compile(r"[!-~]{1,200}\Z")
+"""Printable ASCII without spaces."""
 
 router = APIRouter(prefix="/v1/github", tags=["github"])
 _signature = APIKeyHeader(
@@ -72,18 +85,15 @@ async def receive_event(
     services = get_services(request)
     if services.webhook_secret is None:
         raise HTTPException(404)
-    if signature is None or not _SIGNATURE_VALUE.match(signature):
-        raise HTTPException(
-            401, f"expected the header {SIGNATURE_HEADER}: sha256=…, as GitHub sends it"
-        )
-    body = await _read_signed_body(
-        read_chunks(request, MAX_BYTES), services.webhook_secret, signature
-    )
+
+    body = await _read_signed_body(request, services.webhook_secret, signature)
     if read_media_type(request) != "application/json":
         raise HTTPException(415, "set the webhook's content type on GitHub to application/json")
-    delivery = _read_delivery(delivery_id, event_name, body, services.clock.now())
+
+    delivery = _parse_delivery(delivery_id, event_name, body, services.clock.now())
     if delivery is None:
         return Response(status_code=204)
+
     async with services.store.begin() as tx:
         is_new = await tx.insert_delivery(delivery)
         if is_new:
@@ -91,17 +101,22 @@ async def receive_event(
     return Response(status_code=202 if is_new else 204)
 
 
-async def _read_signed_body(chunks: AsyncIterator[bytes], secret: bytes, signature: str) -> bytes:
-    """Return the body after checking its signature. Raises 401 if it's invalid.
+async def _read_signed_body(request: Request, secret: bytes, signature: str | None) -> bytes:
+    """Return the body after checking its signature. Raises 401 if that is missing or invalid."""
+    if signature is None or not _SIGNATURE_VALUE.match(signature):
+        raise HTTPException(
+            401, f"expected the header {SIGNATURE_HEADER}: sha256=…, as GitHub sends it"
+        )
 
-    Anybody can send a large body, so until it is checked it is kept on disk, not in memory.
-    """
+    # Anybody can send a large body, so keep it on disk, not in memory, until it is verified.
     digest = hmac.new(secret, digestmod=hashlib.sha256)
     with SpooledTemporaryFile(_MAX_BYTES_IN_MEMORY) as file:
-        async for chunk in chunks:
+        async for chunk in read_chunks(request, MAX_BYTES):
             digest.update(chunk)
             file.write(chunk)
-        if not hmac.compare_digest(f"sha256={digest.hexdigest()}".encode(), signature.encode()):
+
+        expected_signature = f"sha256={digest.hexdigest()}"
+        if not hmac.compare_digest(expected_signature.encode(), signature.encode()):
             raise HTTPException(
                 401, "invalid signature: set the same webhook secret on GitHub and in Foretell"
             )
@@ -109,23 +124,41 @@ async def _read_signed_body(chunks: AsyncIterator[bytes], secret: bytes, signatu
         return file.read()
 
 
-def _read_delivery(id: str, event_name: str, body: bytes, now: datetime) -> Delivery | None:
-    """Parse a webhook delivery. Return None if it needs no action.
+def _parse_delivery(
+    delivery_id: str, event_name: str, body: bytes, now: datetime
+) -> Delivery | None:
+    """Parse a verified body. Return None if the event needs no action, or is too old.
 
-    Events older than `DELIVERY_RETENTION` are ignored. Deliveries are only stored for that long, so
-    an older event could be a replay. Raises InvalidRequest for an invalid field or header.
+    Raises InvalidRequest for an invalid field or header.
     """
-    for header, value in (("X-GitHub-Delivery", id), ("X-GitHub-Event", event_name)):
-        if not _HEADER_VALUE.match(value):
-            message = f"expected the header {header}, as GitHub sends it"
-            raise InvalidRequest(message, [Problem("header", header, message)])
-    event = parse_event(event_name, parse_json_object(body, max_values=MAX_BYTES))
-    if event is None or _read_event_time(event, now) < now - DELIVERY_RETENTION:
+    _check_header("X-GitHub-Delivery", delivery_id)
+    _check_header("X-GitHub-Event", event_name)
+
+    # A body has fewer values than bytes, so this lifts the API's usual limit on their number.
+    payload = parse_json_object(body, max_values=MAX_BYTES)
+    event = parse_event(event_name, payload)
+    if event is None:
         return None
-    return Delivery(id, hashlib.sha256(body).hexdigest(), get_pr_or_commit_key(event), event, now)
+    if _read_event_time(event, now) < now - DELIVERY_RETENTION:
+        return None
+
+    return Delivery(
+        id=delivery_id,
+        digest=hashlib.sha256(body).hexdigest(),
+        pr_or_commit=get_pr_or_commit_key(event),
+        event=event,
+        received_at=now,
+    )
+
+
+def _check_header(name: str, value: str) -> None:
+    if not _HEADER_VALUE.match(value):
+        message = f"expected the header {name}, as GitHub sends it"
+        raise InvalidRequest(message, [Problem("header", name, message)])
 
 
 def _read_event_time(event: Event, now: datetime) -> datetime:
+    """Return the time in the signed body, or `now` for a type of event that has none."""
     match event:
         case PullRequestEvent():
             return event.pull_request.updated_at
