@@ -1,4 +1,16 @@
-"""Read the TerraformPlans that each workspace may see."""
+"""Show a workspace the Terraform plans that wait for approval in Kubernetes.
+
+Two things are called a plan here. A *Foretell plan* is this server's preview of a change. A
+*TerraformPlan* is a Kubernetes object that Foretell's operator creates, and applies after approval.
+If both have the same *plan hash* (`p2:…`), the API and the pages link the first to the second.
+
+This module only reads: it can't approve anything. One Kubernetes client serves all workspaces, so
+Kubernetes doesn't keep them apart. `ApprovalReader` does: a workspace sees only the namespaces that
+FORETELL_APPROVAL_NAMESPACES lists for its slug. That relies on two rules:
+
+- Callers pass the current slug of the workspace that the request is authorized for.
+- A workspace admin can't rename a workspace to a listed slug (see `routes/workspaces.py`).
+"""
 
 import asyncio
 import re
@@ -23,41 +35,49 @@ from foretell.server.api.services import get_services
 
 _TIMEOUT_SECONDS: Final = 5
 _PLAN_HASH_FIELD: Final = re.compile(rb'"contentHash":"(p2:[0-9a-f]{64})"')
+"""A plan hash in compact JSON. Text inside a string can't match, because its quotes are escaped."""
 
 _log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
 class ApprovalReader:
-    """Reads TerraformPlans. `namespaces` maps a workspace's slug to its Kubernetes namespaces."""
+    """Reads the TerraformPlans that a workspace may see.
+
+    Attributes:
+        client: None if no namespaces are configured.
+        namespaces: The Kubernetes namespaces of each workspace, by its slug.
+    """
 
     client: KubernetesClient | None = None
     namespaces: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
-    async def list_unfinished(self, workspace: str) -> list[StoredPlan] | None:
-        """Return the unfinished plans, or None if the cluster can't be read.
+    async def list_unfinished(self, workspace_slug: str) -> list[StoredPlan] | None:
+        """Return the plans that aren't applied, superseded or failed.
 
+        Returns None if the cluster can't be read, so that an outage doesn't look like "no plans".
         Raises NotFound if no namespaces are configured for the workspace.
         """
-        if self.client is None or workspace not in self.namespaces:
+        if self.client is None or workspace_slug not in self.namespaces:
             raise NotFound("to see approvals, add this workspace to FORETELL_APPROVAL_NAMESPACES")
+
         plans: list[StoredPlan] = []
         try:
             async with asyncio.timeout(_TIMEOUT_SECONDS):
-                for namespace in self.namespaces[workspace]:
+                for namespace in self.namespaces[workspace_slug]:
                     plans += await list_plans(self.client, namespace)
         except (ForetellError, OSError) as error:
             _log.warning("approvals.unreadable", error=str(error) or "timed out")
             return None
         return sort_for_review(plans)
 
-    async def find_matching(self, workspace: str, hashes: set[str]) -> list[StoredPlan] | None:
+    async def find_matching(self, workspace_slug: str, hashes: set[str]) -> list[StoredPlan] | None:
         """Return the unfinished plans with one of the hashes, or None after an error.
 
         Pass the workspace's current slug, not the slug in a saved report: the workspace may have
         been renamed since.
         """
-        plans = await self.list_unfinished(workspace)
+        plans = await self.list_unfinished(workspace_slug)
         if plans is None:
             return None
         return [stored for stored in plans if stored.plan.plan_hash in hashes]
@@ -70,28 +90,32 @@ def get_approval_reader(request: Request) -> ApprovalReader:
 
 
 async def link_terraform_plans(
-    request: Request, workspace: str, document: ETaggedDocument
+    request: Request, workspace_slug: str, document: ETaggedDocument
 ) -> ETaggedDocument:
     """Add `terraformPlans` to the JSON of a Foretell plan, and update the ETag.
 
     The field lists the unfinished TerraformPlans in Kubernetes that have the same plan hash as one
-    of the plan's results.
+    of the plan's results. It's null if the cluster can't be read. It's omitted if the workspace has
+    no namespaces, or the plan has no plan hashes.
     """
     reader = get_approval_reader(request)
-    if workspace not in reader.namespaces:
+    if workspace_slug not in reader.namespaces:
         return document
+
     # Search the raw JSON: decoding a large plan for each poll would block the event loop.
     hashes = {digest.decode() for digest in _PLAN_HASH_FIELD.findall(document.body)}
     if not hashes:
         return document
-    plans = await reader.find_matching(workspace, hashes)
-    page_url = f"{get_services(request).public_url}/approvals/{workspace}"
+
+    plans = await reader.find_matching(workspace_slug, hashes)
+    page_url = f"{get_services(request).public_url}/approvals/{workspace_slug}"
     links = None if plans is None else [_make_plan_link(page_url, plan) for plan in plans]
     return add_etag(add_terraform_plans(document.body, links))
 
 
 def _make_plan_link(page_url: str, stored_plan: StoredPlan) -> TerraformPlanDocument:
-    plan, namespace = stored_plan.plan, stored_plan.target.namespace
+    plan = stored_plan.plan
+    namespace = stored_plan.target.namespace
     return TerraformPlanDocument(
         namespace=namespace,
         name=plan.name,

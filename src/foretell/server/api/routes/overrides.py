@@ -1,4 +1,16 @@
-"""Overrides of denials, and their audit log (docs/guides/policies.md)."""
+"""Routes to override a policy rule's denial, and to read the audit log (docs/guides/policies.md).
+
+A mandatory rule that denies a change fails the pull request's check. An *override* is one person's
+decision to accept the change anyway. The policy sets the role and the number of people it takes.
+
+The required role differs by policy, so `override_rule` itself only requires `Viewer`. The real
+check is in `engine/steps/override.py`, which calls `Person.has_role` with the policy's role. This
+module must therefore guarantee that:
+
+- The person's name and role come from the authenticated caller, never from the body.
+- The caller isn't a CI job. The web pages use `require_person` for this too.
+- The plan belongs to the workspace and deployment in the URL (`require_plan`).
+"""
 
 from typing import Any
 
@@ -24,11 +36,7 @@ from foretell.server.api.openapi import (
 )
 from foretell.server.api.requests import read_model
 from foretell.server.api.responses import make_json_response
-from foretell.server.api.routes.plans import (
-    DEFAULT_PAGE_SIZE,
-    Cursor,
-    PageSize,
-)
+from foretell.server.api.routes.plans import DEFAULT_PAGE_SIZE, Cursor, PageSize
 from foretell.server.api.services import get_services, require_plan, require_uuid
 from foretell.server.auth.dependencies import Admin, Viewer
 from foretell.server.auth.tokens import Caller, includes_role
@@ -53,10 +61,14 @@ async def override_rule(request: Request, access: Viewer) -> Response:
     people as `overrides.count` of the policy have overridden it. `target` is the id of a target or
     `environment/resource`. Without it, all denials of the rule in this plan are overridden.
     """
-    services, person = get_services(request), require_person(access.caller)
+    services = get_services(request)
+    person = require_person(access.caller)
     body = await read_model(request, OverrideBody)
     plan = require_plan(services, access)
-    override_request = OverrideRequest(plan.id, body.rule, body.reason, body.policy, body.target)
+
+    override_request = OverrideRequest(
+        plan_id=plan.id, rule=body.rule, reason=body.reason, policy=body.policy, target=body.target
+    )
     result = await override(services.store, services.clock, person, override_request)
     return make_json_response(encode(_make_result_document(result)), 201)
 
@@ -71,7 +83,9 @@ def require_person(caller: Caller) -> Person:
         raise Forbidden("pipelines can't override denials; use the token of a person")
 
     def has_role(role: str) -> bool:
-        return role in set(Role) and includes_role(caller.role, Role(role))
+        if role not in set(Role):
+            return False  # nobody has a role that doesn't exist
+        return includes_role(caller.role, Role(role))
 
     return Person(caller.name, caller.token_id, has_role)
 
@@ -87,6 +101,7 @@ def _make_result_document(result: OverrideResult) -> OverrideResultDocument:
 
 
 def _serialize_override(record: OverrideRecord) -> dict[str, Any]:
+    """Return the fields that an override's response and its audit log entry have in common."""
     plan_override = record.plan_override
     return {
         "policy": plan_override.policy,
@@ -118,10 +133,12 @@ async def list_overrides(
     before_id = require_uuid(cursor, "override") if cursor else ""
     async with services.store.begin() as tx:
         records = await tx.list_override_log(access.workspace.id, before_id, limit + 1)
+
     page = records[:limit]
+    has_next_page = len(records) > limit
     document = OverridePageDocument(
         overrides=tuple(map(_make_entry_document, page)),
-        next=page[-1].id if len(records) > limit else None,
+        next=page[-1].id if has_next_page else None,
     )
     return make_json_response(encode(document))
 
