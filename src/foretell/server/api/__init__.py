@@ -1,6 +1,16 @@
 """The HTTP API, as docs/reference/api.md describes it.
 
-Start reading at `app.py`, which builds the application from the modules in `routes/`. `requests.py`
-defines the bodies of requests, and `responses.py` formats errors. `webhook.py` receives GitHub's
-events.
+Start reading at `app.py`, which builds the application, and then at `routes/plans.py`. A request
+passes through these modules:
+
+    middleware.py                 assigns an id, logs, and catches crashes
+    routes/, webhook.py           the handlers; `server/auth/` checks the tokens for `routes/`
+    requests.py, bodies.py        read and validate the body
+    services.py                   the store, the engine, and lookups that routes share
+    responses.py, documents.py    build the response
+    problems.py                   converts an exception to an error response
+
+Some routes have a module for their logic: `events.py` streams a plan, `approvals.py` reads
+TerraformPlans from Kubernetes, `items.py` saves inventories, and `item_documents.py` serializes
+their items. `openapi.py` describes the routes for docs/reference/openapi.json.
 """

@@ -1,6 +1,7 @@
-"""The API: every call of docs/reference/api.md.
+"""Build the FastAPI application and its OpenAPI description.
 
-`python -m foretell.server.api > docs/reference/openapi.json` updates its description.
+After changing a route or a body, update the description:
+`python -m foretell.server.api > docs/reference/openapi.json`.
 """
 
 from importlib.metadata import version
@@ -43,7 +44,7 @@ _REQUEST_MODELS: tuple[type[BaseModel], ...] = (
     InventoryModel,
     *MODELS.values(),
 )
-"""The routes read these bodies themselves, so FastAPI doesn't know them."""
+"""The routes parse these bodies themselves, so FastAPI doesn't generate their schemas."""
 _AUTH_PATH_PARAMETERS = {
     "workspaceId": "A UUID or a slug.",
     "deploymentId": "A UUID or a slug.",
@@ -57,17 +58,25 @@ def create_app(
     approvals: ApprovalReader | None = None,
     provider: "IdentityProvider | None" = None,
 ) -> FastAPI:
-    """Return the API. Without `oidc`, only Foretell's own tokens are valid.
+    """Return the API.
 
-    Raises InvalidRequest for an empty webhook secret, because anybody could forge its signatures.
+    Args:
+        oidc: Verifies the tokens of CI jobs. Without it, only Foretell's own tokens are valid.
+        approvals: Reads TerraformPlans from Kubernetes. Without it, no workspace sees any.
+        provider: The identity provider with which people sign in to the web pages.
+
+    Raises:
+        InvalidRequest: The webhook secret is empty, so anybody could forge its signatures.
     """
     if services.webhook_secret is not None and not services.webhook_secret.strip():
         raise InvalidRequest("the webhook secret is empty; set a secret, or remove the setting")
+
     app = create_bare_app()
     app.state.services = services
     app.state.approvals = approvals or ApprovalReader()
     app.state.authentication = Authentication(services.store, services.clock, oidc, provider)
-    # A higher level takes several times as long, and saves little. Event streams stay as they are.
+
+    # Higher levels take several times as long, and save little. Event streams aren't compressed.
     app.add_middleware(GZipMiddleware, minimum_size=_MIN_COMPRESSED_BYTES, compresslevel=3)
     app.add_middleware(RequestMiddleware)
     return app
@@ -119,7 +128,7 @@ def _build_openapi_schema(app: FastAPI) -> dict[str, Any]:
 def _add_auth_path_parameters(path: str, operation: dict[str, Any]) -> None:
     """Add path parameters such as `workspaceId` to an OpenAPI operation.
 
-    FastAPI doesn't know them, because the auth dependency reads them from the raw request.
+    FastAPI omits them, because the auth dependency reads them from the raw request.
     """
     parameters = {
         name: {

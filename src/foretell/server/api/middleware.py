@@ -20,6 +20,9 @@ _REQUEST_DURATION = Histogram(
 )
 _SECURITY_HEADERS = ((b"x-content-type-options", b"nosniff"),)
 _UNKNOWN_LABEL = "unknown"
+_MAX_LOGGED_FRAMES = 15
+_NOT_STARTED = 0
+"""The status until the response's headers are sent."""
 _CLIENT_CLOSED = 499
 """The status in logs and metrics if the client left before it had sent its request, as in nginx."""
 _log = structlog.get_logger()
@@ -36,6 +39,7 @@ class RequestMiddleware:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
+
         response = _ResponseSender(send, new_id())
         with structlog.contextvars.bound_contextvars(request=response.request_id):
             started = time.perf_counter()
@@ -50,11 +54,11 @@ class RequestMiddleware:
 
 
 class _ResponseSender:
-    """Adds the request's id to the response, and remembers its status."""
+    """Adds the request's id and the security headers to the response, and stores its status."""
 
     def __init__(self, send: Send, request_id: str) -> None:
         self.request_id = request_id
-        self.status = 0
+        self.status = _NOT_STARTED
         self._send = send
 
     async def send(self, message: Message) -> None:
@@ -73,9 +77,13 @@ async def _handle_crash(
     _log.error(
         "request.failed",
         error=type(error).__name__,
-        frames=[f"{frame.filename}:{frame.lineno} {frame.name}" for frame in frames[-15:]],
+        frames=[
+            f"{frame.filename}:{frame.lineno} {frame.name}"
+            for frame in frames[-_MAX_LOGGED_FRAMES:]
+        ],
     )
-    if response.status:
+
+    if response.status != _NOT_STARTED:
         # The status is already sent, so the only way to signal the error is to disconnect.
         raise ConnectionAbortedError("the request failed after its response had started") from None
     detail = "internal error; search the server's log for this id"
@@ -95,6 +103,7 @@ def _record_request(scope: Scope, status: int, seconds: float) -> None:
     counter, histogram = _get_metrics(route, method, status)
     counter.inc()
     histogram.observe(seconds)
+
     _log.info(
         "request",
         method=scope["method"],
