@@ -1,18 +1,14 @@
 """`foretell apply`: plan again, and apply only what was approved."""
 
 import asyncio
-import os
 import re
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
 
-from foretell.cli.apply.rules import StackRules, make_locator, open_stack_rules
+from foretell.approvals.by_hash.apply import HashApplyRequest, make_masker, prepare_apply
 from foretell.cli.options import EXIT_ERROR, CommandExit
 from foretell.cli.runner import BackendConfig, LockTimeout, StopTimeout, describe_error, log
 from foretell.cli.signals import make_stop_event
@@ -31,27 +27,15 @@ from foretell.cli.tfplan import (
 from foretell.errors import InvalidRequest
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.secrets.names import SecretNames
-from foretell.system.git import Checkouts
-from foretell.system.settings import PREFIX, Settings, make_agent_settings, read_settings
-from foretell.system.toolchain import Toolchain
-from foretell.system.tree import find_work_tree, is_inside_any, make_private_directory
-from foretell.terraform.cli import choose_executable, find_terraform, find_terragrunt
+from foretell.system.settings import make_agent_settings, read_settings
 from foretell.terraform.driver import ERRORED_STATE
-from foretell.terraform.execution.approved import ApplyOutcome, ApprovedApply, apply_approved
-from foretell.terraform.execution.masking import Masker
-from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
+from foretell.terraform.execution.approved import ApplyOutcome, apply_approved
+from foretell.terraform.execution.operations import RunControl
 from foretell.terraform.execution.result import ApplyCounts, ErrorKind
 from foretell.terraform.execution.summary import describe_apply_counts
-from foretell.terraform.fingerprints import load_fingerprint
-from foretell.terraform.graph.units import UNIT_FILES
-from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
-from foretell.terraform.local.config import INPUT_PREFIX
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
 from foretell.terraform.plan.redaction import MaskingRules, redact
 from foretell.terraform.plan.verdict import classify_plan
-from foretell.terraform.stack import DATA_DIR, Stack, is_generated, read_stack
 from foretell.text.invisible import escape_invisible
-from foretell.text.wording import join_names
 
 _PLAN_HASH: Final = re.compile(r"p2:[0-9a-f]{64}")
 _MERGED_OPTIONS: Final = ("deployment", "branch")
@@ -143,156 +127,51 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     if expect_plan is None:
         from foretell.cli.apply.merged import MergedApplyOptions, apply_merged
 
-        timeouts = lock_timeout, stop_timeout
-        merged = MergedApplyOptions(file, deployment, branch, allow_provisioners, *timeouts)
-        raise CommandExit(asyncio.run(apply_merged(merged)))
-    _check_arguments(directory, expect_plan)
-    plan_key, settings, directory = (
-        read_key(key_file, key_env),
-        read_settings(),
-        directory.resolve(),
-    )
-    make_private_directory(settings.cache_dir)
-    var_files = var_file or []
-    backend = [entry if "=" in entry else str(directory / entry) for entry in backend_config or ()]
-    request = RunRequest(Operation.APPLY, lock_timeout, backend_config=tuple(backend))
-    environment = _select_environment(plan_key)
-    rules = replace(
-        make_masking_rules(mask_env, mask_regex, mask_path, schemas),
-        names=SecretNames(tuple(mask_names or ())),
-    )
-    masker = Masker(environment | request.backend_values, rules)
-    for text in _read_input_files(directory, [*var_files, *backend]):
-        masker.add_input_file(text)
-    is_approval = False
-    with suppress(InvalidRequest):
-        is_approval = bool(load_fingerprint(settings.cache_dir, expect_plan, plan_key).scope)
+        options = MergedApplyOptions(
+            inventory=file,
+            deployment=deployment,
+            branch=branch,
+            allows_provisioners=allow_provisioners,
+            lock_timeout=lock_timeout,
+            stop_timeout=stop_timeout,
+        )
+        raise CommandExit(asyncio.run(apply_merged(options)))
 
-    async def plan_and_apply() -> ApplyOutcome:
-        async with _open_source(settings, directory, var_files, file, is_approval) as files:
-            workspace = environment.get("TF_WORKSPACE") or DEFAULT_WORKSPACE
-            source = files.add_inputs(StateBackend("", request.backend_values, workspace))
-            unit = source.stack.unit if source.stack else None
-            runtime = await find_terraform(executable or choose_executable(directory, unit))
-            options = tuple(f"-var-file={name}" for name in source.var_files)
-            options += tuple(f"-var={name}={value}" for name, value in source.vars.items())
-            approved = ApprovedApply(
-                expect_plan,
-                plan_key,
-                runtime.path,
-                directory,
-                source.stack,
-                {**environment, **source.variables},
-                replace(
-                    request,
-                    plan_options=(*options, "-destroy") if destroy else options,
-                    apply_options=options if runtime.needs_var_files_on_apply else (),
-                    early_variables=options if runtime.evaluates_variables_early else (),
-                ),
-                partial(source.rules.evaluate, source.stack),
-                private_files=(key_file,) if key_file else (),
-                allows_provisioners=allow_provisioners,
-                terragrunt=await find_terragrunt(Toolchain(settings)) if unit else None,
-            )
+    _check_arguments(directory, expect_plan)
+    request = HashApplyRequest(
+        directory=directory.resolve(),
+        plan_hash=expect_plan,
+        plan_key=read_key(key_file, key_env),
+        key_file=key_file,
+        inventory=file,
+        var_files=var_file or (),
+        backend_config=backend_config or (),
+        executable=executable,
+        destroys=destroy,
+        allows_provisioners=allow_provisioners,
+        lock_timeout=lock_timeout,
+    )
+    settings = read_settings()
+    rules = make_masking_rules(mask_env, mask_regex, mask_path, schemas)
+    masker = make_masker(request, replace(rules, names=SecretNames(tuple(mask_names or ()))))
+
+    async def run() -> ApplyOutcome:
+        async with prepare_apply(request, settings, log) as approved:
             control = RunControl(log, stop_timeout, make_stop_event(on_hangup=True))
             agent_settings = make_agent_settings(settings, trusted=True)
             return await apply_approved(approved, agent_settings, masker, control)
 
-    outcome = asyncio.run(plan_and_apply())
-    if (error := outcome.result.error) is None:
+    outcome = asyncio.run(run())
+    error = outcome.result.error
+    if error is None:
         typer.echo(_describe_success(outcome.result.changes))
         return
+
     if error.kind is ErrorKind.PLAN_CHANGED:
         _print_mismatch(outcome, masker.rules)
     else:
         log(abbreviate_plan_hashes(describe_error(error)))
     raise CommandExit(EXIT_ERROR)
-
-
-@dataclass(frozen=True, slots=True)
-class _Source:
-    """What to apply. Without `stack`, it's the directory itself.
-
-    `var_files` are for `-var-file`, `vars` for `-var`, and `variables` for the environment.
-    """
-
-    stack: Stack | None
-    var_files: Sequence[str]
-    rules: StackRules
-    vars: Mapping[str, str] = field(default_factory=dict)
-    variables: Mapping[str, str] = field(default_factory=dict)
-
-    def add_inputs(self, backend: StateBackend) -> "_Source":
-        """Add the values that the inventory gives to input variables, which an approval covers."""
-        target = self.rules.find_target(self.stack, backend) if self.stack else None
-        if not (self.stack and target and target.config):
-            return self
-        inputs = target.config.list_written_inputs(str(target.context.side.environment["name"]))
-        variables = {INPUT_PREFIX + name: value for name, value in inputs.items()}
-        stack = replace(self.stack, inputs=inputs)
-        return replace(self, stack=stack, vars=target.config.vars, variables=variables)
-
-
-@asynccontextmanager
-async def _open_source(
-    settings: Settings,
-    directory: Path,
-    var_files: Sequence[str],
-    file: Path | None,
-    is_approval: bool,
-) -> AsyncIterator[_Source]:
-    """Yield the stack of `directory` without the files that git ignores, and the rules for it.
-
-    A hash of `foretell tfplan hash` is for a plan of the directory as it is. So the directory is
-    used directly if it has ignored files, unless the inventory or the hash says that Foretell plans
-    it.
-    """
-    in_place = _Source(None, var_files, StackRules())
-    is_unit = any((directory / name).exists() for name in UNIT_FILES)
-    try:
-        root = find_work_tree(directory)
-    except InvalidRequest:
-        if file or is_unit:
-            raise
-        yield in_place
-        return
-    if file and not (file.exists() and file.resolve().is_relative_to(root)):
-        raise InvalidRequest(f"--file: {file} is not an inventory in the repository {root}")
-    tree = await Checkouts(settings.cache_dir / "checkouts").copy_worktree(root)
-    module = directory.relative_to(root)
-    async with open_stack_rules(settings, root, tree, directory, make_locator(root, file)) as rules:
-        ignored = sorted(
-            name
-            for name in os.listdir(directory)
-            if not os.path.lexists(tree / module / name) and name != ".git"
-            if name == DATA_DIR or not is_generated(name)
-        )
-        if ignored and not (rules.targets or is_approval or is_unit):
-            log(f"Running in the directory itself, because git ignores {join_names(ignored)}")
-            yield replace(in_place, rules=rules)
-            return
-        if inputs := [name for name in ignored if name != DATA_DIR]:
-            log(f"Leaving out what git ignores: {join_names(inputs)}")
-        names = [_locate_var_file(directory, name, tree / module, tree) for name in var_files]
-        stack = read_stack(tree, str(module), [name for name in names if not os.path.isabs(name)])
-        yield _Source(stack, names, rules)
-
-
-def _locate_var_file(directory: Path, name: str, copy: Path, tree: Path) -> str:
-    """Return a path relative to the root module, or an absolute one if the file isn't in git."""
-    relative = os.path.relpath(directory / name, directory)
-    is_in_tree = (copy / relative).is_file() and is_inside_any(copy / relative, [tree])
-    return relative if is_in_tree else str(directory / name)
-
-
-def _select_environment(plan_key: bytes) -> dict[str, str]:
-    """Return the variables for Terraform. Its debug log would have unmasked values."""
-    return {
-        name: value
-        for name, value in os.environ.items()
-        if name not in FORGE_TOKEN_VARIABLES and not name.startswith((PREFIX, "TF_LOG"))
-        if plan_key not in os.fsencode(value)
-    }
 
 
 def _check_mode(ctx: typer.Context, *, has_hash: bool) -> None:
@@ -319,15 +198,6 @@ def _check_arguments(directory: Path, expect_plan: str) -> None:
             f"{directory / ERRORED_STATE} is a state that an earlier apply couldn't save. Save it "
             "with `terraform state push`, then delete the file"
         )
-
-
-def _read_input_files(directory: Path, names: list[str]) -> Iterator[str]:
-    """Yield the text of the named files, and of the variables files that load automatically."""
-    auto_loaded = *directory.glob("terraform.tfvars*"), *directory.glob("*.auto.tfvars*")
-    for file in (*auto_loaded, *(directory / name for name in names)):
-        with suppress(OSError):  # Terraform reports unreadable files itself
-            if file.is_file():  # skip pipes: only Terraform may consume their content
-                yield file.read_text("utf-8", "replace")
 
 
 def _describe_success(changes: ApplyCounts | None) -> str:

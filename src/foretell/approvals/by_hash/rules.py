@@ -1,4 +1,14 @@
-"""Find the targets of a stack in the repository's inventory, to evaluate their rules again."""
+"""Find the policy rules for a stack, so that an apply can evaluate them again on its own plan.
+
+Policies select *targets*, but the command gets only a directory, and the inventory can deploy one
+directory several times:
+
+    infra/network    target staging    workspace staging, staging.tfvars
+                     target prod       workspace prod, prod.tfvars
+
+So the apply's workspace, variables files and backend options identify the target. If they match
+none, the rules of all the directory's targets apply: other options must not bypass a rule.
+"""
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -6,7 +16,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from posixpath import join, normpath
 
-from foretell.cli.repository import warn_about_old_name
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.revisions import RepositoryRevision, read_inventories
 from foretell.engine.in_memory import PlanRunner
@@ -16,7 +25,6 @@ from foretell.engine.steps.fan_out import build_targets
 from foretell.engine.steps.submit import Submission, make_plan
 from foretell.errors import AgentError
 from foretell.inventory.identity import make_workspace_id
-from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.context import AgentRef, Checkout, DispatchContext, Side, Version
 from foretell.model.inventory import Policy
@@ -41,16 +49,17 @@ class StackTarget:
     config: TerraformConfig | None
 
     def may_use(self, backend: StateBackend, stack: Stack | None) -> bool:
-        """Return whether the target's config agrees with the inputs of an apply."""
+        """Return whether the target's config agrees with an apply. True if that is unknown."""
         if self.config is None or stack is None:
             return True
-        config, location = self.config, backend.location
+
+        config = self.config
         var_files = tuple(normpath(join(stack.module, name)) for name in config.var_files)
-        names = location.keys() & config.backend_config.keys()
+        common_keys = backend.location.keys() & config.backend_config.keys()
         return (
             (config.workspace or DEFAULT_WORKSPACE) == backend.workspace
             and var_files == stack.var_files
-            and all(config.backend_config[name] == location[name] for name in names)
+            and all(config.backend_config[key] == backend.location[key] for key in common_keys)
         )
 
 
@@ -64,7 +73,9 @@ class StackRules:
 
     def find_target(self, stack: Stack, backend: StateBackend) -> StackTarget | None:
         """Return the target that an apply is for, or None if that isn't clear from its inputs."""
-        matching = [x for x in self.targets if x.config and x.may_use(backend, stack)]
+        matching = [
+            target for target in self.targets if target.config and target.may_use(backend, stack)
+        ]
         return matching[0] if len(matching) == 1 else None
 
     async def evaluate(
@@ -76,77 +87,90 @@ class StackRules:
         """
         if self.gate is None:
             return []
+
         done = Done((result,))
         if not self.targets:
             policies = [policy for policy in self.policies if not policy.selector]
             return list(await self.gate.evaluate(policies, _make_unlisted_context(), done))
-        matching = [target for target in self.targets if target.may_use(backend, stack)]
-        has_match = any(target.config for target in matching)
-        return [
-            verdict
-            for target in (matching if has_match else self.targets)
-            for verdict in await self.gate.evaluate(self.policies, target.context, done)
-        ]
 
+        candidates = [target for target in self.targets if target.may_use(backend, stack)]
+        has_certain_match = any(target.config for target in candidates)
+        targets = candidates if has_certain_match else self.targets
 
-def make_locator(root: Path, file: Path | None) -> InventoryLocator:
-    """Look for the inventory at `file`, or else at the top and then in the current directory."""
-    if file:
-        return InventoryLocator((file.resolve().relative_to(root),))
-
-    paths = [Path(DEFAULT_FILE)]
-    if Path.cwd().is_relative_to(root):
-        paths.append(Path.cwd().relative_to(root) / DEFAULT_FILE)
-    return InventoryLocator(tuple(paths))
+        verdicts: list[Verdict] = []
+        for target in targets:
+            verdicts += await self.gate.evaluate(self.policies, target.context, done)
+        return verdicts
 
 
 @asynccontextmanager
 async def open_stack_rules(
-    settings: Settings, root: Path, tree: Path, directory: Path, locator: InventoryLocator
+    settings: Settings, locator: InventoryLocator, *, root: Path, tree: Path, module: Path
 ) -> AsyncIterator[StackRules]:
-    """Yield the rules for the root module `directory`. `tree` is a copy of the work tree `root`.
+    """Yield the rules for a root module. Raises ForetellError if the inventory is invalid.
 
-    Raises ForetellError if the inventory is invalid.
+    Args:
+        root: The repository's work tree.
+        tree: A copy of `root`, without the files that git ignores.
+        module: The root module's directory, relative to both.
     """
-    locator = locator.narrow(root)
-    warn_about_old_name(locator, root)
     file = locator.find(tree) or locator.find(root)  # the copy lacks a file that git ignores
     if file is None:
         yield StackRules()
         return
+
     revision = RepositoryRevision(WORKTREE, tree, file)
     inventories = read_inventories(revision, revision, await read_origin(root))
     policies = inventories.merge_policies()
     async with open_runner(settings, has_rules=bool(policies)) as runner:
-        module = (tree / directory.relative_to(root)).resolve()
-        targets = [
-            target
-            async for target in _list_terraform_targets(runner, inventories, tree)
-            if not target.config or safe_join(tree, target.config.repository.path) == module
-        ]
+        directory = (tree / module).resolve()
+        targets = []
+        async for context in _list_terraform_contexts(runner, inventories, tree):
+            config = await _read_config(runner, context)
+            # An invalid config may refer to any directory, so its rules apply too.
+            if config is None or safe_join(tree, config.repository.path) == directory:
+                targets.append(StackTarget(context, config))
+
         gate = PolicyGate(runner.validator, runner.selectors) if runner.validator else None
         yield StackRules(targets, policies, gate)
 
 
-async def _list_terraform_targets(
+async def _list_terraform_contexts(
     runner: PlanRunner, inventories: RevisionInventories, tree: Path
-) -> AsyncIterator[StackTarget]:
-    agent, checkout = runner.agents.find(TerraformAgent.type), Checkout(str(tree), "")
-    assert isinstance(agent, TerraformAgent), "it's a built-in agent"
+) -> AsyncIterator[DispatchContext]:
+    """Yield the Terraform agent's input for each target of the inventory. Nothing is planned."""
+    checkout = Checkout(str(tree), "")
     workspace_id = make_workspace_id(inventories.head.workspace)
     for inputs in inventories.make_plan_inputs(checkout, checkout):
         submission = Submission(workspace_id, inputs.deployment.id, PlanRequest(WORKTREE))
         plan = make_plan(submission, PlanId(new_id()), runner.clock.now(), runner.limits)
-        for target in await build_targets(plan, inputs, runner.agents, runner.selectors):
-            for context in (invocation.context for invocation in target.invocations):
-                if context and context.agent.type == agent.type:
-                    try:
-                        yield StackTarget(context, await agent.read_public_config(context))
-                    except AgentError:
-                        yield StackTarget(context, None)
+        targets = await build_targets(plan, inputs, runner.agents, runner.selectors)
+
+        contexts = [invocation.context for target in targets for invocation in target.invocations]
+        for context in contexts:
+            if context and context.agent.type == TerraformAgent.type:
+                yield context
+
+
+async def _read_config(runner: PlanRunner, context: DispatchContext) -> TerraformConfig | None:
+    agent = runner.agents.find(TerraformAgent.type)
+    assert isinstance(agent, TerraformAgent), "it's a built-in agent"
+    try:
+        return await agent.read_public_config(context)
+    except AgentError:
+        return None
 
 
 def _make_unlisted_context() -> DispatchContext:
-    agent = AgentRef(AgentId(""), "", TerraformAgent.type)
-    side = Side(Version(WORKTREE), {}, {}, {}, {}, {})
-    return DispatchContext(InvocationId(""), PlanId(""), WorkspaceId(""), agent, side, None)
+    """Return empty input for the rules of a stack that the inventory doesn't list."""
+    side = Side(
+        Version(WORKTREE), agent_config={}, variables={}, deployment={}, environment={}, resource={}
+    )
+    return DispatchContext(
+        invocation_id=InvocationId(""),
+        plan_id=PlanId(""),
+        workspace_id=WorkspaceId(""),
+        agent=AgentRef(AgentId(""), "", TerraformAgent.type),
+        proposed=side,
+        current=None,
+    )

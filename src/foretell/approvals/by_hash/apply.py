@@ -1,0 +1,164 @@
+"""Prepare the apply of one stack, for a plan hash that the user passes on the command line.
+
+`terraform/execution/approved.py` enforces the invariant that only the approved plan is applied.
+This module assembles its input, and has to guarantee two things:
+
+- Terraform's environment has neither the plan key nor a token for the forge. Terraform runs the
+  repository's code, which could forge approvals with the key.
+- The masker has the values of all input files before Terraform prints anything.
+"""
+
+import os
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from functools import partial
+from pathlib import Path
+
+from foretell.approvals.by_hash.source import ApplySource, open_source
+from foretell.errors import InvalidRequest
+from foretell.system.settings import PREFIX, Settings
+from foretell.system.toolchain import Toolchain
+from foretell.system.tree import make_private_directory
+from foretell.terraform.cli import choose_executable, find_terraform, find_terragrunt
+from foretell.terraform.execution.approved import ApprovedApply
+from foretell.terraform.execution.masking import Masker
+from foretell.terraform.execution.operations import Operation, RunRequest
+from foretell.terraform.fingerprints import load_fingerprint
+from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
+from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
+from foretell.terraform.plan.redaction import MaskingRules
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HashApplyRequest:
+    """A stack to apply, and the hash that its plan must have.
+
+    Attributes:
+        directory: The root module or Terragrunt unit, as a resolved path.
+        key_file: The file that has `plan_key`, if any. It's hidden from Terraform.
+        inventory: The file with the policy rules, or None for the default.
+        var_files: Relative to `directory`.
+        backend_config: Each entry is `KEY=VALUE`, or a file relative to `directory`.
+        executable: The name or path of terraform or tofu, or "" to choose one.
+    """
+
+    directory: Path
+    plan_hash: str = field(repr=False)
+    plan_key: bytes = field(repr=False)
+    key_file: Path | None
+    inventory: Path | None
+    var_files: Sequence[str]
+    backend_config: Sequence[str] = field(repr=False)
+    executable: str
+    destroys: bool
+    allows_provisioners: bool
+    lock_timeout: timedelta
+
+    def make_run_request(self) -> RunRequest:
+        """Return the options of the run that don't depend on the inventory or the executable."""
+        backend_config = tuple(
+            entry if "=" in entry else str(self.directory / entry) for entry in self.backend_config
+        )
+        return RunRequest(Operation.APPLY, self.lock_timeout, backend_config=backend_config)
+
+
+def make_masker(request: HashApplyRequest, rules: MaskingRules) -> Masker:
+    """Return a masker with the secrets of the environment, the backend and the variables files."""
+    run = request.make_run_request()
+    masker = Masker(_select_environment(request.plan_key) | run.backend_values, rules)
+    for text in _read_input_files(request.directory, [*request.var_files, *run.backend_config]):
+        masker.add_input_file(text)
+    return masker
+
+
+@asynccontextmanager
+async def prepare_apply(
+    request: HashApplyRequest, settings: Settings, log: Callable[[str], None]
+) -> AsyncIterator[ApprovedApply]:
+    """Yield the input for `apply_approved`. Its rules can only be evaluated inside the block.
+
+    Raises ForetellError if the stack, the inventory or Terraform can't be used.
+    """
+    make_private_directory(settings.cache_dir)
+    environment = _select_environment(request.plan_key)
+    workspace = environment.get("TF_WORKSPACE") or DEFAULT_WORKSPACE
+    backend = StateBackend("", request.make_run_request().backend_values, workspace)
+
+    async with open_source(
+        settings,
+        request.directory,
+        var_files=request.var_files,
+        inventory=request.inventory,
+        needs_clean_copy=_is_from_foretell_plan(request, settings),
+        log=log,
+    ) as source:
+        source = source.add_inventory_inputs(backend)
+        yield await _build_apply(request, source, environment, settings)
+
+
+async def _build_apply(
+    request: HashApplyRequest,
+    source: ApplySource,
+    environment: Mapping[str, str],
+    settings: Settings,
+) -> ApprovedApply:
+    unit = source.stack.unit if source.stack else None
+    cli = await find_terraform(request.executable or choose_executable(request.directory, unit))
+    terragrunt = await find_terragrunt(Toolchain(settings)) if unit else None
+
+    options = source.variable_options
+    run = replace(
+        request.make_run_request(),
+        plan_options=(*options, "-destroy") if request.destroys else options,
+        apply_options=options if cli.needs_var_files_on_apply else (),
+        early_variables=options if cli.evaluates_variables_early else (),
+    )
+    return ApprovedApply(
+        plan_hash=request.plan_hash,
+        plan_key=request.plan_key,
+        executable=cli.path,
+        directory=request.directory,
+        stack=source.stack,
+        environment={**environment, **source.environment},
+        request=run,
+        evaluate_rules=partial(source.rules.evaluate, source.stack),
+        private_files=(request.key_file,) if request.key_file else (),
+        allows_provisioners=request.allows_provisioners,
+        terragrunt=terragrunt,
+    )
+
+
+def _is_from_foretell_plan(request: HashApplyRequest, settings: Settings) -> bool:
+    """Return whether the hash is known to come from `foretell plan`, not from `tfplan hash`.
+
+    Only the former covers the stack's files too, so only its fingerprint has a scope.
+    """
+    try:
+        fingerprint = load_fingerprint(settings.cache_dir, request.plan_hash, request.plan_key)
+    except InvalidRequest:
+        return False
+    return bool(fingerprint.scope)
+
+
+def _select_environment(plan_key: bytes) -> dict[str, str]:
+    """Return this process's variables, without those that Terraform must not get."""
+    environment = {}
+    for name, value in os.environ.items():
+        is_ours = name.startswith(PREFIX) or name in FORGE_TOKEN_VARIABLES
+        has_key = plan_key in os.fsencode(value)
+        enables_debug_log = name.startswith("TF_LOG")  # that log has unmasked values
+        if not (is_ours or has_key or enables_debug_log):
+            environment[name] = value
+    return environment
+
+
+def _read_input_files(directory: Path, names: Sequence[str]) -> Iterator[str]:
+    """Yield the text of the named files, and of the variables files that load automatically."""
+    auto_loaded = [*directory.glob("terraform.tfvars*"), *directory.glob("*.auto.tfvars*")]
+    named = [directory / name for name in names]
+    for file in auto_loaded + named:
+        with suppress(OSError):  # Terraform reports unreadable files itself
+            if file.is_file():  # skip pipes: only Terraform may consume their content
+                yield file.read_text("utf-8", "replace")

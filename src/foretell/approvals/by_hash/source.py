@@ -1,0 +1,149 @@
+"""Choose the files that `foretell apply --expect-plan` runs Terraform on.
+
+The apply has to see the same files as the approved plan, and there are two kinds of plan:
+
+    hash from               Terraform ran in
+    foretell plan           a clean copy of the work tree, without the files that git ignores
+    foretell tfplan hash    the directory itself, for example with an ignored `secret.auto.tfvars`
+
+The two only differ if git ignores a file in the directory. In that case, the directory itself is
+used, unless there is a sign that Foretell plans it: the inventory lists it, the hash is known to
+come from `foretell plan`, or it's a Terragrunt unit.
+"""
+
+import os
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Self
+
+from foretell.approvals.by_hash.rules import StackRules, open_stack_rules
+from foretell.errors import InvalidRequest
+from foretell.inventory.load.schema import DEFAULT_FILE
+from foretell.inventory.locator import InventoryLocator
+from foretell.system.git import Checkouts
+from foretell.system.settings import Settings
+from foretell.system.tree import find_work_tree, is_inside_any
+from foretell.terraform.graph.units import UNIT_FILES
+from foretell.terraform.local.config import INPUT_PREFIX
+from foretell.terraform.plan.approval import StateBackend
+from foretell.terraform.stack import DATA_DIR, Stack, is_generated, read_stack
+from foretell.text.wording import join_names
+
+
+@dataclass(frozen=True, slots=True)
+class ApplySource:
+    """The files and the input variables of an apply, and the rules for it.
+
+    Attributes:
+        stack: The clean copy, or None if Terraform runs in the directory itself.
+        vars: The values for `-var`.
+        environment: The `TF_VAR_*` variables.
+    """
+
+    stack: Stack | None
+    var_files: Sequence[str]
+    rules: StackRules
+    vars: Mapping[str, str] = field(default_factory=dict)
+    environment: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def variable_options(self) -> tuple[str, ...]:
+        """Terraform's `-var-file` and `-var` options."""
+        return (
+            *(f"-var-file={name}" for name in self.var_files),
+            *(f"-var={name}={value}" for name, value in self.vars.items()),
+        )
+
+    def add_inventory_inputs(self, backend: StateBackend) -> Self:
+        """Add the values that the inventory gives to input variables, which an approval covers."""
+        if self.stack is None:
+            return self
+        target = self.rules.find_target(self.stack, backend)
+        if target is None or target.config is None:
+            return self
+
+        inputs = target.config.list_written_inputs(str(target.context.side.environment["name"]))
+        return replace(
+            self,
+            stack=replace(self.stack, inputs=inputs),
+            vars=target.config.vars,
+            environment={INPUT_PREFIX + name: value for name, value in inputs.items()},
+        )
+
+
+@asynccontextmanager
+async def open_source(
+    settings: Settings,
+    directory: Path,
+    *,
+    var_files: Sequence[str],
+    inventory: Path | None,
+    needs_clean_copy: bool,
+    log: Callable[[str], None],
+) -> AsyncIterator[ApplySource]:
+    """Yield the source for the root module `directory`.
+
+    Raises ForetellError if the inventory is invalid, or outside of the directory's repository.
+    """
+    is_unit = any((directory / name).exists() for name in UNIT_FILES)
+    try:
+        root = find_work_tree(directory)
+    except InvalidRequest:
+        if inventory or is_unit:
+            raise
+        yield ApplySource(None, var_files, StackRules())
+        return
+
+    locator = _make_locator(root, inventory)
+    tree = await Checkouts(settings.cache_dir / "checkouts").copy_worktree(root)
+    module = directory.relative_to(root)
+
+    locator = locator.narrow(root)
+    for warning in locator.list_warnings(root):
+        log(f"warning: {warning}")
+
+    async with open_stack_rules(settings, locator, root=root, tree=tree, module=module) as rules:
+        ignored = _list_ignored(directory, copy=tree / module)
+        is_planned_by_foretell = bool(rules.targets) or needs_clean_copy or is_unit
+        if ignored and not is_planned_by_foretell:
+            log(f"Running in the directory itself, because git ignores {join_names(ignored)}")
+            yield ApplySource(None, var_files, rules)
+            return
+
+        if left_out := [name for name in ignored if name != DATA_DIR]:
+            log(f"Leaving out what git ignores: {join_names(left_out)}")
+        paths = [_locate_var_file(name, directory, tree, module) for name in var_files]
+        paths_in_tree = [path for path in paths if not os.path.isabs(path)]
+        yield ApplySource(read_stack(tree, str(module), paths_in_tree), paths, rules)
+
+
+def _make_locator(root: Path, inventory: Path | None) -> InventoryLocator:
+    """Look at `inventory`, or else at the top of the repository and in the current directory."""
+    if inventory:
+        if not (inventory.exists() and inventory.resolve().is_relative_to(root)):
+            raise InvalidRequest(
+                f"--file: {inventory} is not an inventory in the repository {root}"
+            )
+        return InventoryLocator((inventory.resolve().relative_to(root),))
+
+    paths = [Path(DEFAULT_FILE)]
+    if Path.cwd().is_relative_to(root):
+        paths.append(Path.cwd().relative_to(root) / DEFAULT_FILE)
+    return InventoryLocator(tuple(paths))
+
+
+def _list_ignored(directory: Path, *, copy: Path) -> list[str]:
+    """Return the names that the clean copy lacks. Of Terraform's own files, only `.terraform`."""
+    missing = [name for name in os.listdir(directory) if not os.path.lexists(copy / name)]
+    return sorted(
+        name for name in missing if name == DATA_DIR or not (name == ".git" or is_generated(name))
+    )
+
+
+def _locate_var_file(name: str, directory: Path, tree: Path, module: Path) -> str:
+    """Return a path relative to the root module, or an absolute one if the copy lacks the file."""
+    relative = os.path.relpath(directory / name, directory)
+    copy = tree / module / relative
+    return relative if copy.is_file() and is_inside_any(copy, [tree]) else str(directory / name)
