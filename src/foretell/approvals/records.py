@@ -1,7 +1,19 @@
-"""The records that Foretell keeps in its comments, because CI jobs share no database.
+"""The signed records that Foretell keeps in its comments, because CI jobs share no database.
 
-Everybody with write access can edit a comment. So a record is signed together with every other
-character of its comment, and is valid only for its kind, repository, pull request and scope.
+    The visible text of the comment.
+
+    <!-- foretell-record PAYLOAD SIGNATURE -->
+
+Everybody with write access can edit a comment. So the secret plan key signs a record together with
+every other character of its comment, and the record is valid only for its kind, repository, pull
+request and scope (ADRs 35 and 37).
+
+A signature can't prevent deleting a comment or restoring an older one. So the use of an approval is
+recorded elsewhere: as a *receipt* on the merge commit, which is a commit status or, on GitLab, a
+comment on the commit. An `Approval` is valid only at one number of receipts.
+
+Records that older versions have posted must stay readable. The payload stores fields by position,
+and the signature covers the class name. So only append fields, with defaults, and rename no record.
 """
 
 import base64
@@ -21,18 +33,34 @@ from foretell.approvals.schedule import StackProgress
 from foretell.model.digest import digest_with_key
 from foretell.model.pull_request_history import PullRequestComment
 from foretell.report.markdown.escape import normalize_body
-from foretell.terraform.plan.fingerprint import PlanDigests
+from foretell.terraform.plan.fingerprint import PlanDigests, digest_plan
+from foretell.terraform.plan.hash import EMPTY_HASH
 from foretell.terraform.plan.remainder import ChangePattern
 
+NO_CHANGES: Final = digest_plan(EMPTY_HASH, None)
+"""The digests with which a record stores an empty plan."""
+
+_SIGNATURE_LENGTH: Final = 64
 _RECORD: Final = re.compile(r"<!-- foretell-record ([\w+/=]++) ([0-9a-f]{64}) -->")
-_MARKUP_LENGTH: Final = len("\n\n<!-- foretell-record   -->") + 64
+"""Captures the payload and the signature."""
+_MARKUP_LENGTH: Final = len("\n\n<!-- foretell-record   -->") + _SIGNATURE_LENGTH
 
 
 class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
-    """What the plan of a pull request showed at its `head`, and whether its check `passed`.
+    """The plans that the plan job's comment shows before the merge. A review approves them.
 
-    `stacks` has all affected stacks, with None for those without a complete plan. If one of them
-    is removed, `base` is a commit that still has it.
+    Attributes:
+        head: The commit that was planned.
+        passed: Whether the pull request's check passed.
+        stacks: The plan of each affected stack, or None if it has no complete plan.
+        base: If a stack is removed, a commit that still has it. Otherwise "".
+        overridden: By stack, the digests of the policy denials that people have overridden.
+        overridden_at: The time of the oldest of those overrides.
+        shown_since: If earlier comments showed the same plans without interruption, the time at
+            which the first was posted.
+        earlier_heads: The commits of those comments.
+        override_branch: The target branch for which overrides were given. None if there are none,
+            and in the records of earlier versions.
     """
 
     head: str
@@ -40,21 +68,18 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
     stacks: Mapping[str, PlanDigests | None]
     base: str = ""
     overridden: Mapping[str, tuple[str, ...]] = {}
-    """By stack: the digests of the denials that people have overridden."""
     overridden_at: datetime | None = None
-    """The time of the oldest of those overrides."""
     shown_since: datetime | None = None
-    """If earlier comments showed the same plans without a gap: when the first was posted."""
     earlier_heads: tuple[str, ...] = ()
-    """The commits of those comments."""
     override_branch: str | None = None
-    """The target branch for which the overrides were given. Earlier versions didn't record it."""
 
 
 class Approval(msgspec.Struct, frozen=True, array_like=True):
     """A plan that a person approves, or that a comment asks to approve.
 
-    It's used up once the stack has more than this number of `receipts`.
+    Attributes:
+        plan: Its field `approval` is the keyed digest that identifies the plan.
+        receipts: The approval is unused while the stack has exactly this many receipts.
     """
 
     stack: str
@@ -74,9 +99,11 @@ class PostedPlans(msgspec.Struct, frozen=True, array_like=True):
 
 
 class OverrideOffer(msgspec.Struct, frozen=True, array_like=True):
-    """What a reaction overrides: keyed digests of the changed files, and of all that blocks.
+    """The subject of an override (see `overrides`), as keyed digests.
 
-    `blockers` also covers the target branch, so that retargeting voids an override.
+    Attributes:
+        change: Covers the files that the pull request changes.
+        blockers: Covers all that blocks, and the target branch, so retargeting voids an override.
     """
 
     change: bytes
@@ -87,6 +114,8 @@ class FailedApply(msgspec.Struct, frozen=True, array_like=True):
     """An apply that failed and saved its state. It can be resumed until the next receipt.
 
     Attributes:
+        approval: The `PlanDigests.approval` of the plan that failed.
+        receipts: The stack's number of receipts, including the one for this apply.
         patterns: The changes that didn't complete. Empty if they're unknown.
         report_id: The comment in which this record is valid. Otherwise, a writer could get rid of
             a 👎 by moving the record to another comment.
@@ -107,10 +136,15 @@ class FailedApply(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ApplyRecord(msgspec.Struct, frozen=True, array_like=True):
-    """The stacks of a pull request that are finished, and whether that's all of them.
+    """The progress of a merged pull request, which its report passes on to the next run.
 
-    `open_applies` has a random id for each stack whose apply has started, but isn't known to have
-    saved its state.
+    Attributes:
+        finished: The stacks that no later run has to look at.
+        is_complete: Whether all stacks are finished.
+        open_applies: A random id for each stack whose apply has started, but isn't known to have
+            saved its state. Later plans include the id in their digests, so no earlier approval
+            matches them.
+        failed_applies: The last failed apply of each stack.
     """
 
     finished: Mapping[str, StackProgress]
@@ -126,7 +160,10 @@ R = TypeVar("R", PlanRecord, PostedPlans, OverrideOffer, ApplyRecord)
 class RecordSigner:
     """Writes and reads the records of one pull request.
 
-    `scope` tells apart the jobs that each plan a part of the repository.
+    Attributes:
+        key: The secret `FORETELL_PLAN_KEY`.
+        number: The number of the pull request.
+        scope: Distinguishes jobs that each plan a part of the repository, as with `--deployment`.
     """
 
     key: bytes = field(repr=False)
@@ -136,19 +173,33 @@ class RecordSigner:
 
     def attach(self, record: R, text: str) -> str:
         """Return `text` above a hidden line with the signed record."""
-        text, payload = normalize_body(text), _encode(record)
+        text = normalize_body(text)  # a text that the forge changed would break the signature
+        payload = _encode(record)
         signature = self._sign(type(record).__name__, payload, text)
         return f"{text}\n\n<!-- foretell-record {payload} {signature} -->"
 
     def find(
         self, kind: type[R], comments: Iterable[PullRequestComment]
     ) -> Iterator[tuple[R, PullRequestComment]]:
-        """Yield each valid record of this kind, with its comment."""
+        """Yield each valid record of this kind, with its comment.
+
+        The record must end the comment, so that no text is unsigned:
+
+        >>> bool(_RECORD.fullmatch(f"<!-- foretell-record eJw= {'0' * 64} -->"))
+        True
+        >>> bool(_RECORD.fullmatch(f"<!-- foretell-record eJw= {'0' * 64} --> unsigned text"))
+        False
+        """
         for comment in comments:
             text, _, line = comment.body.rpartition("\n\n")
             match = _RECORD.fullmatch(line)
-            if match and hmac.compare_digest(match[2], self._sign(kind.__name__, match[1], text)):
-                content = zlib.decompress(base64.b64decode(match[1]))
+            if match is None:
+                continue
+
+            # Verify first, so that only payloads from a holder of the key are decompressed.
+            payload, signature = match.groups()
+            if hmac.compare_digest(signature, self._sign(kind.__name__, payload, text)):
+                content = zlib.decompress(base64.b64decode(payload))
                 yield msgspec.msgpack.decode(content, type=kind), comment
 
     def digest(self, *parts: object) -> bytes:
@@ -160,12 +211,12 @@ class RecordSigner:
         return f"foretell / approval used ({self._sign('receipt', stack, earlier)[:16]})"
 
     def count_receipts(self, stack: str, receipts: Collection[str]) -> int:
-        """Return how many of `receipts` are for this stack."""
+        """Return how many of `receipts` are for this stack, up to the first missing one."""
         return next(n for n in count() if self.make_receipt(stack, n) not in receipts)
 
     def _sign(self, kind: str, *parts: object) -> str:
         subject = kind, self.repository.lower(), self.number, self.scope
-        return digest_with_key("record1", self.key, subject, *parts)[-64:]
+        return digest_with_key("record1", self.key, subject, *parts)[-_SIGNATURE_LENGTH:]
 
 
 def measure_record(record: R) -> int:
@@ -174,21 +225,25 @@ def measure_record(record: R) -> int:
 
 
 def shrink_record(record: PlanRecord, limit: int) -> PlanRecord:
-    """Return the record, if necessary without the single changes of the largest plans.
+    """Drop the per-change digests of the largest plans until the record fits in `limit`.
 
-    Such a plan can still be applied. The result exceeds `limit` if that isn't enough.
+    Such a plan can still be applied. The result exceeds `limit` if dropping all isn't enough.
     """
     plans = {name: plan for name, plan in record.stacks.items() if plan and plan.changes}
-    names = sorted(plans, key=lambda name: -len(plans[name].changes))
+    largest_first = sorted(plans, key=lambda name: -len(plans[name].changes))
 
-    def shrink(number: int) -> PlanRecord:
-        whole = {
-            name: PlanDigests(plans[name].approval, plans[name].scope) for name in names[:number]
+    def shrink_largest(number: int) -> PlanRecord:
+        shrunk = {
+            name: PlanDigests(plans[name].approval, plans[name].scope)
+            for name in largest_first[:number]
         }
-        return msgspec.structs.replace(record, stacks={**record.stacks, **whole})
+        return msgspec.structs.replace(record, stacks={**record.stacks, **shrunk})
 
-    counts = range(len(names))
-    return shrink(bisect_left(counts, True, key=lambda n: measure_record(shrink(n)) <= limit))
+    def is_enough(number: int) -> bool:
+        return measure_record(shrink_largest(number)) <= limit
+
+    smallest_sufficient = bisect_left(range(len(plans)), True, key=is_enough)
+    return shrink_largest(smallest_sufficient)
 
 
 def shrink_progress(record: ApplyRecord, limit: int) -> ApplyRecord:
