@@ -22,7 +22,8 @@ async def find_contributors(commits: Sequence[PullRequestCommit], clone: Path) -
 
     people: set[str | None] = set()
     for commit in commits:
-        if len(commit.parents) > 1 and not await merge_has_edits(clone, commit.sha):
+        is_merge = len(commit.parents) > 1
+        if is_merge and not await merge_has_edits(clone, commit.sha):
             continue
         people.add(commit.author)
         if commit.committer != rebaser:

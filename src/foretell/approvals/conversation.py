@@ -1,4 +1,8 @@
-"""Read what has been said on a pull request that isn't merged yet."""
+"""Read the author, contributors and comments of an open pull request, for the plan job.
+
+The plan job uses this to decide who may override a block, and to warn about reviews that won't
+count. The apply job doesn't rely on it: it checks approvals itself, in `decisions`.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -19,9 +23,13 @@ from foretell.model.pull_request_history import (
 
 @dataclass(frozen=True, slots=True)
 class Conversation:
-    """The pull request of a plan job, with its `author` and Foretell's own `comments`.
+    """The pull request of a plan job.
 
-    `contributors` have commits in it. A review or a reaction from before `cutoff` has expired.
+    Attributes:
+        cutoff: A review or a reaction from before this time has expired.
+        target_branch: The current one according to the forge, which may differ from the job's.
+        contributors: The people who have commits in the pull request.
+        comments: Only Foretell's own comments.
     """
 
     client: PullRequestClient
@@ -40,6 +48,7 @@ class Conversation:
         ref = client.job.ref
         assert ref.pr_number is not None, "a job has a pull request"
         signer = RecordSigner(key, f"{ref.owner}/{ref.repo}", ref.pr_number, scope)
+
         pull = await retry_request(partial(client.history.get_pull_request, ref.pr_number))
         comments = await retry_request(partial(client.history.list_comments, ref.pr_number))
         commits = await retry_request(partial(client.history.list_commits, ref.pr_number))
@@ -59,11 +68,13 @@ class Conversation:
         return self.client.job.target_branch not in (None, self.target_branch)
 
     async def explain_why_no_vote(self, vote: PullRequestReview | CommentReaction) -> str:
-        """Return why the person behind a review or a reaction has no say, or "" if they have."""
-        if vote.author == self.author or not select_people([vote], self.comments):
+        """Return why the author of a review or a reaction can't approve, or "" if they can."""
+        is_person = bool(select_people([vote], self.comments))
+        if vote.author == self.author or not is_person:
             return "it comes from the author or from a bot"
         if vote.author in self.contributors:
             return "they have commits in this pull request"
+
         can_write = partial(self.client.history.can_write, vote.author, self.signer.number)
         if await retry_request(can_write):
             return ""

@@ -5,7 +5,8 @@ A rule names an environment, but protects the states of that environment's stack
     before the merge   live/prod/db   in prod   s3:states/prod/db
     at the tip         live/dev/db2   in dev    s3:states/prod/db   still needs prod's approvers
 
-Each commit has its own `Protection`, and an apply must satisfy the rules of all that count.
+Each commit has its own `Protection`. An apply must satisfy that of the branch's tip, and that of
+each commit from `list_commits_before_merge`.
 """
 
 import posixpath
@@ -43,7 +44,11 @@ class Protection:
     stacks: Mapping[str, StackIdentity] = field(default_factory=dict)
 
     def select_rules(self, name: str, stack: StackIdentity) -> list[ApproverRule]:
-        """Return the rules for the stack's environment, and for each one that has its state."""
+        """Return the rules for a stack's environment, and for each one that may have its state.
+
+        Args:
+            stack: The stack as it's about to be applied, which may differ from this commit's.
+        """
         previous = self.stacks.get(name)
         environments = {stack.environment}
         for other in self.stacks.values():
@@ -55,9 +60,13 @@ class Protection:
 def _may_share_state(
     stack: StackIdentity, previous: StackIdentity | None, other: StackIdentity
 ) -> bool:
-    """Return whether a stack may have the state of `other`. `previous` is None for a new stack."""
-    # An unchanged stack needs proof. Otherwise, all stacks with the backend `pg`, whose addresses
-    # are unknown, would always need production's approvers.
+    """Return whether a stack may have the state of `other`.
+
+    Args:
+        previous: The stack of the same name in the commit of `other`, or None if it has none.
+    """
+    # For an unchanged stack, only known and equal addresses count. Otherwise, all stacks with the
+    # backend `pg`, whose addresses are unknown, would always need production's approvers.
     if stack == previous:
         return is_known(stack.address) and stack.address == other.address
 
@@ -68,7 +77,11 @@ def _may_share_state(
 
 
 def _simplify(address: str) -> str:
-    """Remove what a backend may ignore: case, escapes, `..`, and a URL's query and fragment."""
+    """Remove what a backend may ignore: case, escapes, `..`, and a URL's query and fragment.
+
+    >>> _simplify("s3:states/dev/../%50rod/db?version=2")
+    's3:states/prod/db'
+    """
     path = re.split("[?#]", address)[0]
     return posixpath.normpath(unquote(path).lower())
 
@@ -95,6 +108,7 @@ async def list_commits_before_merge(
     while parents := await read_parents(clone, sha):
         sha = parents[0]
         candidates.append(sha)
-        if len(parents) > 1 or sha in earlier_merges or len(candidates) >= len(commits):
+        was_merge_commit = len(parents) > 1
+        if was_merge_commit or sha in earlier_merges or len(candidates) >= len(commits):
             break
     return candidates

@@ -1,4 +1,9 @@
-"""Read from the repository and the forge who must approve the stacks of a merged pull request."""
+"""Read from the repository and the forge who must approve the stacks of a merged pull request.
+
+A pull request could weaken the inventory's `approvers` along with the change that they guard. So an
+apply must satisfy the rules from before the merge as well as those at the branch's tip (ADR 56).
+`protection` determines which rules of a commit apply to a stack.
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -46,7 +51,10 @@ class RequirementsReader:
         return Requirements(rules, await self._read_teams(all_rules))
 
     async def _read_earlier_protection(self, commit: str) -> Protection:
-        """Read as much as possible: the pull request may be the repair of an invalid inventory."""
+        """Return a commit's protection. If only its stacks are unreadable, its rules still count.
+
+        An invalid inventory is only a warning here, because the pull request may be its repair.
+        """
         rules: Sequence[ApproverRule] = ()
         try:
             rules = await self.repository.read_approvers(commit)
@@ -58,12 +66,16 @@ class RequirementsReader:
     async def _read_protection(self, commit: str) -> Protection:
         if commit not in self._protections:
             rules = await self.repository.read_approvers(commit)
-            targets = (await self.repository.compare(commit, commit)).targets if rules else {}
-            stacks = {name: target.identity for name, target in targets.items()}
+            stacks = {}
+            if rules:
+                # Comparing a commit with itself lists its stacks.
+                compared = await self.repository.compare(commit, commit)
+                stacks = {name: target.identity for name, target in compared.targets.items()}
             self._protections[commit] = Protection(rules, stacks)
         return self._protections[commit]
 
     async def _read_teams(self, rules: Iterable[ApproverRule]) -> TeamMembers:
+        """Return the members of the rules' teams. A team that the token can't read has none."""
         members = {}
         errors = {}
         for team in sorted({team for rule in rules for team in rule.teams}):

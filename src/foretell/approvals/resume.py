@@ -17,7 +17,6 @@ from foretell.forges.pipeline import JobTrigger, retry_request
 from foretell.model.pull_request_history import MergedPullRequest
 
 _APPLY_COMMAND: Final = re.compile(r"(?im)^[ `/]*+foretell apply[ `\r]*+$")
-"""Matches `foretell apply` on a line of its own, but not "don't run foretell apply"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,12 +46,12 @@ async def identify_job(
     trigger: JobTrigger, history: MergeHistory, log: Callable[[str], None]
 ) -> ApplyJob:
     """Describe the job that `trigger` has started. Raises ForetellError if the forge fails."""
-    if trigger.number is None:
+    if trigger.number is None:  # the event isn't about a pull request, as with a push
         rerun_commit = trigger.commit if trigger.is_rerun else None
         return ApplyJob(f"{trigger.run_id} {trigger.commit}", rerun_commit=rerun_commit)
 
     job_id = f"{trigger.run_id} #{trigger.number}"
-    if not _APPLY_COMMAND.search(trigger.comment):
+    if not _is_apply_command(trigger.comment):
         return ApplyJob(job_id)
 
     if not await retry_request(partial(history.can_write, trigger.commenter, trigger.number)):
@@ -62,3 +61,14 @@ async def identify_job(
         )
         return ApplyJob(job_id)
     return ApplyJob(job_id, commanded_pull=trigger.number)
+
+
+def _is_apply_command(comment: str) -> bool:
+    """Return whether a comment has `foretell apply` on a line of its own.
+
+    >>> _is_apply_command("/foretell apply"), _is_apply_command("`foretell apply`")
+    (True, True)
+    >>> _is_apply_command("don't run foretell apply")
+    False
+    """
+    return _APPLY_COMMAND.search(comment) is not None
