@@ -2,6 +2,15 @@
 
 A job that is blocked posts an *offer*: a signed comment that lists all that blocks. The next job
 reads the reactions to that comment, and gives its report the same overrides as a server would.
+
+A 🚀 overrides only what its author could read in the offer. It counts if all of this is true:
+
+- Nobody has edited the offer, and it's for the same changed files, target branch and blockers.
+- It has not expired, and comes from a person with write access who neither opened the pull request
+  nor committed to it. A policy can require an administrator.
+
+The caller must delete outdated offers before it publishes the report. Otherwise, somebody could
+react to the offer for one change while the report shows another.
 """
 
 import os
@@ -48,14 +57,19 @@ class _Blocker:
 
     @property
     def needs_admin(self) -> bool:
-        """Whether write access isn't enough, which stands for the roles below `admin`."""
+        """Whether only an administrator can override it. Write access stands for lower roles."""
         role = self.verdict.override_requirement.role
         return not self.verdict.is_finding and role not in (Role.VIEWER, Role.PLANNER)
 
 
 @dataclass(frozen=True, slots=True)
 class OverrideDecision:
-    """A report with its overrides, what to do next, and the comments to post and to delete."""
+    """A report with its overrides, and what the job has to publish.
+
+    Attributes:
+        new_offer: The body of a comment to post, or "" for none.
+        outdated_offers: The ids of the comments to delete.
+    """
 
     report: CommitReport
     next_steps: Sequence[str] = ()
@@ -64,13 +78,22 @@ class OverrideDecision:
 
 
 def digest_change(changes: Changes, head: str) -> str:
-    """Return `CommitReport.change_digest`. `head` stands for a submodule, which has no files."""
-    root, entries = changes.head.resolve(), []
+    """Return a digest of the names and contents of the changed files, for `change_digest`.
+
+    Args:
+        head: The commit's hash. It's used as the content of a submodule, which has no files here.
+    """
+    root = changes.head.resolve()
+    entries = []
     for name in sorted(changes.files):
-        path, content = root / name, "deleted"
+        path = root / name
         is_behind_link = os.path.realpath(path.parent) != str(path.parent)
-        if os.path.lexists(path) and not is_behind_link:
-            content = head if not path.is_symlink() and path.is_dir() else digest_entry(path)
+        if not os.path.lexists(path) or is_behind_link:
+            content = "deleted"
+        elif not path.is_symlink() and path.is_dir():  # a submodule
+            content = head
+        else:
+            content = digest_entry(path)
         entries.append(os.fsencode(f"{name}\0{content}").hex())  # a name needn't be UTF-8
     return digest("change1", entries)
 
@@ -80,7 +103,9 @@ async def read_overrides(report: CommitReport, conversation: Conversation) -> Ov
 
     Call it only if overrides can unblock the report, or if nothing blocks.
     """
-    signer, blockers = conversation.signer, _list_blockers(report)
+    signer = conversation.signer
+    blockers = _list_blockers(report)
+    # The re-run of a job for an earlier target branch must not get overrides (ADR 56).
     if conversation.is_retargeted:
         step = (
             "The target branch has changed since this job was triggered. Push to start a new job."
@@ -106,17 +131,21 @@ async def read_overrides(report: CommitReport, conversation: Conversation) -> Ov
         if len(body) > COMMENT_LIMIT:  # nobody may override what they can't read
             step = "Fix this and push. It's too much to override at once: split the pull request."
             body = ""
-        return OverrideDecision(report, [step], body, outdated)
+        return OverrideDecision(report, [step], new_offer=body, outdated_offers=outdated)
 
     overrides, refusals = await _read_reactions(comment, blockers, conversation)
-    report = _add_to_report(report, overrides)
-    steps = [step, *refusals] if report.summary.blocking else []
-    return OverrideDecision(report, steps, outdated_offers=outdated)
+    overridden = _add_to_report(report, overrides)
+    steps = [step, *refusals] if overridden.summary.blocking else []
+    return OverrideDecision(overridden, steps, outdated_offers=outdated)
 
 
 def list_offers_for_other_files(report: CommitReport, conversation: Conversation) -> list[int]:
-    """Return the offers to delete after an error. One for the same files outlasts an outage."""
-    signer, offers = conversation.signer, _list_offers(conversation)
+    """Return the ids of the offers to delete when the report has an error.
+
+    An offer for the same changed files is kept, so that its reactions survive a temporary outage.
+    """
+    signer = conversation.signer
+    offers = _list_offers(conversation)
     change = signer.digest(report.change_digest)
     kept = [
         comment for offer, comment in signer.find(OverrideOffer, offers) if offer.change == change
@@ -145,6 +174,7 @@ def _make_marker(scope: str) -> str:
 
 
 def _list_offers(conversation: Conversation) -> list[PullRequestComment]:
+    """Return all comments that look like this job's offers, including edited and invalid ones."""
     marker = _make_marker(conversation.signer.scope)
     return [comment for comment in conversation.comments if comment.body.startswith(marker)]
 
@@ -152,11 +182,12 @@ def _list_offers(conversation: Conversation) -> list[PullRequestComment]:
 def _list_blockers(report: CommitReport) -> list[_Blocker]:
     ids = (rollup.target.id for rollup in report.targets)
     names = dict(zip(ids, format_target_names(report.targets), strict=True))
+
     blockers = []
     for plan in report.plans:
         for rollup in plan.targets:
             target = rollup.target
-            # A diff masks secrets, but the approval of a Terraform plan covers them.
+            # Prefer a Terraform plan's keyed hash, which also covers the secrets that a diff masks.
             changes = [report.approvals.get(result.id) or result.diff for result in rollup.results]
             for verdict in (verdict for verdict in rollup.verdicts if verdict.blocks):
                 denials = sorted(verdict.list_digests())
@@ -167,12 +198,12 @@ def _list_blockers(report: CommitReport) -> list[_Blocker]:
 
 def _find_offer(offer: OverrideOffer, conversation: Conversation) -> PullRequestComment | None:
     """Return the unedited comment that makes this offer."""
-    # A merge queue's commit also has the files of others. The pull request's own check, which has
-    # let it into the queue, has compared its files.
+    # In a merge queue, the changed files aren't compared, because they include those of other pull
+    # requests. The check that let this pull request into the queue has already compared its own.
     is_queued = conversation.client.job.is_queued
     for posted, comment in conversation.signer.find(OverrideOffer, conversation.comments):
-        is_same = posted.blockers == offer.blockers and (is_queued or posted.change == offer.change)
-        if is_same and not comment.is_edited:
+        has_same_files = is_queued or posted.change == offer.change
+        if has_same_files and posted.blockers == offer.blockers and not comment.is_edited:
             return comment
     return None
 
@@ -180,15 +211,22 @@ def _find_offer(offer: OverrideOffer, conversation: Conversation) -> PullRequest
 async def _read_reactions(
     comment: PullRequestComment, blockers: Sequence[_Blocker], conversation: Conversation
 ) -> tuple[list[PlanOverride], list[str]]:
-    """Return the overrides, and a sentence for each reaction that doesn't count for all."""
-    history, number = conversation.client.history, conversation.signer.number
+    """Return the overrides, and an explanation for each 🚀 that doesn't override everything."""
+    history = conversation.client.history
+    number = conversation.signer.number
     reactions = await retry_request(partial(history.list_reactions, number, comment.id))
-    overrides, refusals = list[PlanOverride](), []
-    for reaction in (reaction for reaction in reactions if reaction.vote is Vote.APPROVE):
+
+    overrides: list[PlanOverride] = []
+    refusals = []
+    for reaction in reactions:
+        if reaction.vote is not Vote.APPROVE:
+            continue
+
         allowed, refusal = await _select_allowed(reaction, blockers, conversation)
         if refusal:
             person = escape_inline(reaction.author)
             refusals.append(f"The {Vote.APPROVE} of {person} isn't enough: {refusal}.")
+
         override = Override(reaction.author, f"reacted with {Vote.APPROVE}", reaction.created_at)
         for blocker in allowed:
             verdict = blocker.verdict
@@ -201,17 +239,20 @@ async def _read_reactions(
 async def _select_allowed(
     reaction: CommentReaction, blockers: Sequence[_Blocker], conversation: Conversation
 ) -> tuple[Sequence[_Blocker], str]:
-    """Return what a reaction overrides, and the reason if that isn't everything."""
+    """Return the blockers that a reaction overrides, and why not all of them, or "" if all."""
     if refusal := await conversation.explain_why_no_vote(reaction):
         return [], refusal
     if reaction.created_at < conversation.cutoff:
         return [], "it has expired. Remove it, and react again"
+
     for_writers = [blocker for blocker in blockers if not blocker.needs_admin]
     if len(for_writers) == len(blockers):
         return blockers, ""
+
     is_admin = await retry_request(partial(conversation.client.history.is_admin, reaction.author))
     if is_admin:
         return blockers, ""
+
     refusal = "a policy asks for an administrator of the repository"
     if is_admin is None:
         refusal += f", and the forge doesn't tell this job who is one. {_TOKEN_HINT}"
@@ -224,12 +265,31 @@ def _add_to_report(report: CommitReport, overrides: Sequence[PlanOverride]) -> C
         states = add_overrides([rollup.target for rollup in plan.targets], overrides)
         targets = tuple(map(aggregate_target, states))
         plans.append(replace(plan, targets=targets, summary=summarize(targets)))
-    report = replace(report, plans=tuple(plans))
-    return replace(report, risk=assess_risk(report))
+    overridden = replace(report, plans=tuple(plans))
+    return replace(overridden, risk=assess_risk(overridden))
 
 
 def _format_offer(blockers: Sequence[_Blocker], conversation: Conversation) -> str:
-    """Return a text that has every message and every target, however many there are."""
+    scope = conversation.signer.scope
+    head = conversation.client.job.ref.sha
+    branch = format_code(conversation.target_branch)
+
+    # An edit would void the offer, so its text has to stay true after the override.
+    paragraphs = (
+        f"{_make_marker(scope)}\n### {_make_title(scope)}",
+        f"A {Vote.APPROVE} on this comment overrides the following, to merge commit {head} into "
+        f"{branch}. The plan's comment shows whether the override has taken effect.",
+        _format_blockers(blockers),
+        "React only if all of it is intended. You need write access, and must not have opened this "
+        f"pull request or committed to it. Then {_describe_rerun(conversation)}, or after a push, "
+        "the job of the last commit. A review overrides nothing, and a push that changes a file "
+        "needs a new reaction.",
+    )
+    return abbreviate_plan_hashes("\n\n".join(paragraphs))
+
+
+def _format_blockers(blockers: Sequence[_Blocker]) -> str:
+    """Return a list with every message and every target. Cutting it could hide a finding."""
     targets_by_line = defaultdict[tuple[str, str], list[str]](list)
     for blocker in blockers:
         verdict = blocker.verdict
@@ -239,22 +299,11 @@ def _format_offer(blockers: Sequence[_Blocker], conversation: Conversation) -> s
             rule += f" (needs {format_count(verdict.override_requirement.count, noun)})"
         for message in [denial.message for denial in verdict.denials] or ["no reason given"]:
             targets_by_line[rule, message].append(blocker.target_name)
+
     lines = []
     for (rule, message), names in targets_by_line.items():
         where = ", ".join(map(escape_inline, dict.fromkeys(names)))
+        # `format_text` cuts a long text, so format the message in pieces.
         whole = " ".join(map(format_text, textwrap.wrap(message, TEXT_LIMIT)))
         lines.append(f"- {rule} on {where}: {whole}")
-    scope, head = conversation.signer.scope, conversation.client.job.ref.sha
-    branch = format_code(conversation.target_branch)
-    # An edit would void the offer, so its text has to stay true after the override.
-    paragraphs = (
-        f"{_make_marker(scope)}\n### {_make_title(scope)}",
-        f"A {Vote.APPROVE} on this comment overrides the following, to merge commit {head} into "
-        f"{branch}. The plan's comment shows whether the override has taken effect.",
-        "\n".join(lines),
-        "React only if all of it is intended. You need write access, and must not have opened this "
-        f"pull request or committed to it. Then {_describe_rerun(conversation)}, or after a push, "
-        "the job of the last commit. A review overrides nothing, and a push that changes a file "
-        "needs a new reaction.",
-    )
-    return abbreviate_plan_hashes("\n\n".join(paragraphs))
+    return "\n".join(lines)
