@@ -1,11 +1,14 @@
-"""Format the comments of an apply: its progress, and the plans that wait for an approval."""
+"""Format the comments of an apply: its progress, and the plans that wait for an approval.
+
+A 🚀 approves all plans in a comment's record. So `format_plan_comment` builds the text and the
+record from the same plans, and signs them together. A `limit` is a number of characters.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from foretell.approvals.decisions import make_code
 from foretell.approvals.records import (
     ApplyRecord,
     Approval,
@@ -14,7 +17,7 @@ from foretell.approvals.records import (
     measure_record,
 )
 from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, format_stack_name
-from foretell.model.digest import abbreviate_plan_hashes
+from foretell.model.digest import abbreviate_plan_hashes, digest
 from foretell.model.pull_request_history import Vote
 from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_inline, format_code_block, truncate_lines
@@ -27,6 +30,8 @@ from foretell.text.wording import pluralize
 _ERROR_LIMIT: Final = 2_000
 _MAX_NOTES: Final = 10
 _MAX_RECORDED_CHANGES: Final = 1_000
+_HEADING_LENGTH: Final = 100
+"""The room for the heading of a report, and the blank lines between its sections."""
 _INSTRUCTIONS_LENGTH: Final = 5_000
 """The room for all of a comment that isn't about one of its plans."""
 _SYMBOLS: Final = {
@@ -40,7 +45,14 @@ _SYMBOLS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class WaitingPlan:
-    """The plan of a stack, and the `reason` why it needs an approval after so many `receipts`."""
+    """A stack's plan that needs an approval.
+
+    Attributes:
+        receipts: How often the stack's approvals have been used up so far (see `records`).
+        reason: Why no existing approval covers the plan.
+        is_removed: Whether the plan destroys a stack that the pull request removed.
+        repository: Such as `acme/shop`. Only used to shorten the stack's name.
+    """
 
     name: str
     receipts: int
@@ -56,7 +68,7 @@ class WaitingPlan:
 
     @property
     def code(self) -> str:
-        """The word with which comments name it."""
+        """The short code with which comments refer to the plan."""
         return make_code(self.name, self.plan.digests)
 
     @property
@@ -66,6 +78,11 @@ class WaitingPlan:
         if len(digests.changes) > _MAX_RECORDED_CHANGES:
             digests = PlanDigests(digests.approval, digests.scope)
         return Approval(self.name, digests, self.receipts)
+
+
+def make_code(name: str, plan: PlanDigests) -> str:
+    """Return a short code for a stack's plan, such as `3f9c1d2e`. It's only for display."""
+    return digest("code1", name, plan.approval)[-8:]
 
 
 def summarize_outcomes(outcomes: Mapping[str, StackProgress]) -> str:
@@ -88,27 +105,43 @@ def format_progress_comment(
     link = f" See the [job's log]({job_url})." if job_url else ""
     summary = f"**{pluralize(len(outcomes), 'stack')}: {summarize_outcomes(outcomes)}.**{link}"
     rerun_url = _choose_rerun_url(outcomes, record, job_url)
-    hint = format_next_steps(_list_steps(outcomes, rerun_url), limit // 8)
-    labels = {name: format_stack_name(name, repository) for name in outcomes}
-    errors = "\n\n".join(
-        f"**{escape_inline(labels[name])}**\n\n" + format_code_block(shorten_error(outcome.detail))
-        for name, outcome in outcomes.items()
-        if outcome.has_failed and outcome.detail
-    )
-    limit -= measure_record(record)
-    if len(errors) > limit // 2:
+    next_steps = format_next_steps(_list_steps(outcomes, rerun_url), limit // 8)
+
+    text_limit = limit - measure_record(record)
+    errors = _format_errors(outcomes, repository)
+    if len(errors) > text_limit // 2:
         errors = "The job's log has the errors."
-    # If not all rows fit, the finished stacks are left out first.
-    rows = sorted(enumerate(outcomes.items()), key=lambda row: row[1][1].is_finished)
-    table = join_lines_within_limit(
+
+    table_limit = text_limit - len(summary + next_steps + errors) - _HEADING_LENGTH
+    table = _format_table(outcomes, repository, table_limit)
+    sections = "### Foretell Apply", summary, table, errors, next_steps
+    return abbreviate_plan_hashes("\n\n".join(filter(None, sections)))
+
+
+def _format_errors(outcomes: Mapping[str, StackProgress], repository: str) -> str:
+    blocks = []
+    for name, outcome in outcomes.items():
+        if outcome.has_failed and outcome.detail:
+            label = escape_inline(format_stack_name(name, repository))
+            blocks.append(f"**{label}**\n\n{format_code_block(shorten_error(outcome.detail))}")
+    return "\n\n".join(blocks)
+
+
+def _format_table(outcomes: Mapping[str, StackProgress], repository: str, limit: int) -> str:
+    """Return a row for each stack. If not all fit, the finished stacks are left out first."""
+    positions = {name: position for position, name in enumerate(outcomes)}
+    unfinished_first = sorted(outcomes, key=lambda name: outcomes[name].is_finished)
+    rows = {
+        positions[name]: _format_row(format_stack_name(name, repository), outcomes[name])
+        for name in unfinished_first
+    }
+    return join_lines_within_limit(
         "| Stack | Result | Details | Plan |\n|---|---|---|---|",
-        {position: _format_row(labels[name], outcome) for position, (name, outcome) in rows},
-        limit - len(summary + hint + errors) - 100,
+        rows,
+        limit,
         len(rows),
         lambda count: f"| … and {count} more | | | |",
     )
-    parts = "### Foretell Apply", summary, table, errors, hint
-    return abbreviate_plan_hashes("\n\n".join(filter(None, parts)))
 
 
 def shorten_error(error: str) -> str:
@@ -119,7 +152,11 @@ def shorten_error(error: str) -> str:
 def _choose_rerun_url(
     outcomes: Mapping[str, StackProgress], record: ApplyRecord, job_url: str
 ) -> str:
-    """Return the job to re-run. If this one hasn't resumed a failed apply, its re-run won't."""
+    """Return the URL of the job that people should re-run.
+
+    If this job wasn't allowed to resume a failed apply, its re-run isn't either. So link to the job
+    that failed.
+    """
     for name, failed in record.failed_applies.items():
         if outcomes[name].state is StackState.FAILED_EARLIER:
             return failed.job_url
@@ -128,6 +165,9 @@ def _choose_rerun_url(
 
 def _list_steps(outcomes: Mapping[str, StackProgress], job_url: str) -> list[str]:
     states = {outcome.state for outcome in outcomes.values() if not outcome.is_finished}
+    if not states:
+        return []
+
     steps = []
     if any(outcome.has_failed for outcome in outcomes.values()):
         steps.append(
@@ -150,7 +190,7 @@ def _list_steps(outcomes: Mapping[str, StackProgress], job_url: str) -> list[str
         )
     if states == {StackState.HELD}:
         steps.append("Finish the other pull request that changes the stacks that these wait for.")
-    return [*steps, f"To continue, {_describe_rerun(job_url)}"] if states else []
+    return [*steps, f"To continue, {_describe_rerun(job_url)}"]
 
 
 def _describe_rerun(job_url: str) -> str:
@@ -164,13 +204,15 @@ def group_plans(plans: Iterable[WaitingPlan], limit: int) -> list[list[WaitingPl
     A plan that destroys a stack stands alone, so that people can keep that stack.
     """
     shared: list[list[WaitingPlan]] = []
-    standalone, room = [], 0
+    standalone: list[list[WaitingPlan]] = []
+    room = 0  # in the last shared comment
     for waiting in plans:
         length = len(_describe_plan(waiting)) + _make_diff(waiting).measure()
         length += measure_record(PostedPlans((waiting.approval,)))
         if waiting.is_removed or length > limit - _INSTRUCTIONS_LENGTH:
             standalone.append([waiting])
             continue
+
         if length > room:
             shared.append([])
             room = limit - _INSTRUCTIONS_LENGTH
@@ -184,9 +226,25 @@ def format_plan_comment(
 ) -> str:
     """Return the signed comment that asks to approve one of the groups of `group_plans`."""
     record = PostedPlans(tuple(waiting.approval for waiting in plans))
-    title, them, stacks = f"plan {plans[0].code}", "this plan", "the stack as it is"
-    if len(plans) > 1:
-        title, them, stacks = f"{len(plans)} plans", "all these plans", "the stacks as they are"
+
+    title = f"{len(plans)} plans" if len(plans) > 1 else f"plan {plans[0].code}"
+    heading = f"### Foretell: {title} to approve\n"
+    steps = _list_approval_steps(plans, job_url)
+    ending = "\n" + format_next_steps(steps, _INSTRUCTIONS_LENGTH - len(heading))
+
+    log = f"[job's log]({job_url})" if job_url else "job's log"
+    text = append_diffs_within_limit(
+        "\n".join([heading, *map(_describe_plan, plans)]),
+        list(map(_make_diff, plans)),
+        limit - measure_record(record) - len(ending),
+        f"*Read the whole plan in the {log}.*",
+    )
+    return signer.attach(record, abbreviate_plan_hashes(text + ending))
+
+
+def _list_approval_steps(plans: Sequence[WaitingPlan], job_url: str) -> list[str]:
+    them = "all these plans" if len(plans) > 1 else "this plan"
+    stacks = "the stacks as they are" if len(plans) > 1 else "the stack as it is"
     steps = [
         "Somebody with write access, who didn't open this pull request or commit to it, reacts to "
         f"this comment with {Vote.APPROVE} to apply {them}, or with {Vote.SKIP} to leave "
@@ -199,16 +257,7 @@ def format_plan_comment(
             f"{manual}\n\nThen run the job again. It finds these stacks up to date, and posts the "
             "commands for those that were waiting for them.\n\n</details>"
         )
-    heading = f"### Foretell: {title} to approve\n"
-    ending = "\n" + format_next_steps(steps, _INSTRUCTIONS_LENGTH - len(heading))
-    log = f"[job's log]({job_url})" if job_url else "job's log"
-    text = append_diffs_within_limit(
-        "\n".join([heading, *map(_describe_plan, plans)]),
-        list(map(_make_diff, plans)),
-        limit - measure_record(record) - len(ending),
-        f"*Read the whole plan in the {log}.*",
-    )
-    return signer.attach(record, abbreviate_plan_hashes(text + ending))
+    return steps
 
 
 def _describe_plan(waiting: WaitingPlan) -> str:

@@ -1,8 +1,15 @@
 """Find the merged pull requests that aren't applied yet, and what is approved for them.
 
-A run always applies the files of the branch's tip. So an old job can't undo a newer one, and a job
-that was canceled leaves its pull request to the next. A stack belongs to the newest pull request
-that affects it.
+CI systems cancel, repeat and reorder jobs. So a run always applies the files of the branch's tip,
+for all recent pull requests that are unfinished. An old job can't undo a newer one, and a job that
+was canceled leaves its pull request to the next (ADR 35).
+
+The newest pull request that affects a stack *claims* it, and only its approvals count for it:
+
+    #12 (newest)   changes db        applies db, with the changes of both
+    #11            changes db, app   applies app, and skips db
+
+This module only reads. `run` applies the result.
 """
 
 import asyncio
@@ -13,13 +20,8 @@ from functools import cached_property, partial
 from typing import Final
 
 from foretell.approvals.contributors import find_contributors
-from foretell.approvals.decisions import (
-    Approvals,
-    Discussion,
-    find_overtakers,
-    read_approvals,
-    select_unfinished,
-)
+from foretell.approvals.decisions import Approvals, read_approvals, select_people
+from foretell.approvals.discussion import Discussion, find_overtakers, select_unfinished
 from foretell.approvals.protection import list_commits_before_merge
 from foretell.approvals.records import FailedApply, RecordSigner
 from foretell.approvals.requirements import RequirementsReader
@@ -43,15 +45,25 @@ from foretell.system.git.changes import (
 )
 
 _WINDOW: Final = 30
-"""How many pull requests a run reads past the oldest unfinished one, and of the last updated."""
+"""A run stops looking back after this many pull requests in a row that have no recorded work left.
+
+It also reads this many of the most recently updated ones, however long ago they were merged.
+"""
 _MAX_COMMITS: Final = 100_000
 
 
 @dataclass(frozen=True, slots=True)
 class Merge:
-    """An unfinished pull request, with the `targets` that are left and the `finished` ones.
+    """An unfinished pull request. The keys of all mappings are stack names.
 
-    `receipts` says for each stack how often its approvals were used up.
+    Attributes:
+        receipts: How often each stack's approvals had been used up when the run started.
+        targets: The stacks that are left to apply.
+        finished: The stacks that an earlier run has finished, or that have to be skipped.
+        graph: The dependencies between the stacks at the branch's tip.
+        ranks: The position of each stack's environment in the order of environments. Includes the
+            stacks that a newer pull request has claimed.
+        overtaken_by: Another pull request that applied the stack after this one was planned.
     """
 
     discussion: Discussion
@@ -62,9 +74,7 @@ class Merge:
     finished: Mapping[str, StackProgress]
     graph: Graph
     ranks: Mapping[str, int]
-    """The positions of the environments of its stacks, also of those that a newer one applies."""
     overtaken_by: Mapping[str, int]
-    """By stack: another pull request that was applied after this one was planned."""
 
     def format_name(self, name: str) -> str:
         """Return a stack's name for comments and logs."""
@@ -82,9 +92,12 @@ class Merge:
 
 @dataclass(frozen=True)
 class MergeFinder:
-    """Reads the pull requests up to `tip`. `deployment` is a slug, or "" for all deployments.
+    """Reads the pull requests up to the branch's `tip`.
 
-    An approval from before `cutoff` has expired.
+    Attributes:
+        make_signer: Returns the signer for a pull request number.
+        cutoff: An approval from before this time has expired.
+        deployment: The slug of the only deployment that this job applies, or "" for all.
     """
 
     history: MergeHistory
@@ -101,61 +114,92 @@ class MergeFinder:
 
     async def find(self) -> list[Merge]:
         """Return the unfinished pull requests, newest first. Raises ForetellError."""
-        pulls, last_updated = await self._list_pull_requests()
-        discussions = await self._read_discussions(pulls, last_updated)
+        commits = await self._list_branch_commits()
+        by_last_update = await self._list_merged()
+        pulls = _sort_by_merge(by_last_update, commits)
+        discussions = await self._read_discussions(pulls, set(by_last_update[:_WINDOW]))
+
         unfinished = select_unfinished(discussions)
-        bases = {item.pull: await self._find_base(item, pulls) for item in unfinished}
-        # Most pull requests without a record change no stack. One comparison shows that for all.
-        older = (item for item in unfinished if item.pull != pulls[0])
-        unrecorded = [item.pull for item in older if not item.has_records]
-        changed = await self._list_changed(bases[unrecorded[-1]]) if unrecorded else None
-        recorded = (item.record.stacks for item in unfinished if item.record)
-        changed = changed and changed.difference(*recorded)
-        merges, owners = [], dict[str, int]()
+        bases = {
+            discussion.pull: await self._find_base(discussion, pulls) for discussion in unfinished
+        }
+
+        # Most pull requests without a record change no stack. Instead of comparing each of them,
+        # compare the oldest one's base with the tip.
+        unrecorded = [
+            discussion.pull
+            for discussion in unfinished
+            if discussion.pull != pulls[0] and not discussion.has_records
+        ]
+        unrecorded_stacks = None
+        if unrecorded:
+            unrecorded_stacks = await self._list_unrecorded_stacks(
+                bases[unrecorded[-1]], unfinished
+            )
+
+        merges = []
+        claims: dict[str, int] = {}  # pull request numbers, by stack
         for discussion in discussions:
             pull = discussion.pull
-            is_idle = pull in unrecorded and changed is not None and changed <= owners.keys()
-            names = [*discussion.progress.finished] if discussion.progress else []
-            base = None if is_idle else bases.get(pull)
-            if base and (merge := await self._read_merge(discussion, base, owners, discussions)):
-                merges.append(merge)
-                names += merge.targets
-            owners = dict.fromkeys(names, pull.number) | owners
+            are_all_claimed = unrecorded_stacks is not None and unrecorded_stacks <= claims.keys()
+            is_ruled_out = pull in unrecorded and are_all_claimed
+
+            claimed = list(discussion.progress.finished) if discussion.progress else []
+            if pull in bases and not is_ruled_out:
+                merge = await self._read_merge(discussion, bases[pull], claims, discussions)
+                if merge:
+                    merges.append(merge)
+                    claimed += merge.targets
+            for name in claimed:
+                claims.setdefault(name, pull.number)
         return merges
 
-    async def _list_pull_requests(self) -> tuple[list[MergedPullRequest], set[MergedPullRequest]]:
-        """Return those in the history of the tip, the last merged first, and the last updated."""
-        root, tip = self.repository.root, self.tip
+    async def _list_branch_commits(self) -> Sequence[str]:
+        """Return the history of the tip, newest first.
+
+        Raises:
+            InvalidRequest: The clone lacks that history, or the job runs on an unmerged commit.
+        """
+        root = self.repository.root
+        tip = self.tip
         if await is_shallow(root):
             raise InvalidRequest(
                 "the clone is shallow: set `fetch-depth: 0` for actions/checkout, or "
                 "`GIT_DEPTH: 0` on GitLab"
             )
-        if not await find_merge_base(root, tip.commit, tip.commit):
+
+        has_tip = await find_merge_base(root, tip.commit, tip.commit)
+        if not has_tip:
             raise InvalidRequest(
                 f"{tip.branch} is now at {tip.commit[:12]}, which this clone doesn't have. The job "
                 "of that commit applies everything, or you can run this job again"
             )
+
         commits = await list_ancestors(root, tip.commit, _MAX_COMMITS)
-        if (await list_ancestors(root, "HEAD", 1))[0] not in commits:
+        job_commit = (await list_ancestors(root, "HEAD", 1))[0]
+        if job_commit not in commits:
             raise InvalidRequest(
                 f"this job's commit isn't on {tip.branch}: run it there, or name its --branch"
             )
-        merged = await retry_request(partial(self.history.list_merged, tip.branch))
-        if all(pull.commit != tip.commit for pull in merged):
+        return commits
+
+    async def _list_merged(self) -> Sequence[MergedPullRequest]:
+        """Return the branch's merged pull requests, the most recently updated first."""
+        merged = await retry_request(partial(self.history.list_merged, self.tip.branch))
+        if all(pull.commit != self.tip.commit for pull in merged):
             self.log(
-                f"Commit {tip.commit[:12]} has no pull request, so its changes aren't applied."
+                f"Commit {self.tip.commit[:12]} has no pull request, so its changes aren't applied."
             )
-        positions = {commit: position for position, commit in enumerate(commits)}
-        # Merging a pull request also merges those whose commits it contains, with the same commit.
-        pulls = [pull for pull in merged if pull.commit in positions]
-        pulls.sort(key=lambda pull: (positions[pull.commit], -pull.number))
-        return pulls, set(merged[:_WINDOW])
+        return merged
 
     async def _read_discussions(
         self, pulls: Sequence[MergedPullRequest], last_updated: Collection[MergedPullRequest]
     ) -> list[Discussion]:
-        """Read in the order of the merges, which no comment changes. A comment only adds one."""
+        """Read the comments of the pull requests within `_WINDOW`. `pulls` are newest first.
+
+        The window follows the order of the merges, so that comments on old pull requests can't
+        push a new one out of it. The `last_updated` ones are read in addition.
+        """
         discussions: list[Discussion] = []
         end = _WINDOW
         while batch := pulls[len(discussions) : end]:
@@ -163,6 +207,7 @@ class MergeFinder:
             for position, discussion in enumerate(discussions, 1):
                 if discussion.has_records and not discussion.is_complete:
                     end = position + _WINDOW
+
         older = (pull for pull in pulls[end:] if pull in last_updated)
         return [*discussions, *await asyncio.gather(*map(self._read_discussion, older))]
 
@@ -171,26 +216,43 @@ class MergeFinder:
         return Discussion.read(pull, comments, self.make_signer(pull.number), self.tip.branch)
 
     async def _find_base(self, discussion: Discussion, pulls: Sequence[MergedPullRequest]) -> str:
-        """Return a commit without the changes. After a rebase, the parent has most of them."""
-        parents = await read_parents(self.repository.root, discussion.pull.commit)
-        if len(parents) > 1:
+        """Return the commit to compare with, to find the stacks that a pull request affects."""
+        pull = discussion.pull
+        parents = await read_parents(self.repository.root, pull.commit)
+        if len(parents) > 1:  # a merge commit
             return parents[0]
-        older = (pull.commit for pull in pulls[pulls.index(discussion.pull) :])
-        previous_merge = next((commit for commit in older if commit != discussion.pull.commit), "")
-        known = discussion.record.base if discussion.record else previous_merge
-        return known or next(iter(parents), discussion.pull.commit)
 
-    async def _list_changed(self, base: str) -> set[str] | None:
-        """Return the stacks that are affected between `base` and the tip, or None if unknown."""
+        # After a rebase, the parent already has all but the last of the pull request's commits.
+        # That is enough if a record lists the stacks, and none of them is removed.
+        parent = parents[0] if parents else pull.commit
+        if record := discussion.head_record:
+            return record.base or parent
+
+        for older in pulls[pulls.index(pull) :]:
+            if older.commit != pull.commit:
+                return older.commit
+        return parent
+
+    async def _list_unrecorded_stacks(
+        self, base: str, unfinished: Sequence[Discussion]
+    ) -> set[str] | None:
+        """Return the stacks affected since `base` that no plan record lists, or None if unknown."""
         try:
-            return self._select_affected(await self.repository.compare(base, self.tip.commit), ())
+            compared = await self.repository.compare(base, self.tip.commit)
         except InvalidRequest:
             return None
 
-    def _select_affected(self, stacks: ComparedStacks, listed: Collection[str]) -> set[str]:
-        """Return the job's stacks among those that a record has `listed`, and those that it lacks.
+        names = self._select_affected(compared, listed=())
+        for discussion in unfinished:
+            if record := discussion.head_record:
+                names.difference_update(record.stacks)
+        return names
 
-        A record lacks a stack if the plan was made before the branch got that stack.
+    def _select_affected(self, stacks: ComparedStacks, listed: Collection[str]) -> set[str]:
+        """Return the stacks that a record has `listed`, plus other changed ones and their readers.
+
+        A record lacks a stack if the plan was made before the branch got that stack. Stacks of
+        deployments that this job doesn't apply are left out.
         """
         unlisted = stacks.changed.difference(listed)
         names = {*listed, *unlisted, *list_reachable(unlisted, stacks.readers)}
@@ -201,23 +263,25 @@ class MergeFinder:
         self,
         discussion: Discussion,
         base: str,
-        owners: Mapping[str, int],
+        claims: Mapping[str, int],
         discussions: Sequence[Discussion],
     ) -> Merge | None:
+        """Return a pull request's stacks and approvals, or None if it affects no stack."""
         pull = discussion.pull
-        stacks = merged = await self._compare(base, self.tip.commit)
+        # The merged commit determines which stacks are affected, and the tip what is applied.
+        at_tip = await self._compare(base, self.tip.commit)
+        at_merge = at_tip
         if pull.commit != self.tip.commit:
-            merged = await self._compare(base, pull.commit)
-        listed = discussion.record.stacks if discussion.record else ()
-        if not (names := self._select_affected(merged, listed)):
+            at_merge = await self._compare(base, pull.commit)
+        record = discussion.head_record
+        names = self._select_affected(at_merge, listed=record.stacks if record else ())
+        if not names:
             return None
-        finished = {
-            name: StackProgress(StackState.SKIPPED, reason)
-            for name in sorted(names)
-            if (reason := _explain_skip(name, stacks, owners))
-        }
-        finished |= discussion.progress.finished if discussion.progress else {}
-        targets = {name: stacks.targets[name] for name in names - finished.keys()}
+
+        finished = _list_skipped(names, at_tip, claims)
+        if discussion.progress:
+            finished.update(discussion.progress.finished)
+        targets = {name: at_tip.targets[name] for name in names - finished.keys()}
 
         commits = await retry_request(partial(self.history.list_commits, pull.number))
         contributors = await find_contributors(commits, self.repository.root)
@@ -225,23 +289,33 @@ class MergeFinder:
 
         all_pulls = [other.pull for other in discussions]
         before = await list_commits_before_merge(pull, commits, all_pulls, self.repository.root)
-        approvals = replace(approvals, requirements=await self._requirements.read(targets, before))
+        requirements = await self._requirements.read(targets, before)
 
         signer = self.make_signer(pull.number)
         receipts = await retry_request(partial(self.history.list_receipts, pull.commit))
         counts = {name: signer.count_receipts(name, receipts) for name in names | finished.keys()}
         ranks = {
             name: target.rank
-            for name, target in stacks.targets.items()
+            for name, target in at_tip.targets.items()
             if name in names and target.rank is not None and not target.is_removed
         }
-        others = find_overtakers(discussion, discussions)
         return Merge(
-            discussion, signer, approvals, counts, targets, finished, stacks.order, ranks, others
+            discussion=discussion,
+            signer=signer,
+            approvals=replace(approvals, requirements=requirements),
+            receipts=counts,
+            targets=targets,
+            finished=finished,
+            graph=at_tip.order,
+            ranks=ranks,
+            overtaken_by=find_overtakers(discussion, discussions),
         )
 
     async def _compare(self, base: str, head: str) -> ComparedStacks:
-        """Compare two commits. An inventory that has been repaired mustn't block all applies."""
+        """Compare two commits. If an inventory is invalid, return the tip's stacks as unchanged.
+
+        Otherwise, an invalid inventory would block all applies even after it has been repaired.
+        """
         try:
             return await self.repository.compare(base, head)
         except InvalidRequest as error:
@@ -255,12 +329,14 @@ class MergeFinder:
         pull = discussion.pull
         reviews = await retry_request(partial(self.history.list_reviews, pull.number, pull.head))
         reactions: list[CommentReaction] = []
-        for comment_id in sorted({*discussion.posted, *discussion.cancelable_comments}):
+        for comment_id in sorted({*discussion.posted_plans, *discussion.cancelable_comments}):
             request = partial(self.history.list_reactions, pull.number, comment_id)
             reactions += await retry_request(request)
+
+        people = select_people([*reviews, *reactions], discussion.comments)
         writers = [
             login
-            for login in sorted(discussion.list_candidates([*reviews, *reactions]))
+            for login in sorted(people)
             if await retry_request(partial(self.history.can_write, login, pull.number))
         ]
         return read_approvals(
@@ -273,9 +349,29 @@ class MergeFinder:
         )
 
 
-def _explain_skip(name: str, stacks: ComparedStacks, owners: Mapping[str, int]) -> str:
-    if name in owners:
-        return f"pull request {owners[name]} changes it again, and applies both changes"
-    if name in stacks.heirs:
-        return f"removed, but {stacks.heirs[name]}"
-    return "" if name in stacks.targets else "the inventory doesn't plan it"
+def _sort_by_merge(
+    merged: Sequence[MergedPullRequest], commits: Sequence[str]
+) -> list[MergedPullRequest]:
+    """Return the pull requests that were merged as one of `commits`, the last merged first."""
+    positions = {commit: position for position, commit in enumerate(commits)}
+    pulls = [pull for pull in merged if pull.commit in positions]
+    # Two can have the same commit, because merging one also merges those whose commits it contains.
+    return sorted(pulls, key=lambda pull: (positions[pull.commit], -pull.number))
+
+
+def _list_skipped(
+    names: Collection[str], at_tip: ComparedStacks, claims: Mapping[str, int]
+) -> dict[str, StackProgress]:
+    """Return the affected stacks that a pull request must not apply, each with the reason."""
+    skipped = {}
+    for name in sorted(names):
+        if name in claims:
+            reason = f"pull request {claims[name]} changes it again, and applies both changes"
+        elif name in at_tip.heirs:
+            reason = f"removed, but {at_tip.heirs[name]}"
+        elif name not in at_tip.targets:
+            reason = "the inventory doesn't plan it"
+        else:
+            continue
+        skipped[name] = StackProgress(StackState.SKIPPED, reason)
+    return skipped

@@ -12,9 +12,9 @@ from foretell.approvals.comments import (
     format_plan_comment,
     format_progress_comment,
     group_plans,
+    make_code,
     shorten_error,
 )
-from foretell.approvals.decisions import make_code
 from foretell.approvals.finder import Merge
 from foretell.approvals.records import ApplyRecord, Approval, FailedApply, shrink_progress
 from foretell.approvals.resume import ApplyJob
@@ -189,7 +189,7 @@ class ApplyRun:
                 permit, begun=plans.get(failed.approval), begun_patterns=failed.patterns
             )
 
-        record = merge.discussion.record
+        record = merge.discussion.head_record
         if record and (denials := merge.approvals.overridden.get(name)):
             plan = record.stacks[name]
             permit = replace(permit, overridden_plan=plan, overridden_denials=denials)
@@ -238,7 +238,7 @@ class ApplyRun:
             return None
 
         # The plan before the merge had the upstreams' new outputs.
-        record, approval = merge.discussion.record, result.digests.approval
+        record, approval = merge.discussion.head_record, result.digests.approval
         expected = record.stacks.get(name) if record else None
         if not (has_final_inputs or (expected and expected.approval == approval)):
             return None

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from foretell.approvals.comments import WaitingPlan, format_plan_comment
-from foretell.approvals.decisions import Approvals, Discussion, make_code
+from foretell.approvals.comments import WaitingPlan, format_plan_comment, make_code
+from foretell.approvals.decisions import Approvals
+from foretell.approvals.discussion import Discussion
 from foretell.approvals.finder import MergeFinder
 from foretell.approvals.records import Approval, PlanRecord, RecordSigner
 from foretell.approvals.schedule import ShownPlan

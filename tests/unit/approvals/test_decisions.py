@@ -16,11 +16,11 @@ from foretell.approvals.comments import (
 )
 from foretell.approvals.decisions import (
     Approvals,
-    Discussion,
     Requirements,
     read_approvals,
-    select_unfinished,
+    select_people,
 )
+from foretell.approvals.discussion import Discussion, select_unfinished
 from foretell.approvals.plan_record import (
     _find_stacks,
     attach_plan_record,
@@ -100,7 +100,7 @@ def decide(
     cutoff: int = 0,
 ) -> Approvals:
     discussion = Discussion.read(PULL, comments, SIGNER, "main")
-    writers = discussion.list_candidates([*reviews, *reactions]) - {"reader"}
+    writers = select_people([*reviews, *reactions], discussion.comments) - {"reader"}
     return read_approvals(
         discussion, reviews, reactions, writers=writers, contributors={"pusher"}, cutoff=at(cutoff)
     )

@@ -1,0 +1,156 @@
+"""Read the signed records in Foretell's comments on a merged pull request.
+
+There are three kinds of comments:
+
+    plan comment   Posted before the merge. A review approves its plans.
+    posted plans   Posted after the merge, for plans that no review covers. A 🚀 approves them.
+    report         The progress of the apply, which each run updates.
+
+The first two count only if nobody has ever edited them. A signature alone isn't enough: a writer
+could show a harmless plan to the reviewer, and then restore the signed text (ADR 37).
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from foretell.approvals.records import (
+    ApplyRecord,
+    Approval,
+    FailedApply,
+    PlanRecord,
+    PostedPlans,
+    RecordSigner,
+)
+from foretell.model.pull_request_history import MergedPullRequest, PullRequestComment
+
+
+class PlanComment(NamedTuple):
+    """A comment of the plan job, and its verified record."""
+
+    record: PlanRecord
+    comment: PullRequestComment
+
+
+@dataclass(frozen=True, slots=True)
+class Discussion:
+    """Foretell's comments on a merged pull request, and their verified records.
+
+    Attributes:
+        plan_comments: Normally there is one, because each plan job replaces the previous comment.
+        posted_plans: The plans that were posted after the merge, by comment id, oldest first.
+        progress: The record of the report, or None if there is no valid report.
+        report_id: The comment id of that report.
+    """
+
+    pull: MergedPullRequest
+    comments: Sequence[PullRequestComment]
+    plan_comments: Sequence[PlanComment]
+    posted_plans: Mapping[int, Sequence[Approval]]
+    progress: ApplyRecord | None
+    report_id: int | None
+
+    @classmethod
+    def read(
+        cls,
+        pull: MergedPullRequest,
+        comments: Sequence[PullRequestComment],
+        signer: RecordSigner,
+        branch: str,
+    ) -> "Discussion":
+        """Find the records in the comments of a pull request that was merged into `branch`."""
+        unedited = [comment for comment in comments if not comment.is_edited]
+        posted_plans = {
+            comment.id: record.plans for record, comment in signer.find(PostedPlans, unedited)
+        }
+        # A plan that passed only through an override for another branch approves nothing here.
+        plan_comments = [
+            PlanComment(record, comment)
+            for record, comment in signer.find(PlanRecord, unedited)
+            if record.override_branch in (None, branch)
+        ]
+        progress, report = next(signer.find(ApplyRecord, comments), (None, None))
+        return cls(
+            pull,
+            comments,
+            plan_comments=plan_comments,
+            posted_plans=posted_plans,
+            progress=progress,
+            report_id=report.id if report else None,
+        )
+
+    @property
+    def head_record(self) -> PlanRecord | None:
+        """The plans of the last commit. None if no comment has them, or if comments disagree."""
+        records = [plan.record for plan in self.plan_comments if plan.record.head == self.pull.head]
+        if not records or any(record != records[0] for record in records):
+            return None
+        return records[0]
+
+    @property
+    def failed_applies(self) -> dict[str, FailedApply]:
+        """The last failed apply of each stack, unless its record was moved to another comment."""
+        recorded = self.progress.failed_applies if self.progress else {}
+        return {
+            name: failed for name, failed in recorded.items() if failed.report_id == self.report_id
+        }
+
+    @property
+    def cancelable_comments(self) -> set[int]:
+        """The ids of the comments on which 👎 cancels all that is left of the pull request.
+
+        That is the report, and after a failed apply, each comment that shows a plan of that stack.
+        Skipping only that stack would start production, although staging has failed.
+        """
+        ids = set() if self.report_id is None else {self.report_id}
+        if failed := self.failed_applies:
+            ids.update(plan.comment.id for plan in self.plan_comments)
+            for comment_id, plans in self.posted_plans.items():
+                if any(failed[plan.stack].concerns(plan) for plan in plans if plan.stack in failed):
+                    ids.add(comment_id)
+        return ids
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all stacks of the pull request are finished."""
+        return self.progress is not None and self.progress.is_complete
+
+    @property
+    def has_records(self) -> bool:
+        """Whether a plan or an apply has found stacks in the pull request."""
+        return bool(self.plan_comments or self.progress)
+
+
+def select_unfinished(discussions: Sequence[Discussion]) -> list[Discussion]:
+    """Return the pull requests that may have stacks left. In both lists, the newest comes first.
+
+    A pull request without any record is left out if a newer one has a report, because that run has
+    already looked at it. It's also left out if it's older than all records, and so from before
+    Foretell was set up.
+    """
+    positions = range(len(discussions))
+    newest_report = next((i for i in positions if discussions[i].progress), len(discussions))
+    oldest_record = max((i for i in positions if discussions[i].has_records), default=0)
+    return [
+        discussion
+        for position, discussion in enumerate(discussions)
+        if not discussion.is_complete
+        if discussion.has_records or position <= min(newest_report, oldest_record)
+    ]
+
+
+def find_overtakers(discussion: Discussion, discussions: Sequence[Discussion]) -> dict[str, int]:
+    """Return by stack the last earlier pull request that was applied after this one's plan.
+
+    This only explains why a plan has changed since its review. `discussions` are newest first.
+    """
+    if not discussion.plan_comments:
+        return {}
+
+    planned_at = max(plan.comment.created_at for plan in discussion.plan_comments)
+    merged_earlier = discussions[discussions.index(discussion) + 1 :]
+    overtakers: dict[str, int] = {}
+    for other in reversed(merged_earlier):
+        if other.progress and any(comment.created_at >= planned_at for comment in other.comments):
+            overtakers |= dict.fromkeys(other.progress.finished, other.pull.number)
+    return overtakers
