@@ -1,7 +1,15 @@
-"""Record in the comment of a plan what `foretell apply` may apply after the merge.
+"""Sign the plans in the plan job's comment, so that a review approves them for `foretell apply`.
 
-Each push replaces that comment. If the plans stay the same, the new record says since when they
-have been shown, so that the reviews of that time still count (ADR 53).
+A review counts only if it was submitted while the comment showed these plans. Each push replaces
+that comment. If the plans stay the same, the new record continues the old one (ADR 53):
+
+    push 1   plan A   the comment is posted at 10:00
+    push 2   plan A   shown since 10:00, so a review of push 1 still counts
+    push 3   plan B   starts anew, so it needs a new review
+    push 4   plan A   starts anew too, because a reviewer may have seen B
+
+Only the record has an effect. The next steps and warnings are advice: the apply job checks the
+reviews itself, in `decisions`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -16,97 +24,136 @@ from msgspec import structs
 
 from foretell.approvals.conversation import Conversation
 from foretell.approvals.decisions import explain_void_review, list_effective_reviews
-from foretell.approvals.records import PlanRecord, RecordSigner, measure_record, shrink_record
-from foretell.approvals.schedule import format_stack_name, name_stacks
+from foretell.approvals.discussion import PlanComment
+from foretell.approvals.records import (
+    NO_CHANGES,
+    PlanRecord,
+    RecordSigner,
+    measure_record,
+    shrink_record,
+)
+from foretell.approvals.schedule import StackCoordinates, format_stack_name, name_stacks
 from foretell.errors import InvalidRequest
 from foretell.forges.pipeline import AttachRecord, retry_request
 from foretell.model.commit import CommitReport
 from foretell.model.plan import ResultId
 from foretell.model.pull_request_history import PullRequestComment, ReviewState, Vote
-from foretell.model.rollup import TargetRollup
 from foretell.model.state import InvocationState, TargetState
 from foretell.report.markdown.escape import escape_inline
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.plan.fingerprint import PlanDigests, digest_plan
-from foretell.terraform.plan.hash import EMPTY_HASH
 from foretell.text.wording import join_names
 
 _MAX_EARLIER_HEADS: Final = 20
 _MAX_NAMES: Final = 3
-_NO_CHANGES: Final = digest_plan(EMPTY_HASH, None)
 
 
 @dataclass(frozen=True, slots=True)
 class SignedPlans:
-    """What adds the record to a plan's comment, and the steps that lead to an apply."""
+    """A function that adds the record to the comment, and the steps that lead to an apply."""
 
     attach: AttachRecord
     next_steps: list[str]
 
 
+@dataclass(frozen=True, slots=True)
+class _PlannedStack:
+    target: TargetState
+    invocation: InvocationState
+
+
 async def sign_plans(
     report: CommitReport, conversation: Conversation, cache_dir: Path, *, passed: bool
 ) -> SignedPlans | None:
-    """Return None if no stack is affected. `cache_dir` has the plans' fingerprints."""
-    signer, stacks = conversation.signer, _find_stacks(report)
+    """Prepare the signed record of a report's plans. Return None if no stack is affected.
+
+    Args:
+        cache_dir: The directory with the plans' fingerprints.
+        passed: Whether the check passes. Otherwise, no review approves the plans.
+    """
+    stacks = _find_stacks(report)
     if not stacks:
         return None
-    plans, overridden, override_times, removed = {}, {}, list[datetime](), []
-    for name, (target, invocation) in stacks.items():
-        plans[name] = _digest_invocation(invocation, report.approvals, cache_dir, signer.key)
-        verdicts = [verdict for verdict in invocation.verdicts if verdict.overridden_by]
-        if denials := sorted(denial for verdict in verdicts for denial in verdict.list_digests()):
+
+    signer = conversation.signer
+    record = _make_record(report, stacks, conversation, cache_dir=cache_dir, passed=passed)
+    previous = find_same_plans(record, signer, conversation.comments)
+    if previous:
+        record = continue_record(record, previous.record, previous.comment)
+
+    def attach(format_text: Callable[[int], str], limit: int) -> str:
+        # Keep the previous comment if the new one would differ only in `shown_since`.
+        if previous:
+            unchanged = structs.replace(record, shown_since=previous.record.shown_since)
+            if attach_plan_record(unchanged, signer, format_text, limit) == previous.comment.body:
+                return previous.comment.body
+        return attach_plan_record(record, signer, format_text, limit)
+
+    if not passed:
+        return SignedPlans(attach, [])
+
+    steps = await _list_steps(record, _list_removed(stacks), conversation)
+    changing_environments = {
+        stack.target.environment_name
+        for name, stack in stacks.items()
+        if record.stacks[name] != NO_CHANGES
+    }
+    for rule in report.approvers:
+        if rule.environment in changing_environments:
+            steps.append(f"The environment {escape_inline(rule.describe())}.")
+    return SignedPlans(attach, steps)
+
+
+def _make_record(
+    report: CommitReport,
+    stacks: Mapping[str, _PlannedStack],
+    conversation: Conversation,
+    *,
+    cache_dir: Path,
+    passed: bool,
+) -> PlanRecord:
+    plans = {
+        name: _digest_invocation(
+            stack.invocation, report.approvals, cache_dir, conversation.signer.key
+        )
+        for name, stack in stacks.items()
+    }
+
+    overridden = {}
+    override_times: list[datetime] = []
+    for name, stack in stacks.items():
+        verdicts = [verdict for verdict in stack.invocation.verdicts if verdict.overridden_by]
+        denials = sorted(denial for verdict in verdicts for denial in verdict.list_digests())
+        if denials:
             overridden[name] = tuple(denials)
-            override_times += (item.at for verdict in verdicts for item in verdict.overrides)
-        if target.change == "removed":
-            removed.append(name)
-    # Only a removal needs the base, so the comment usually stays if only the branch moves.
-    base = report.base if removed else ""
-    has_overrides = any(map(_is_overridden, report.targets))
-    record = PlanRecord(
+            override_times += [
+                override.at for verdict in verdicts for override in verdict.overrides
+            ]
+
+    # This includes targets that aren't stacks, because their overrides also let the check pass.
+    has_overrides = any(
+        verdict.overridden_by for rollup in report.targets for verdict in rollup.verdicts
+    )
+    return PlanRecord(
         head=conversation.client.job.ref.sha,
         passed=passed,
         stacks=plans,
-        base=base,
+        # Only a removal needs the base. Without it, the comment can stay when the base moves on.
+        base=report.base if _list_removed(stacks) else "",
         overridden=overridden,
         overridden_at=min(override_times, default=None),
         override_branch=conversation.target_branch if has_overrides else None,
     )
 
-    previous = find_same_plans(record, signer, conversation.comments)
-    continued = continue_record(record, *previous) if previous else record
 
-    def attach(format_text: Callable[[int], str], limit: int) -> str:
-        if previous:  # don't replace a comment only to say that it has been there before
-            old, comment = previous
-            same = structs.replace(continued, shown_since=old.shown_since)
-            if attach_plan_record(same, signer, format_text, limit) == comment.body:
-                return comment.body
-        return attach_plan_record(continued, signer, format_text, limit)
-
-    if not passed:
-        return SignedPlans(attach, [])
-
-    steps = await _list_steps(continued, removed, conversation)
-    changing = {
-        target.environment_name
-        for name, (target, _) in stacks.items()
-        if plans[name] != _NO_CHANGES
-    }
-    for rule in report.approvers:
-        if rule.environment in changing:
-            steps.append(f"The environment {escape_inline(rule.describe())}.")
-    return SignedPlans(attach, steps)
-
-
-def _is_overridden(rollup: TargetRollup) -> bool:
-    return any(verdict.overridden_by for verdict in rollup.verdicts)
+def _list_removed(stacks: Mapping[str, _PlannedStack]) -> list[str]:
+    return [name for name, stack in stacks.items() if stack.target.change == "removed"]
 
 
 def find_same_plans(
     record: PlanRecord, signer: RecordSigner, comments: Sequence[PullRequestComment]
-) -> tuple[PlanRecord, PullRequestComment] | None:
+) -> PlanComment | None:
     """Return the only plan comment and its record, if it's unedited and has the same plans."""
 
     def list_approvals(plans: PlanRecord) -> dict[str, bytes | None]:
@@ -115,10 +162,11 @@ def find_same_plans(
     signed = list(signer.find(PlanRecord, comments))
     if len(signed) != 1:
         return None
-    ((previous, comment),) = signed
+
+    previous, comment = signed[0]
     if comment.is_edited or list_approvals(previous) != list_approvals(record):
         return None
-    return previous, comment
+    return PlanComment(previous, comment)
 
 
 def continue_record(
@@ -136,9 +184,14 @@ def continue_record(
 async def _list_steps(
     record: PlanRecord, removed: Sequence[str], conversation: Conversation
 ) -> list[str]:
-    later = [name for name, plan in record.stacks.items() if plan is None or name in removed]
+    """Explain which approvals the apply will need."""
+    needs_reaction = [
+        name for name, plan in record.stacks.items() if plan is None or name in removed
+    ]
+    reviewable = [plan for name, plan in record.stacks.items() if name not in needs_reaction]
+
     steps = []
-    if any(plan != _NO_CHANGES for name, plan in record.stacks.items() if name not in later):
+    if any(plan != NO_CHANGES for plan in reviewable):
         step = (
             "The merge applies the Terraform changes above, if your pipeline has the apply job. "
             "That needs the approval of somebody with write access, who didn't open this pull "
@@ -150,8 +203,10 @@ async def _list_steps(
             first = record.earlier_heads[0][:7]
             step += f" The plans are the same as for {first}, so a review of those still counts."
         steps.append(step)
-    if later:
-        labels = [format_stack_name(name, conversation.signer.repository) for name in later]
+
+    if needs_reaction:
+        repository = conversation.signer.repository
+        labels = [format_stack_name(name, repository) for name in needs_reaction]
         steps.append(
             f"A review isn't enough for {escape_inline(join_names(labels, _MAX_NAMES))}. After the "
             f"merge, a new comment shows what is planned there, and asks for a {Vote.APPROVE}."
@@ -161,13 +216,17 @@ async def _list_steps(
 
 async def _describe_void_reviews(record: PlanRecord, conversation: Conversation) -> str:
     """Return a warning if people have approved the pull request, but none of them counts."""
-    history, number = conversation.client.history, conversation.signer.number
+    history = conversation.client.history
+    number = conversation.signer.number
     reviews = await retry_request(partial(history.list_reviews, number, record.head))
+
     warning = ""
     for review in list_effective_reviews(reviews, ReviewState.APPROVED):
         if reason := await conversation.explain_why_no_vote(review):
             advice = "Ask somebody else to approve."
-        elif reason := explain_void_review(review, record, None, conversation.cutoff):
+        elif reason := explain_void_review(
+            review, record, posted_at=None, cutoff=conversation.cutoff
+        ):
             advice = "Approve again before the merge."
         else:
             return ""
@@ -177,24 +236,30 @@ async def _describe_void_reviews(record: PlanRecord, conversation: Conversation)
     return warning
 
 
-def _find_stacks(report: CommitReport) -> dict[str, tuple[TargetState, InvocationState]]:
+def _find_stacks(report: CommitReport) -> dict[str, _PlannedStack]:
     """Return the affected stacks, by name."""
-    identities, stacks = [], []
+    coordinates = []
+    stacks = []
     for plan in report.plans:
-        # The merge replaces the base's config.
+        # Targets with the base's config are never applied, because the merge replaces that config.
         targets = (rollup.target for rollup in plan.targets if not rollup.target.is_base_config)
         for target in targets:
-            place = plan.deployment_slug, target.environment_name, target.resource_identifier
             for invocation in target.invocations:
-                if invocation.agent.type == TerraformAgent.type:
-                    identities.append((*place, invocation.agent.name))
-                    stacks.append((target, invocation))
-    named = zip(name_stacks(identities), stacks, strict=True)
-    return {
-        name: (target, invocation)
-        for name, (target, invocation) in named
-        if invocation.evidence.is_affected
-    }
+                if invocation.agent.type != TerraformAgent.type:
+                    continue
+                stacks.append(_PlannedStack(target, invocation))
+                coordinates.append(
+                    StackCoordinates(
+                        deployment_slug=plan.deployment_slug,
+                        environment=target.environment_name,
+                        resource_identifier=target.resource_identifier,
+                        agent=invocation.agent.name,
+                    )
+                )
+
+    # Name all stacks before filtering, because a name depends on whether another one shares it.
+    named = zip(name_stacks(coordinates), stacks, strict=True)
+    return {name: stack for name, stack in named if stack.invocation.evidence.is_affected}
 
 
 def _digest_invocation(
@@ -205,10 +270,12 @@ def _digest_invocation(
     A blocked plan is recorded too, so that its review counts once the block is overridden.
     """
     if [result.has_changes for result in invocation.results] == [False]:
-        return _NO_CHANGES
+        return NO_CHANGES
+
     approval = next((approvals.get(result.id) for result in invocation.results), None)
     if not approval:
         return None
+
     fingerprint = None
     with suppress(InvalidRequest):  # the stack has a `planKey` of its own
         fingerprint = load_fingerprint(cache_dir, approval, key)

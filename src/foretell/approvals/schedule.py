@@ -1,21 +1,31 @@
-"""Decide in which order stacks are applied, and which ones have to wait."""
+"""The names and states of stacks, and the order in which they're applied.
+
+A stack waits for the stacks whose outputs it reads, and for the earlier environments that the same
+pull request changes. A *rank* is an environment's position in that order: staging has a lower rank
+than production.
+"""
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from graphlib import CycleError, TopologicalSorter
+from typing import NamedTuple
 
 from foretell.errors import InvalidRequest
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.plan.remainder import ChangePattern
 
 Graph = Mapping[str, Collection[str]]
-"""The names of the stacks that come before each stack."""
+"""The names of the stacks that come before each stack, such as `{"app": ["db"], "db": []}`."""
 
 
 class StackState(StrEnum):
-    """What has become of a stack of a merged pull request."""
+    """What has become of a stack of a merged pull request. Signed records store these values.
+
+    `HELD` means that it waits for other stacks. `GUESSED` means that auto-detection only guessed
+    the stack, and that it has no state, so it isn't applied.
+    """
 
     PENDING = "Not started"
     RUNNING = "Running"
@@ -31,18 +41,21 @@ class StackState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class StackProgress:
-    """The state of a stack, and a masked `detail`, which can have several lines if it failed.
+    """The outcome of a stack so far. Signed records store these field names.
 
-    After a failure, `is_state_saved` says that Terraform's state has all that was created.
+    Attributes:
+        detail: A masked explanation. After a failure, the error, which can have several lines.
+        is_state_saved: After a failure, whether Terraform's state has all that was created.
+        plan: The label of the plan that the run has applied, has tried to apply, or asks to
+            approve: its short code, or "as reviewed".
+        remaining: After a failure, the changes that are known not to have completed.
     """
 
     state: StackState
     detail: str = ""
     is_state_saved: bool = False
     plan: str = ""
-    """Names the plan that the run has applied, has tried to apply, or asks to approve."""
     remaining: tuple[ChangePattern, ...] = ()
-    """After a failure, the changes that are known not to have completed."""
 
     @property
     def has_failed(self) -> bool:
@@ -66,15 +79,29 @@ class ShownPlan:
     apply_command: str = ""
 
 
-def name_stacks(invocations: Sequence[tuple[str, str, str, str]]) -> list[str]:
-    """Return a unique name for each deployment's slug, environment, resource and job agent."""
-    # The identifier of a discovered resource repeats the deployment and the environment.
-    names = [
-        f"{slug} / {environment} / {identifier.removeprefix(f'{slug}/{environment}/')}"
-        for slug, environment, identifier, _ in invocations
+class StackCoordinates(NamedTuple):
+    """Where a stack is in the inventory. The order of the fields is that of its full name."""
+
+    deployment_slug: str
+    environment: str
+    resource_identifier: str
+    agent: str
+
+    @property
+    def short_name(self) -> str:
+        """A name such as `db / prod / main`, which may not be unique."""
+        # The identifier of a discovered resource repeats the deployment and the environment.
+        prefix = f"{self.deployment_slug}/{self.environment}/"
+        resource = self.resource_identifier.removeprefix(prefix)
+        return f"{self.deployment_slug} / {self.environment} / {resource}"
+
+
+def name_stacks(stacks: Sequence[StackCoordinates]) -> list[str]:
+    """Return a unique name for each stack. The plan job and the apply job must agree on these."""
+    counts = Counter(stack.short_name for stack in stacks)
+    return [
+        stack.short_name if counts[stack.short_name] == 1 else " / ".join(stack) for stack in stacks
     ]
-    counts, pairs = Counter(names), zip(names, invocations, strict=True)
-    return [name if counts[name] == 1 else " / ".join(parts) for name, parts in pairs]
 
 
 def format_stack_name(name: str, repository: str) -> str:
@@ -103,24 +130,33 @@ def merge_graphs(graphs: Iterable[Graph]) -> Graph:
 
 def list_reachable(names: Iterable[str], graph: Graph) -> set[str]:
     """Return the stacks that come before any of `names`, directly or not."""
-    found, pending = set[str](), list(names)
+    reached: set[str] = set()
+    pending = list(names)
     while pending:
-        new = set(graph.get(pending.pop(), ())) - found
-        found |= new
+        new = set(graph.get(pending.pop(), ())) - reached
+        reached |= new
         pending += new
-    return found
+    return reached
 
 
 def order_by_rank(graph: Graph, ranks: Mapping[str, int]) -> Graph:
     """Return edges that make each stack of `ranks` wait for those with a lower rank.
 
-    They add no cycle to `graph`: a stack that an earlier environment reads moves up to that one.
+    They add no cycle to `graph`. If staging reads a stack of production, that stack gets the rank
+    of staging:
+
+    >>> order_by_rank({"staging": ["dns"]}, {"staging": 0, "dns": 1, "prod": 1})
+    {'staging': [], 'dns': [], 'prod': ['staging', 'dns']}
     """
-    moved = dict(ranks)
+    adjusted = dict(ranks)
     for name, rank in ranks.items():
         for upstream in list_reachable([name], graph) & ranks.keys():
-            moved[upstream] = min(moved[upstream], rank)
-    return {name: [other for other in moved if moved[other] < moved[name]] for name in moved}
+            adjusted[upstream] = min(adjusted[upstream], rank)
+
+    edges = {}
+    for name, rank in adjusted.items():
+        edges[name] = [other for other in adjusted if adjusted[other] < rank]
+    return edges
 
 
 def sort_stacks(graph: Graph) -> list[str]:
@@ -136,11 +172,14 @@ def sort_stacks(graph: Graph) -> list[str]:
 def find_blocking_stacks(
     name: str, graph: Graph, outcomes: Mapping[str, StackProgress]
 ) -> list[str]:
-    """Return the stacks that hold up a stack. Those that only wait for others aren't named."""
+    """Return the unfinished stacks that come before a stack, directly or not.
+
+    Held stacks are left out in favor of those that they wait for. Guessed stacks block nothing.
+    """
     earlier = list_reachable([name], graph) & outcomes.keys()
-    passive = StackState.HELD, StackState.GUESSED
+    ignored_states = StackState.HELD, StackState.GUESSED
     unfinished = (other for other in earlier if not outcomes[other].is_finished)
-    return sorted(other for other in unfinished if outcomes[other].state not in passive)
+    return sorted(other for other in unfinished if outcomes[other].state not in ignored_states)
 
 
 def choose_apply_exit_code(

@@ -1,4 +1,12 @@
-"""Find the stacks of two commits, and apply one with its config from the inventory."""
+"""Connect the apply job to the inventory and to Terraform.
+
+`MergedRepository` lists the stacks of merged commits, without running Terraform. `StackApplier`
+passes one stack and its `ApplyPermit` to `apply_approved`, which plans the stack, and applies that
+plan only if the permit covers it and no policy denies it. Nothing here adds to a permit.
+
+Results end up in comments and logs, so Terraform's plans and errors are masked before they leave
+`StackApplier.apply`.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -11,6 +19,7 @@ from foretell.approvals.protection import StackIdentity
 from foretell.approvals.schedule import (
     Graph,
     ShownPlan,
+    StackCoordinates,
     StackProgress,
     StackState,
     format_stack_name,
@@ -52,11 +61,12 @@ from foretell.terraform.execution.summary import describe_apply_counts
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner
 from foretell.terraform.local.side import PreparedSide, prepare_side, reject_forge_tokens
-from foretell.terraform.local.stacks import read_stacks
+from foretell.terraform.local.stacks import TargetStack, read_stacks
 from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.stack_result import StackRun, add_stack_facts
+from foretell.terraform.stack import Stack
 from foretell.terraform.terragrunt.copy import EXCLUDED, UNSUPPORTED
 from foretell.text.wording import join_names
 
@@ -70,10 +80,15 @@ _LOCK_HINT: Final = (
 
 @dataclass(frozen=True, slots=True)
 class MergedTarget:
-    """A stack to apply. `sensitive_outputs` names those of the stacks that it reads.
+    """A stack to apply.
 
-    `rank` is the position of its environment, if it has one. With `problems`, it's refused.
-    `ambiguity_if_no_state` is that of `TargetStack`.
+    Attributes:
+        sensitive_outputs: The names of the sensitive outputs of the stacks that it reads.
+        identity: Determines which approver rules protect it.
+        rank: The position of its environment in the order of environments, if it has one.
+        problems: Why Foretell can't plan it as the team does. With any, the apply is refused.
+        ambiguity_if_no_state: If auto-detection only guessed the stack, an explanation. The stack
+            is then applied only if it already has a state.
     """
 
     context: DispatchContext
@@ -93,8 +108,12 @@ class MergedTarget:
 class ComparedStacks:
     """The stacks of two commits, by name.
 
-    `order` says what to apply first, and `readers` which stacks read each one. `changed` have other
-    files or config. `heirs` says which stack has taken over the state of a removed one.
+    Attributes:
+        order: For each stack, the stacks to apply before it.
+        readers: For each stack, the stacks that read its outputs.
+        changed: The stacks whose files or config differ between the commits.
+        heirs: For each removed stack whose state another stack may have taken over, a phrase such
+            as "db / prod now has its state". Such a stack must not be destroyed.
     """
 
     targets: Mapping[str, MergedTarget]
@@ -135,61 +154,60 @@ class MergedRepository:
         """Return the stacks of both commits, without running Terraform. Raises ForetellError."""
         contexts, inventory = await self._list_contexts(base, head)
         stacks = await read_stacks(contexts, self.stack_runner.tools, only_targets=True)
-        unique = name_stacks([_identify(stack.context) for stack in stacks.stacks.values()])
-        graph, names = stacks.graph, dict(zip(stacks.stacks, unique, strict=True))
-        readers: dict[str, list[str]] = {name: [] for name in unique}
+        graph = stacks.graph
+
+        # The graph has its own keys. Records and receipts use names.
+        unique_names = name_stacks([_locate(stack.context) for stack in stacks.stacks.values()])
+        names = dict(zip(stacks.stacks, unique_names, strict=True))
+
         targets = {}
+        readers: dict[str, list[str]] = {name: [] for name in unique_names}
         for key, name in names.items():
             upstreams = [graph.nodes[link.upstream] for link in graph.list_all_links(key)]
             sensitive = {output for node in upstreams for output in node.interface.sensitive}
-            stack = stacks.stacks[key]
-            environment = str(stack.context.side.environment["name"])
-            interface = stack.interface
-            targets[name] = MergedTarget(
-                stack.context,
-                frozenset(sensitive),
-                identity=StackIdentity(environment, interface.address, interface.backend_settings),
-                rank=rank_environment(inventory, environment),
-                problems=stack.problems,
-                ambiguity_if_no_state=stack.ambiguity_if_no_state,
-            )
+            targets[name] = _make_target(stacks.stacks[key], frozenset(sensitive), inventory)
             for node in upstreams:
                 readers[names[node.name]].append(name)
-        order = graph.list_predecessors()
-        labels = {key: format_stack_name(name, self.origin.name) for key, name in names.items()}
-        heirs = {
-            name: f"{labels[heir]} {'now has' if is_certain else 'may now have'} its state"
-            for key, name in names.items()
-            for heir, is_certain in stacks.find_heirs(key).items()
-        }
+
+        order = {}
+        for key, predecessors in graph.list_predecessors().items():
+            order[names[key]] = [names[predecessor] for predecessor in predecessors]
+
+        heirs = {}
+        for key, name in names.items():
+            for heir, is_certain in stacks.find_heirs(key).items():
+                label = format_stack_name(names[heir], self.origin.name)
+                heirs[name] = f"{label} {'now has' if is_certain else 'may now have'} its state"
+
+        changed = frozenset(names[key] for key, node in graph.nodes.items() if node.is_changed)
         return ComparedStacks(
-            targets,
-            {names[key]: [names[earlier] for earlier in order[key]] for key in order},
-            readers,
-            frozenset(names[key] for key, node in graph.nodes.items() if node.is_changed),
-            heirs,
+            targets=targets, order=order, readers=readers, changed=changed, heirs=heirs
         )
 
     async def _list_contexts(
         self, base: str, head: str
     ) -> tuple[list[DispatchContext], LoadedInventory]:
-        revisions = await self._check_out(base), await self._check_out(head)
-        read = partial(read_inventories, *revisions, self.origin)
-        inventories = read(trusts_head=True)
-        contexts = await self._fan_out(inventories, base, head)
-        # The head may have dropped the setting that enabled a stack, along with the stack.
+        """Return the context of each stack of either commit, and the inventory of `head`."""
+        base_revision = await self._check_out(base)
+        head_revision = await self._check_out(head)
+        inventories = read_inventories(base_revision, head_revision, self.origin, trusts_head=True)
+        contexts = await self._list_terraform_contexts(inventories, base, head)
+
+        # The head may have removed a stack together with the `discovery` setting that enabled it.
+        # Only the base's settings find such a stack.
         if inventories.base.discovery != inventories.head.discovery:
-            known = set(map(_identify, contexts))
-            others = await self._fan_out(read(), base, head)
-            contexts += (
-                item for item in others if not item.proposed and _identify(item) not in known
-            )
+            known = set(map(_locate, contexts))
+            with_base_settings = read_inventories(base_revision, head_revision, self.origin)
+            for context in await self._list_terraform_contexts(with_base_settings, base, head):
+                if not context.proposed and _locate(context) not in known:
+                    contexts.append(context)
         return contexts, inventories.head
 
-    async def _fan_out(
+    async def _list_terraform_contexts(
         self, inventories: RevisionInventories, base: str, head: str
     ) -> list[DispatchContext]:
-        checkouts, contexts = (Checkout(str(self.root), base), Checkout(str(self.root), head)), []
+        checkouts = Checkout(str(self.root), base), Checkout(str(self.root), head)
+        contexts = []
         for inputs in inventories.make_plan_inputs(*checkouts):
             plan = await self.runner.prepare(inventories.head.workspace, PlanRequest(head), inputs)
             if plan.plan.status is PlanStatus.FAILED:
@@ -214,8 +232,13 @@ class StackApplier:
     allows_provisioners: bool = False
 
     async def apply(self, target: MergedTarget, permit: ApplyPermit) -> StackProgress | ShownPlan:
-        """Plan a stack, and apply it if the permit covers that. Errors are results."""
-        context, tools = target.context, self.repository.stack_runner.tools
+        """Plan a stack, and apply it if the permit covers that plan.
+
+        Returns:
+            The plan if it needs an approval. Otherwise the outcome, which may be a failure.
+        """
+        context = target.context
+        tools = self.repository.stack_runner.tools
         try:
             prepared = await prepare_side(context, context.side, tools)
             with mask_errors(prepared.secrets):
@@ -224,6 +247,7 @@ class StackApplier:
             if isinstance(error, AgentError) and error.reason == UNSUPPORTED:
                 return StackProgress(StackState.SKIPPED, f"{error.message}: apply it yourself")
             return StackProgress(StackState.FAILED, error.message)
+
         if outcome.unapproved:
             return _show_plan(outcome.unapproved, rules, prepared.format_apply_command())
         progress = describe_result(outcome.result, outcome.completed)
@@ -232,55 +256,58 @@ class StackApplier:
     async def _run(
         self, target: MergedTarget, prepared: PreparedSide, permit: ApplyPermit
     ) -> tuple[ApplyOutcome, MaskingRules]:
-        runner, context, config = self.repository.stack_runner, target.context, prepared.config
+        """Run Terraform. Return its outcome, and the rules with which to mask the plan."""
+        runner = self.repository.stack_runner
+        context = target.context
+        config = prepared.config
         reject_forge_tokens(config)
         if target.problems:
             raise AgentRejected(target.problems[0])
         assert config.plan_key is not None, "the repository has a key"
+
         stack = await runner.check_out(context, prepared)
         environment = await runner.make_environment(context, prepared, stack)
-        cli, unit_tools = environment.cli, environment.unit_tools
-        rules = MaskingRules(get_name_patterns(context.compare), prepared.secrets)
-        masker = Masker(prepared.variables, rules, target.sensitive_outputs)
-        for name, text in stack.read_directory(stack.module).items():
-            if ".tfvars" in name:
-                masker.add_input_file(text)
-        for name in stack.var_files:
-            masker.add_input_file((stack.tree / name).read_text("utf-8", "replace"))
-        options = config.variable_options
+        masker = _make_masker(target, prepared, stack)
         directory = safe_join(self.repository.root, stack.module)
         directory.mkdir(parents=True, exist_ok=True)  # for a state that Terraform can't save
+
+        cli = environment.cli
+        options = config.variable_options
+        request = RunRequest(
+            Operation.APPLY,
+            self.lock_timeout,
+            plan_options=(*options, "-destroy") if target.is_removed else options,
+            apply_options=options if cli.needs_var_files_on_apply else (),
+            early_variables=options if cli.evaluates_variables_early else (),
+        )
         apply = ApprovedApply(
-            "",
-            config.plan_key.encode(),
-            cli.path,
-            directory,
-            stack,
-            {"GIT_SSH_COMMAND": "ssh -o BatchMode=yes", **prepared.variables},
-            RunRequest(
-                Operation.APPLY,
-                self.lock_timeout,
-                plan_options=options if context.proposed else (*options, "-destroy"),
-                apply_options=options if cli.needs_var_files_on_apply else (),
-                early_variables=options if cli.evaluates_variables_early else (),
-            ),
-            partial(self._evaluate_rules, context),
+            plan_hash="",  # the permit in `merged` takes its place
+            plan_key=config.plan_key.encode(),
+            executable=cli.path,
+            directory=directory,
+            stack=stack,
+            environment={"GIT_SSH_COMMAND": "ssh -o BatchMode=yes", **prepared.variables},
+            request=request,
+            evaluate_rules=partial(self._evaluate_rules, context),
             private_files=prepared.secret_files,
             allows_provisioners=self.allows_provisioners,
             merged=MergedStack(
                 permit,
                 stack.backend_config,
                 config.workspace,
-                target.ambiguity_if_no_state,
-                await runner.changes_encryption(context, stack),
+                ambiguity_if_no_state=target.ambiguity_if_no_state,
+                changes_encryption=await runner.changes_encryption(context, stack),
             ),
-            terragrunt=unit_tools.terragrunt if unit_tools else None,
+            terragrunt=environment.unit_tools.terragrunt if environment.unit_tools else None,
         )
-        (name,) = name_stacks([_identify(context)])  # the lines of parallel stacks alternate
-        label = format_stack_name(name, self.repository.origin.name)
-        control = replace(self.control, log=lambda line: self.control.log(f"{label}: {line}"))
+        control = self._make_control(context)
         outcome = await apply_approved(apply, runner.tools.settings, masker, control)
         return outcome, masker.rules
+
+    def _make_control(self, context: DispatchContext) -> RunControl:
+        """Prefix each log line with the stack's name, because stacks run in parallel."""
+        label = format_stack_name(_locate(context).short_name, self.repository.origin.name)
+        return replace(self.control, log=lambda line: self.control.log(f"{label}: {line}"))
 
     async def _evaluate_rules(
         self, context: DispatchContext, result: KindResult, _: StateBackend
@@ -291,14 +318,49 @@ class StackApplier:
         return await gate.evaluate(self.policies, context, Done((result,)))
 
 
-def _identify(context: DispatchContext) -> tuple[str, str, str, str]:
+def _locate(context: DispatchContext) -> StackCoordinates:
     side = context.side
-    parts = side.deployment["slug"], side.environment["name"], side.resource["identifier"]
-    return str(parts[0]), str(parts[1]), str(parts[2]), context.agent.name
+    return StackCoordinates(
+        deployment_slug=str(side.deployment["slug"]),
+        environment=str(side.environment["name"]),
+        resource_identifier=str(side.resource["identifier"]),
+        agent=context.agent.name,
+    )
+
+
+def _make_target(
+    stack: TargetStack, sensitive_outputs: frozenset[str], inventory: LoadedInventory
+) -> MergedTarget:
+    environment = str(stack.context.side.environment["name"])
+    interface = stack.interface
+    return MergedTarget(
+        stack.context,
+        sensitive_outputs,
+        identity=StackIdentity(environment, interface.address, interface.backend_settings),
+        rank=rank_environment(inventory, environment),
+        problems=stack.problems,
+        ambiguity_if_no_state=stack.ambiguity_if_no_state,
+    )
+
+
+def _make_masker(target: MergedTarget, prepared: PreparedSide, stack: Stack) -> Masker:
+    """Return a masker for the secrets in a stack's variables, variable files and upstreams."""
+    rules = MaskingRules(get_name_patterns(target.context.compare), prepared.secrets)
+    masker = Masker(prepared.variables, rules, target.sensitive_outputs)
+    for name, text in stack.read_directory(stack.module).items():
+        if ".tfvars" in name:
+            masker.add_input_file(text)
+    for name in stack.var_files:
+        masker.add_input_file((stack.tree / name).read_text("utf-8", "replace"))
+    return masker
 
 
 def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules, apply_command: str) -> ShownPlan:
-    plan, run = unapproved.plan, StackRun(EXIT_CODE_CHANGES, b"", unapproved.installation, "")
+    """Return the masked diff of a plan, with the first line of each finding as a note."""
+    plan = unapproved.plan
+    run = StackRun(
+        EXIT_CODE_CHANGES, document=b"", installation=unapproved.installation, lineage=""
+    )
     shown = add_stack_facts(make_plan_result(plan, rules=rules), plan, run, rules)
     findings = (finding.message.partition("\n")[0] for finding in shown.result.findings)
     return ShownPlan(
@@ -311,25 +373,36 @@ def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules, apply_command: s
 
 
 def describe_result(result: RunResult, completed: Sequence[str] = ()) -> StackProgress:
-    """Return what has become of a stack whose plan needed no further approval."""
-    if error := result.error:
-        if error.step == NO_STATE:
-            return StackProgress(StackState.GUESSED, error.tail)
-        if error.step == EXCLUDED:
-            return StackProgress(StackState.SKIPPED, error.tail)
-        hint = _LOCK_HINT if LOCK_ERROR in error.tail else ""
-        if error.kind is ErrorKind.INTERRUPTED:
-            hint = f"The job was stopped during the step {error.step}."
-        done = f"Done before the error: {join_names(completed, _MAX_LISTED)}" if completed else ""
-        detail = "\n\n".join(filter(None, (hint, done, error.tail))).strip()
-        return StackProgress(StackState.FAILED, detail, not any(map(_may_lose_state, result.steps)))
-    if all(step.name != "apply" for step in result.steps):
-        return StackProgress(StackState.UP_TO_DATE)
-    counts = describe_apply_counts(result.changes) if result.changes else ""
-    return StackProgress(StackState.APPLIED, counts)
+    """Return what has become of a stack whose plan needed no further approval.
+
+    Args:
+        completed: The changes that were applied before an error.
+    """
+    error = result.error
+    if error is None:
+        if all(step.name != "apply" for step in result.steps):
+            return StackProgress(StackState.UP_TO_DATE)
+        counts = describe_apply_counts(result.changes) if result.changes else ""
+        return StackProgress(StackState.APPLIED, counts)
+
+    if error.step == NO_STATE:
+        return StackProgress(StackState.GUESSED, error.tail)
+    if error.step == EXCLUDED:
+        return StackProgress(StackState.SKIPPED, error.tail)
+
+    hint = _LOCK_HINT if LOCK_ERROR in error.tail else ""
+    if error.kind is ErrorKind.INTERRUPTED:
+        hint = f"The job was stopped during the step {error.step}."
+    done = f"Done before the error: {join_names(completed, _MAX_LISTED)}" if completed else ""
+    detail = "\n\n".join(filter(None, (hint, done, error.tail))).strip()
+    is_state_saved = not any(map(_may_lose_state, result.steps))
+    return StackProgress(StackState.FAILED, detail, is_state_saved=is_state_saved)
 
 
 def _may_lose_state(step: RunnerStep) -> bool:
-    if step.name == "apply":  # a step that exceeds a limit is killed, and has no duration
+    """Return whether a step may have left resources that aren't in the stack's state."""
+    if step.name == "apply":
+        # Only after 0 (success) and 1 (an error) has Terraform ended in an orderly way. A step
+        # without a duration was killed for exceeding a limit.
         return step.exit not in (0, 1) or not step.seconds
     return step.name == "state-push" and step.exit != 0
