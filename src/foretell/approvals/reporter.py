@@ -1,0 +1,130 @@
+"""Keep the results of an apply run, and post them on the merged pull requests.
+
+Each pull request has one *report*, a comment that is updated as its stacks progress. The report's
+signed `ApplyRecord` is how the next run learns which stacks are finished, have failed, or were cut
+off. Plans that need an approval get new comments instead, because an edit would void them.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TypeVar
+
+from foretell.approvals.comments import (
+    WaitingPlan,
+    format_plan_comment,
+    format_progress_comment,
+    group_plans,
+)
+from foretell.approvals.finder import Merge
+from foretell.approvals.records import ApplyRecord, FailedApply, shrink_progress
+from foretell.approvals.schedule import StackProgress
+from foretell.errors import ForetellError
+from foretell.forges.comment import CommentWriter
+from foretell.forges.pipeline import RepositoryClient, retry_request
+from foretell.model.digest import digest
+from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
+
+T = TypeVar("T")
+
+
+@dataclass(slots=True)
+class RunState:
+    """The results of a run so far. All keys are stack names.
+
+    Attributes:
+        outcomes: Has every stack of the run, in the order of the apply.
+        waiting: The plans to post for an approval.
+        open_applies: See `ApplyRecord`. Includes those of earlier runs.
+        failed_applies: Includes those of earlier runs.
+    """
+
+    outcomes: dict[str, StackProgress] = field(default_factory=dict)
+    waiting: dict[str, WaitingPlan] = field(default_factory=dict)
+    open_applies: dict[str, str] = field(default_factory=dict)
+    failed_applies: dict[str, FailedApply] = field(default_factory=dict)
+
+    def restore(self, merges: Sequence[Merge]) -> None:
+        """Load the applies of earlier runs from the reports of `merges`, which are newest first."""
+        for merge in reversed(merges):
+            if progress := merge.discussion.progress:
+                # Keep all: a pull request that takes over a stack inherits its open apply.
+                self.open_applies |= progress.open_applies
+                self.failed_applies |= _select_targets(merge.discussion.failed_applies, merge)
+
+    def list_outcomes(self, merge: Merge) -> dict[str, StackProgress]:
+        """Return the outcome of each stack of a pull request, also of those finished earlier."""
+        return {**merge.finished, **_select_targets(self.outcomes, merge)}
+
+    def make_record(self, merge: Merge) -> ApplyRecord:
+        """Return the record for the report of a pull request."""
+        outcomes = self.list_outcomes(merge)
+        finished = {name: outcome for name, outcome in outcomes.items() if outcome.is_finished}
+        return ApplyRecord(
+            finished=finished,
+            is_complete=len(finished) == len(outcomes),
+            open_applies=_select_targets(self.open_applies, merge),
+            failed_applies=_select_targets(self.failed_applies, merge),
+        )
+
+
+@dataclass(slots=True)
+class Reporter:
+    """Writes the current `state` to the comments of pull requests."""
+
+    client: RepositoryClient
+    state: RunState
+    log: Callable[[str], None]
+    _report_ids: dict[int, int | None] = field(default_factory=dict)
+    """The comment id of each report, by pull request number."""
+    _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    def get_report_id(self, merge: Merge) -> int | None:
+        """Return the comment id of a report that `report` has already written."""
+        return self._report_ids[merge.discussion.pull.number]
+
+    async def report(self, merge: Merge) -> None:
+        """Create or update the report. While stacks are running, use `try_to_report` instead."""
+        number = merge.discussion.pull.number
+        marker = f"<!-- foretell apply {digest('apply1', merge.signer.scope)[-32:]} -->"
+        outcomes = self.state.list_outcomes(merge)
+        progress = self.state.make_record(merge)
+
+        def format_body(limit: int) -> str:
+            record = shrink_progress(progress, limit // 2)
+            text = format_progress_comment(
+                outcomes,
+                record,
+                self.client.job_url,
+                limit - MARKER_LENGTH,
+                repository=merge.signer.repository,
+            )
+            return merge.signer.attach(record, f"{marker}\n{text}")
+
+        writer = CommentWriter(self.client.get_comments(number), marker)
+        write = partial(writer.write, self._report_ids.get(number), format_body)
+        self._report_ids[number] = await retry_request(write)
+
+    async def try_to_report(self, merge: Merge) -> None:
+        """Report the progress. An outage of the forge shouldn't leave an apply half done."""
+        try:
+            async with self._lock:  # an older report mustn't overwrite a newer one
+                await self.report(merge)
+        except ForetellError as error:
+            self.log(f"warning: cannot update the comment: {error.message}")
+
+    async def post_plans(self, merge: Merge) -> None:
+        """Post the plans that need an approval, unless a comment already asks for it."""
+        comments = self.client.get_comments(merge.discussion.pull.number)
+        waiting = _select_targets(self.state.waiting, merge)
+        in_order = [waiting[name] for name in self.state.outcomes if name in waiting]
+        for plans in group_plans(in_order, COMMENT_LIMIT):
+            if not merge.approvals.is_pending(plan.approval for plan in plans):
+                body = format_plan_comment(plans, merge.signer, self.client.job_url, COMMENT_LIMIT)
+                await retry_request(partial(comments.create, body))
+
+
+def _select_targets(by_stack: Mapping[str, T], merge: Merge) -> dict[str, T]:
+    """Return the entries for the stacks that are left in a pull request."""
+    return {name: value for name, value in by_stack.items() if name in merge.targets}
