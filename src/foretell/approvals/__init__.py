@@ -1,7 +1,22 @@
-"""What people approve on a pull request, and the apply after its merge (docs/guides/apply.md).
+"""Approvals on a pull request, and the apply after its merge (docs/guides/apply.md).
 
-`records`, `decisions`, `schedule` and `comments` decide, and are pure. The job that plans uses
-`plan_record` and `overrides`. Start reading at `run.py`, which is the job that applies.
-`contributors`, `protection` and `requirements` determine whose approvals count, and `resume`
-which job may continue a failed apply.
+The apply job plans each Terraform stack again, and applies that plan only if somebody else with
+write access has approved the same plan, and no earlier run has used the approval. The author may
+be hostile, and can push, start jobs, and edit or delete comments (ADRs 35, 37, 53 and 56).
+
+To audit this, read these modules in order:
+
+    records       Plans are kept in signed comments. Receipts make an approval single-use.
+    discussion    Which comments of a merged pull request are valid.
+    decisions     Which reviews and reactions approve which plan.
+    finder        Apply job: find the unfinished pull requests (`MergeFinder.find`).
+    run           Apply job: turn approvals into a permit for each stack (`ApplyRun.execute`).
+    stacks        Pass the permit to `terraform.execution.approved`, which compares the plans.
+
+The plan job reads the open pull request with `conversation`, signs its plans with `plan_record`,
+and lifts blocks with `overrides`.
+
+`contributors`, `protection` and `requirements` determine whose approvals count, and `resume` which
+job may continue a failed apply. `schedule` orders the stacks, `reporter` posts the results, and
+`comments` formats them.
 """
