@@ -7,14 +7,15 @@ Choose the mechanism by the code that has to run:
    time. So servers and pipelines use a child process that can be killed.
 
 2. **A third-party tool**, such as helm, git or opa. Call `process.run`. It limits time, memory and
-   output, passes on no credentials, and can disconnect the network. It doesn't restrict files.
+   output, passes on no credentials, and can disconnect the network where the system supports
+   that. It doesn't restrict access to files.
 
 3. **A tool that runs code from the repository.** Call `process.run`, and restrict the tool's files
    in one of two ways:
 
-   - `confinement` hides the listed paths and all other processes, and allows the rest. Use it if
-     the tool needs the network and files that we can't list, as Terraform's providers do. It needs
-     Linux user namespaces.
+   - `confinement` hides all other processes, makes the listed paths hidden or read-only, and allows
+     the rest. Use it if the tool needs the network and files that we can't list, as Terraform's
+     providers do. It needs Linux user namespaces.
    - `landlock` allows the listed paths and executables, and denies the rest, including sockets.
      Use it if we can list everything that the tool needs, as for helmfile. It needs Linux, but no
      namespaces, so it also works in most containers.

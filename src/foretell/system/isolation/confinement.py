@@ -1,29 +1,55 @@
-"""Hide other processes, and some files, from a tool that runs untrusted code.
+"""Hide other processes, and some files, from a tool that runs untrusted code, such as Terraform.
 
-This needs Linux 5.12 with user namespaces. `confinement_child.py` sets them up.
+This module translates the access to each path into a list of mounts, and `confinement_child.py`
+creates them in new namespaces. That needs Linux 5.12 with user namespaces. For example:
+
+    read_only   /                         read_only:/
+    hidden      /cache               ->   hidden:/cache            looks empty, except for:
+    visible     /cache/terraform          read_only:/cache/terraform
+    writable    /cache/work               writable:/cache/work
+
+The invariant: the tool can't move a mounted path, neither by renaming it nor by renaming a parent.
+Otherwise it could put its own files in the place of a read-only directory. See ADR 39.
 """
 
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
 _SCRIPT: Final = str(Path(__file__).with_name("confinement_child.py"))
 
 
+class _Access(StrEnum):
+    """The access to a path. `confinement_child.py` parses these values, except for `VISIBLE`."""
+
+    VISIBLE = "visible"
+    WRITABLE = "writable"
+    READ_ONLY = "read_only"
+    HIDDEN = "hidden"
+
+
 @dataclass(frozen=True, slots=True)
 class Confinement:
-    """What a tool can do with files. It sees no process but its own, and has no privileges.
+    """A tool's access to files. The tool also sees no other processes, and has no privileges.
 
-    The entry for the nearest parent of a file applies, and a path in two lists gets the stricter
-    access. Without an entry, a file is `writable`, as far as its permissions allow. `hidden` files
-    and directories look empty. `visible` ones are exceptions to that, and read-only. In each
-    pair of `replaced`, the first directory shows the content of the second one.
+    A file gets the access of its nearest listed parent. Without one, it's writable, as far as its
+    permissions allow. For a path in several lists, the first of these applies: `replaced`,
+    `hidden`, `read_only`, `writable`, `visible`.
 
-    All paths must be real paths: the tool doesn't start if one has a link. It can't rename any
-    of them, nor their parents. `work` is the directory that Foretell uses too, see `links.py`.
+    All paths must be real paths: the tool doesn't start if a mounted path contains a link.
+
+    Attributes:
+        hidden: Files and directories that look empty.
+        visible: Paths that stay readable in a hidden or replaced directory. Elsewhere, an entry
+            has no effect.
+        replaced: Pairs of a directory and its substitute. In the directory, the tool reads and
+            writes the content of the substitute.
+        work: The directory that Foretell also uses between the tool's runs. `process.run` makes it
+            safe after each run, see `links.py`. This doesn't grant any access to it.
     """
 
     hidden: tuple[Path, ...] = ()
@@ -34,37 +60,70 @@ class Confinement:
     work: Path | None = None
 
     def wrap(self, argv: Sequence[str]) -> list[str]:
-        """Return the command that runs `argv` confined, or fails if the system can't do that."""
-        return [sys.executable, "-I", "-S", _SCRIPT, *self.list_mounts(), "--", *argv]
+        """Return a command that runs `argv` confined. It fails if the system can't confine it."""
+        return [sys.executable, "-I", "-S", _SCRIPT, *self._list_mount_arguments(), "--", *argv]
 
-    def list_mounts(self) -> Iterator[str]:
-        """Yield `ACCESS:PATH` for each mount, top down.
+    def _list_mount_arguments(self) -> Iterator[str]:
+        """Yield the mounts as arguments for `confinement_child.py`, with parents first."""
+        substitutes = dict(self.replaced)
+        mounts = self._choose_mounts(substitutes)
+        mounts |= _pin_writable_parents(mounts)
 
-        A replaced directory is `from:OTHER`, followed by `writable:PATH`.
-        """
-        replaced = dict(self.replaced)
-        wanted = {
-            path: access
-            for access in ("visible", "writable", "read_only", "hidden")
-            for path in getattr(self, access)
-            if os.path.exists(path)
-        }
-        mounts: dict[Path, str] = {}
-        for path, access in sorted((wanted | dict.fromkeys(replaced, "hidden")).items()):
-            inherited = _get_access(path, mounts)
-            if access == "visible":
-                mounts |= {path: "read_only"} if inherited == "hidden" else {}
-            elif access != inherited or access == "writable" or path in replaced:
-                mounts[path] = access
-        # A mount point can't be renamed, but its parents can, unless they are mount points too.
-        parents = {parent for path in mounts for parent in path.parents[:-1]}
-        mounts |= {up: "writable" for up in parents if _get_access(up, mounts) == "writable"}
         for path, access in sorted(mounts.items()):
-            if path in replaced:
-                yield from (f"from:{replaced[path]}", f"writable:{path}")
+            if path in substitutes:
+                yield f"from:{substitutes[path]}"
+                yield f"{_Access.WRITABLE}:{path}"
             else:
                 yield f"{access}:{path}"
 
+    def _choose_mounts(self, substitutes: Mapping[Path, Path]) -> dict[Path, _Access]:
+        """Return the listed paths that need a mount of their own."""
+        # For the paths below it, a replaced directory is like a hidden one: the originals are gone.
+        requested = self._map_existing_paths() | dict.fromkeys(substitutes, _Access.HIDDEN)
 
-def _get_access(path: Path, mounts: Mapping[Path, str]) -> str:
-    return next((mounts[up] for up in (path, *path.parents) if up in mounts), "writable")
+        mounts: dict[Path, _Access] = {}
+        for path, access in sorted(requested.items()):  # parents first
+            inherited = _get_access(path, mounts)
+            if access is _Access.VISIBLE:
+                if inherited is _Access.HIDDEN:
+                    mounts[path] = _Access.READ_ONLY
+            elif access is _Access.WRITABLE or path in substitutes:
+                # Mount it whatever it inherits. A mount point can't be renamed, and a hard link
+                # can't cross it.
+                mounts[path] = access
+            elif access is not inherited:
+                mounts[path] = access
+        return mounts
+
+    def _map_existing_paths(self) -> dict[Path, _Access]:
+        """Return the access of each listed path that exists. A later list overrides an earlier."""
+        paths_by_access = {
+            _Access.VISIBLE: self.visible,
+            _Access.WRITABLE: self.writable,
+            _Access.READ_ONLY: self.read_only,
+            _Access.HIDDEN: self.hidden,
+        }
+        return {
+            path: access
+            for access, paths in paths_by_access.items()
+            for path in paths
+            if os.path.exists(path)
+        }
+
+
+def _pin_writable_parents(mounts: Mapping[Path, _Access]) -> dict[Path, _Access]:
+    """Return a mount for each writable parent of a mount, so that it can't be renamed either."""
+    parents = {parent for path in mounts for parent in path.parents[:-1]}  # all but the root
+    return {
+        parent: _Access.WRITABLE
+        for parent in parents
+        if _get_access(parent, mounts) is _Access.WRITABLE
+    }
+
+
+def _get_access(path: Path, mounts: Mapping[Path, _Access]) -> _Access:
+    """Return the access of the nearest mount at or above `path`."""
+    for candidate in (path, *path.parents):
+        if candidate in mounts:
+            return mounts[candidate]
+    return _Access.WRITABLE
