@@ -1,6 +1,10 @@
-"""Run a tool that follows hostile instructions, and see which files it opens. Linux only.
+"""Restrict a tool that runs untrusted code to listed files, and record which files it opens.
 
-Unlike `confinement.py`, this allows only what is listed, and needs no user namespaces.
+A helmfile can run commands, read any file and open connections. Landlock is a feature of Linux with
+which a process gives up access to files, for itself and for its descendants. `confine` builds a
+command that does so in `landlock_child.py`, and then starts the tool. See ADR 29.
+
+Unlike `confinement.py`, this denies everything that isn't listed, and needs no user namespaces.
 """
 
 import ctypes
@@ -17,9 +21,17 @@ from foretell.errors import Unavailable
 from foretell.system.isolation import landlock_child
 
 ELF_MAGIC = b"\x7fELF"
+"""The first bytes of a Linux executable."""
 _LOADERS = ("/lib64/ld-linux-x86-64.so.2", "/lib/ld-linux-aarch64.so.1")
-_IN_OPEN, _IN_QUEUE_OVERFLOW, _IN_IS_DIRECTORY = 0x20, 0x4000, 0x40000000
-_EVENT = struct.Struct("iIII")
+
+# <linux/inotify.h>
+_IN_OPEN = 0x20
+_IN_Q_OVERFLOW = 0x4000
+_IN_ISDIR = 0x40000000
+_EVENT_HEADER = struct.Struct("iIII")
+"""`struct inotify_event`: watch, mask, cookie, and the length of the name that follows."""
+_FAILED_WATCH = -1
+_READ_BYTES = 65_536
 
 
 def can_confine() -> bool:
@@ -36,11 +48,15 @@ def confine(
 ) -> list[str]:
     """Wrap `argv` so that it can use only these directories and tools, and can open no socket.
 
-    It can't write files. In `scratch`, it can create and remove directories. Links don't lead out
-    of the directories, but it can still find out whether a path exists.
+    The command can't write files. Links don't lead out of the directories, but it can still find
+    out whether a path exists.
 
-    The tools can't use shared libraries. Even so, some need the system's loader, which can start
-    any executable that it can read. So `read` must have no file that starts with `ELF_MAGIC`.
+    Args:
+        read: Directories that it can read. They must have no file that starts with `ELF_MAGIC`.
+            Some tools need the system's loader, which can start any executable that it can read.
+        scratch: Directories in which it can list, create and remove directories.
+        execute: Tools that it can start, in addition to `argv[0]`. No tool can use shared
+            libraries.
     """
     tools = [argv[0], *execute, *filter(os.path.exists, _LOADERS)]
     rules = {"read": [*read], "scratch": [*scratch], "execute": tools}
@@ -57,11 +73,11 @@ class OpenedFiles:
     def __init__(self, root: Path, directories: Iterable[str]) -> None:
         libc = ctypes.CDLL(None)
         self._descriptor = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
-        self._directories = {
+        self._directory_by_watch = {
             libc.inotify_add_watch(self._descriptor, bytes(root / directory), _IN_OPEN): directory
             for directory in directories
         }
-        if -1 in self._directories:
+        if _FAILED_WATCH in self._directory_by_watch:
             self.close()
             raise Unavailable("cannot watch more directories: raise the limits in fs.inotify")
 
@@ -73,18 +89,21 @@ class OpenedFiles:
     def list_paths(self) -> set[str]:
         """Return the files that were opened since the last call, relative to the root."""
         paths = set[str]()
-        with suppress(BlockingIOError):
+        with suppress(BlockingIOError):  # raised when no event is left
             while True:
-                paths.update(self._parse_events(os.read(self._descriptor, 65_536)))
+                paths.update(self._parse_events(os.read(self._descriptor, _READ_BYTES)))
         return paths
 
     def _parse_events(self, events: bytes) -> Iterator[str]:
+        """Yield the path of each file that the events report as opened."""
         position = 0
         while position < len(events):
-            watch, mask, _, length = _EVENT.unpack_from(events, position)
-            position += _EVENT.size + length
-            if mask & _IN_QUEUE_OVERFLOW:
+            watch, mask, _cookie, name_length = _EVENT_HEADER.unpack_from(events, position)
+            name_start = position + _EVENT_HEADER.size
+            position = name_start + name_length
+
+            if mask & _IN_Q_OVERFLOW:
                 raise Unavailable("too many files were opened: raise the limits in fs.inotify")
-            if mask & _IN_OPEN and not mask & _IN_IS_DIRECTORY:
-                name = os.fsdecode(events[position - length : position].rstrip(b"\0"))
-                yield posixpath.join(self._directories[watch], name)
+            if mask & _IN_OPEN and not mask & _IN_ISDIR:
+                name = os.fsdecode(events[name_start:position].rstrip(b"\0"))
+                yield posixpath.join(self._directory_by_watch[watch], name)

@@ -1,9 +1,13 @@
-"""Give up access to files, programs and sockets, and then become another program.
+"""Give up access to files and sockets, and then become a tool. `landlock.py` builds the command.
 
-Usage: python landlock_child.py RULES PROGRAM [ARGUMENT...], where RULES is JSON that maps
-`read`, `scratch` and `execute` to lists of paths. If a step fails, the program doesn't start.
+Usage: python landlock_child.py RULES TOOL [ARGUMENT...]
 
-Source: the manual pages landlock(7) and seccomp(2).
+RULES is JSON, such as `{"read": ["/copy"], "scratch": ["/tmp/a"], "execute": ["/bin/helmfile"]}`.
+
+The invariant: the tool starts only after every step has succeeded. The kernel applies the
+restrictions to all of the tool's descendants, and has no way to lift them.
+
+The script starts for every command, so it imports little. Sources: landlock(7) and seccomp(2).
 """
 
 import ctypes
@@ -12,28 +16,107 @@ import os
 import struct
 import sys
 
-_CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
-_PATH_BENEATH = 1
-_EXECUTE, _WRITE_FILE, _READ_FILE, _READ_DIRECTORY, _TRUNCATE = 1, 2, 4, 8, 1 << 14
-_REMOVE_DIRECTORY, _MAKE_DIRECTORY = 1 << 4, 1 << 7
-_RIGHTS_OF_VERSION_1 = (1 << 13) - 1
-_RIGHTS = {
-    "read": _READ_FILE | _READ_DIRECTORY,
-    "scratch": _READ_DIRECTORY | _REMOVE_DIRECTORY | _MAKE_DIRECTORY,
-    "execute": _READ_FILE | _EXECUTE,
-}
-_SET_NO_NEW_PRIVILEGES, _SET_SECCOMP, _MODE_FILTER = 38, 22, 2
-_LOAD, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
-_ALLOW, _FAIL_WITH_EACCES = 0x7FFF0000, 0x0005000D
 SOCKET_CALLS = {"x86_64": 41, "aarch64": 198}
-"""The number of socket(2) for each processor."""
+"""The system call number of socket(2) for each supported processor."""
+
+# System call numbers that are the same on both processors.
+_SYS_LANDLOCK_CREATE_RULESET = 444
+_SYS_LANDLOCK_ADD_RULE = 445
+_SYS_LANDLOCK_RESTRICT_SELF = 446
+
+# <linux/landlock.h>, where the names start with LANDLOCK_.
+_CREATE_RULESET_VERSION = 1
+_RULE_PATH_BENEATH = 1
+_ACCESS_FS_EXECUTE = 1 << 0
+_ACCESS_FS_WRITE_FILE = 1 << 1
+_ACCESS_FS_READ_FILE = 1 << 2
+_ACCESS_FS_READ_DIR = 1 << 3
+_ACCESS_FS_REMOVE_DIR = 1 << 4
+_ACCESS_FS_MAKE_DIR = 1 << 7
+_ACCESS_FS_TRUNCATE = 1 << 14
+
+# <linux/prctl.h>
+_PR_SET_SECCOMP = 22
+_PR_SET_NO_NEW_PRIVS = 38
+
+# <linux/seccomp.h>, <linux/bpf_common.h> and <errno.h>
+_SECCOMP_MODE_FILTER = 2
+_SECCOMP_RET_ALLOW = 0x7FFF0000
+_SECCOMP_RET_ERRNO = 0x00050000
+_BPF_LOAD_WORD = 0x20  # BPF_LD | BPF_W | BPF_ABS
+_BPF_JUMP_IF_EQUAL = 0x15  # BPF_JMP | BPF_JEQ | BPF_K
+_BPF_RETURN = 0x06  # BPF_RET | BPF_K
+_EACCES = 13
+
+_ALL_RIGHTS_OF_VERSION_1 = (1 << 13) - 1
+_FIRST_VERSION_WITH_TRUNCATE = 3
+_RIGHTS_BY_RULE = {
+    "read": _ACCESS_FS_READ_FILE | _ACCESS_FS_READ_DIR,
+    "scratch": _ACCESS_FS_READ_DIR | _ACCESS_FS_REMOVE_DIR | _ACCESS_FS_MAKE_DIR,
+    "execute": _ACCESS_FS_READ_FILE | _ACCESS_FS_EXECUTE,
+}
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
+def _main(rules_json: str, tool_argv: list[str]) -> None:
+    # This comes first: without it, an unprivileged process can use neither seccomp nor Landlock.
+    _check(_libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
+    _deny_sockets()
+    _restrict_files(json.loads(rules_json))
+    os.execv(tool_argv[0], tool_argv)
+
+
 def get_landlock_version() -> int:
     """Return the version of Landlock, or a negative number if the kernel has none."""
-    return int(_libc.syscall(_CREATE_RULESET, None, 0, 1))
+    return int(_libc.syscall(_SYS_LANDLOCK_CREATE_RULESET, None, 0, _CREATE_RULESET_VERSION))
+
+
+def _deny_sockets() -> None:
+    """Make socket(2) fail with EACCES, by means of a seccomp filter.
+
+    Landlock doesn't cover UDP, and a network namespace isn't always available. The filter compares
+    only the native number of that call. It doesn't check the architecture, or cover io_uring.
+    """
+    instructions = (
+        _encode_instruction(_BPF_LOAD_WORD, 0),  # offset 0 has the number of the system call
+        _encode_instruction(_BPF_JUMP_IF_EQUAL, SOCKET_CALLS[os.uname().machine], skip_if_false=1),
+        _encode_instruction(_BPF_RETURN, _SECCOMP_RET_ERRNO | _EACCES),
+        _encode_instruction(_BPF_RETURN, _SECCOMP_RET_ALLOW),
+    )
+    code = ctypes.create_string_buffer(b"".join(instructions))
+    sock_fprog = struct.pack("HP", len(instructions), ctypes.addressof(code))
+    _check(_libc.prctl(_PR_SET_SECCOMP, _SECCOMP_MODE_FILTER, sock_fprog, 0, 0))
+
+
+def _encode_instruction(opcode: int, operand: int, *, skip_if_false: int = 0) -> bytes:
+    """Return a `struct sock_filter`. A jump skips that many instructions if its test fails."""
+    skip_if_true = 0
+    return struct.pack("HBBI", opcode, skip_if_true, skip_if_false, operand)
+
+
+def _restrict_files(rules: dict[str, list[str]]) -> None:
+    """Deny access to all files, except for the paths in `rules` and /dev/null."""
+    # Landlock denies only the rights that a ruleset names, and rejects those that it doesn't have.
+    denied_rights = _ALL_RIGHTS_OF_VERSION_1
+    if get_landlock_version() >= _FIRST_VERSION_WITH_TRUNCATE:
+        denied_rights |= _ACCESS_FS_TRUNCATE
+    attributes = struct.pack("Q", denied_rights)  # struct landlock_ruleset_attr
+    ruleset_fd = _check(_libc.syscall(_SYS_LANDLOCK_CREATE_RULESET, attributes, len(attributes), 0))
+
+    for rule, paths in rules.items():
+        for path in paths:
+            _allow_path(ruleset_fd, path, _RIGHTS_BY_RULE[rule])
+    _allow_path(ruleset_fd, os.devnull, _ACCESS_FS_READ_FILE | _ACCESS_FS_WRITE_FILE)
+
+    _check(_libc.syscall(_SYS_LANDLOCK_RESTRICT_SELF, ruleset_fd, 0))
+
+
+def _allow_path(ruleset_fd: int, path: str, rights: int) -> None:
+    """Grant `rights` for a file, or for a directory and everything below it."""
+    path_fd = os.open(path, os.O_RDONLY)
+    attributes = struct.pack("=Qi", rights, path_fd)  # struct landlock_path_beneath_attr
+    _check(_libc.syscall(_SYS_LANDLOCK_ADD_RULE, ruleset_fd, _RULE_PATH_BENEATH, attributes, 0))
 
 
 def _check(result: int) -> int:
@@ -42,31 +125,5 @@ def _check(result: int) -> int:
     return result
 
 
-def _restrict_files(rules: dict[str, list[str]]) -> None:
-    handled = _RIGHTS_OF_VERSION_1 | (_TRUNCATE if get_landlock_version() >= 3 else 0)
-    ruleset = _check(_libc.syscall(_CREATE_RULESET, struct.pack("Q", handled), 8, 0))
-    allowed = [(path, _RIGHTS[access]) for access, paths in rules.items() for path in paths]
-    for path, rights in (*allowed, (os.devnull, _READ_FILE | _WRITE_FILE)):
-        rule = struct.pack("=Qi", rights, os.open(path, os.O_RDONLY))
-        _check(_libc.syscall(_ADD_RULE, ruleset, _PATH_BENEATH, rule, 0))
-    _check(_libc.syscall(_RESTRICT_SELF, ruleset, 0))
-
-
-def _deny_sockets() -> None:
-    """Landlock doesn't cover UDP, and a network namespace isn't always available."""
-    instructions = (
-        (_LOAD, 0, 0, 0),  # the number of the call
-        (_JUMP_IF_EQUAL, 0, 1, SOCKET_CALLS[os.uname().machine]),
-        (_RETURN, 0, 0, _FAIL_WITH_EACCES),
-        (_RETURN, 0, 0, _ALLOW),
-    )
-    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *row) for row in instructions))
-    program = struct.pack("HP", len(instructions), ctypes.addressof(code))
-    _check(_libc.prctl(_SET_SECCOMP, _MODE_FILTER, program, 0, 0))
-
-
 if __name__ == "__main__":
-    _check(_libc.prctl(_SET_NO_NEW_PRIVILEGES, 1, 0, 0, 0))
-    _deny_sockets()
-    _restrict_files(json.loads(sys.argv[1]))
-    os.execv(sys.argv[2], sys.argv[2:])
+    _main(sys.argv[1], sys.argv[2:])
