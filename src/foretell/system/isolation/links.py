@@ -1,7 +1,14 @@
 """Make a directory safe to use after untrusted code has written to it.
 
-While no such code runs, the directory has only plain files, directories, and links that stay inside
-of it. So whatever Foretell opens there is in the directory, and doesn't block.
+Foretell reads and writes Terraform's working directory between two commands, without confinement.
+Code from a pull request could leave a link there that points to a secret, or a named pipe that
+blocks its reader. See ADR 39.
+
+The invariant: while no such code runs, the directory has only plain files, directories, and links
+that stay inside of it. So `process.run` disables the other links after each command, and restores
+them for the next one. A disabled link is a dead end that stores its target in hexadecimal:
+
+    key -> /etc    becomes    key -> /dev/null/2f657463
 """
 
 import os
@@ -17,7 +24,8 @@ _DEAD_END: Final = "/dev/null/"
 def disable_links(root: Path) -> None:
     """Turn the links that may lead out of `root` into dead ends, and delete pipes and sockets.
 
-    `root` must be a real path. Raises OSError if a part of the directory can't be checked.
+    `root` must be a real path. All untrusted processes must have ended, or they could add a link
+    after the check. Raises OSError if a part of the directory can't be checked.
     """
     for path in _list_special_files(root):
         if not path.is_symlink():
@@ -27,17 +35,28 @@ def disable_links(root: Path) -> None:
 
 
 def restore_links(root: Path) -> None:
-    """Give the dead ends of `disable_links` their targets back. Raises OSError and ValueError."""
-    for path in filter(Path.is_symlink, _list_special_files(root)):
-        if (target := os.readlink(path)).startswith(_DEAD_END):
-            _redirect(path, os.fsdecode(bytes.fromhex(target.removeprefix(_DEAD_END))))
+    """Give the dead ends of `disable_links` their targets back.
+
+    Raises OSError if a link can't be changed, and ValueError for a malformed dead end.
+    """
+    for link in filter(Path.is_symlink, _list_special_files(root)):
+        target = os.readlink(link)
+        if target.startswith(_DEAD_END):
+            original_target = bytes.fromhex(target.removeprefix(_DEAD_END))
+            _redirect(link, os.fsdecode(original_target))
 
 
 def _stays_inside(link: Path, root: Path) -> bool:
-    """Decide only by the link's text. A `..` after a name is refused: that name may be a link."""
+    """Return whether the text of a link proves that it stays in `root`. Follows no links.
+
+    `..` is accepted only at the start, as in `../file`. In `a/top/../../key`, `top` could be a link
+    to `root`, and then the path leads out although its normalized text doesn't.
+    """
     target = link.readlink()
-    descends = ".." not in dropwhile(lambda part: part == "..", target.parts)
-    return descends and Path(os.path.normpath(link.parent / target)).is_relative_to(root)
+    parts_from_first_name = dropwhile(lambda part: part == "..", target.parts)
+    if ".." in parts_from_first_name:
+        return False
+    return Path(os.path.normpath(link.parent / target)).is_relative_to(root)
 
 
 def _redirect(link: Path, target: str) -> None:
@@ -50,8 +69,11 @@ def _list_special_files(root: Path) -> Iterator[Path]:
     pending = [str(root)]
     while pending:
         directory = pending.pop()
+        # The untrusted code may have removed permissions to keep us out of a directory.
         if not os.access(directory, os.R_OK | os.W_OK | os.X_OK):
             os.chmod(directory, 0o700)
+
+        # Read all entries first, because the caller changes the directory.
         for entry in list(os.scandir(directory)):
             if entry.is_dir(follow_symlinks=False):
                 pending.append(entry.path)
