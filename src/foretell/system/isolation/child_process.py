@@ -16,12 +16,12 @@ from pathlib import Path
 class ChildProcess:
     """A process that is the leader of a new session. Create it in a running event loop.
 
-    `stdin`, `stdout` and `stderr` are file descriptors, or constants of `subprocess`. For `PIPE`,
-    the attribute of that name is our end of the pipe, which the caller has to close. Raises OSError
-    if the tool can't be started.
+    `stdin`, `stdout` and `stderr` are file descriptors, or constants of `subprocess`. If `stdin` or
+    `stdout` is `PIPE`, the attribute of that name is our end of the pipe, which the caller has to
+    close. Raises OSError if the tool can't be started.
     """
 
-    def __init__(  # noqa: PLR0913 - those of Popen
+    def __init__(  # noqa: PLR0913 - mirrors the parameters of Popen
         self,
         argv: Sequence[str],
         *,

@@ -1,9 +1,17 @@
 """Run a tool as a child process: an argument list, limits, no shell, no inherited secrets.
 
-Each child runs in its own session (setsid). If it exceeds a limit, or the call is canceled or
-fails, we can therefore kill it together with all processes that it started. Where /proc exists, we
-poll the memory usage instead of setting RLIMIT_AS, because that limit crashes Go programs at start.
-macOS has neither, so memory isn't limited there.
+The tool's input can come from a pull request, so it may hang, or use up memory or disk space. Each
+tool runs in its own session (setsid). If it exceeds a limit, or the call is canceled or fails, we
+can therefore kill it together with the processes that it started (see `process_tree.py`).
+
+This process enforces the limits on time, output and memory. Where /proc exists, it polls the memory
+usage instead of setting RLIMIT_AS, because that limit crashes Go programs at start. macOS has
+neither, so memory isn't limited there.
+
+The kernel enforces the other limits. Wrapper commands set them up, each only if it's needed:
+
+    unshare -Urn -- limits_child.py FSIZE=4096 confinement_child.py hidden:/cache -- TOOL ...
+    (no network)    (file size, TCP port)      (files, other processes)
 """
 
 import asyncio
@@ -42,43 +50,18 @@ _DRAIN_SECONDS: Final = 2.0
 """How long to wait for the end of the output after the tool has ended."""
 _MIN_ADDRESS_SPACE_BYTES: Final = 2 * 1024**3
 """`helm` needs that much to start: Go reserves far more than it uses."""
-_FATAL_SIGNALS: Final = {
+_SIGNAL_BY_RETURNCODE: Final = {
     returncode: name
     for name in ("SIGKILL", "SIGTERM", "SIGABRT", "SIGBUS", "SIGSEGV", "SIGXCPU")
     for returncode in (-signal.Signals[name], 128 + signal.Signals[name])
 }
-"""The names of signals by return code. A wrapper script exits with 128 plus the signal."""
-_EXHAUSTED: Final = re.compile(
+"""The signals that raise Killed. A wrapper script reports a signal as 128 plus its number."""
+_OUT_OF_RESOURCES: Final = re.compile(
     rb"(?m)^fatal error: (?:runtime: )?(?:out of memory|cannot allocate|failed to reserve)"
     rb"|^fatal error: newosproc"
     rb"|^runtime/cgo: pthread_create failed|: (?:no space left on device|too many open files)$"
 )
-"""A Go program ends with such a message, and with an ordinary exit code."""
-# The system calls 444 to 446 are landlock_create_ruleset, landlock_add_rule and
-# landlock_restrict_self. Option 38 of prctl is PR_SET_NO_NEW_PRIVS.
-_SET_LIMITS_AND_EXEC: Final = """
-import os, resource, sys
-for limit in sys.argv[1].split(','):
-    name, _, value = limit.partition('=')
-    if name == 'PORT':
-        # Landlock (landlock(7)): deny all TCP connections, and then allow those to one port. Before
-        # Linux 6.7, the first call fails and nothing is denied.
-        import ctypes, struct
-        call = ctypes.CDLL(None).syscall
-        ruleset = call(444, struct.pack('QQ', 0, 2), 16, 0)
-        if ruleset >= 0:
-            call(445, ruleset, 2, struct.pack('QQ', 2, int(value)), 0)
-            ctypes.CDLL(None).prctl(38, 1, 0, 0, 0)
-            call(446, ruleset, 0)
-            os.close(ruleset)
-    else:
-        try:
-            resource.setrlimit(getattr(resource, 'RLIMIT_' + name), (int(value),) * 2)
-        except (OSError, ValueError):
-            if name != 'AS':  # macOS refuses that one
-                raise
-os.execv(sys.argv[2], sys.argv[2:])
-"""
+_LIMITS_SCRIPT: Final = str(Path(__file__).with_name("limits_child.py"))
 
 
 class ProcessError(ForetellError):
@@ -111,15 +94,21 @@ class ExecutableNotFound(ProcessError, MachineFailure):
 class Limits:
     """Resource limits for one child process.
 
-    `output_bytes` limits stdout and stderr separately. `file_bytes` limits each file that the child
-    writes. Without a `umask`, it gets ours, which keeps its files private.
-
-    `network=False` disconnects the child from the network, see `describe_network_isolation`.
-    `allowed_port` restricts its TCP connections to that port. Both have no effect on a system that
-    doesn't support them.
-
-    To stop a child, we send `stop_signal`, and then SIGKILL after `grace_period`. For example,
-    Terraform gets SIGINT, so that it releases its state lock.
+    Attributes:
+        memory_bytes: The limit for the child and its descendants together.
+        output_bytes: The limit for stdout, and separately for stderr.
+        network: False disconnects the child from the network, but only if the system supports
+            that. See `describe_network_isolation`.
+        stop_signal: The signal that stops the child. For example, Terraform gets SIGINT, so that
+            it releases its state lock.
+        grace_period: The time between `stop_signal` and SIGKILL.
+        file_bytes: The limit for each file that the child writes. None is no limit.
+        allowed_port: The only port to which it can open TCP connections. This has no effect
+            without Linux 6.7.
+        confinement: The files that it can access. The child fails if the system can't enforce it.
+        umask: None keeps our own umask, which makes the child's files private.
+        may_be_killed: Return the result of a child that was killed or ran out of resources,
+            instead of raising Killed.
     """
 
     timeout: timedelta
@@ -133,7 +122,6 @@ class Limits:
     confinement: Confinement | None = None
     umask: int | None = None
     may_be_killed: bool = False
-    """Whether to return the output of a child that a signal has ended, and not to raise Killed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,32 +166,49 @@ async def run(  # noqa: PLR0913 - all but two have defaults
     Raises ExecutableNotFound, TimedOut, Killed, MemoryExceeded and OutputTooLarge. A nonzero exit
     code doesn't raise: check `returncode`. When it exits, the rest of its session is killed.
     """
+    environment = _make_environment(env)
+    executable = _find_executable(argv[0], environment)
+    command = _wrap_with_limits([executable, *argv[1:]], limits)
+    tool_name = name.partition(" ")[0] or argv[0]  # "helm template" -> "helm"
+    child = _Child(tool_name, limits, supervisor)
+
+    # Links that leave a confined tool's directory may exist only while that tool runs.
+    work_dir = limits.confinement.work if limits.confinement else None
+    await _change_links(restore_links, work_dir)
+
+    log_name = name or describe_command(argv)
+    started = monotonic()
+    try:
+        with report_activity(log_name):
+            return await child.run(command, stdin, cwd or get_scratch_directory(), environment)
+    finally:
+        log_tool(log_name, monotonic() - started)
+        # `child.run` has waited for all confined processes to end, so none can add a link later.
+        await _change_links(disable_links, work_dir)
+
+
+def _make_environment(env: Mapping[str, str]) -> dict[str, str]:
+    """Return a tool's variables. Of our own, it gets only PATH: others may hold credentials."""
     environment = {"PATH": os.environ.get("PATH", os.defpath), "LANG": "C.UTF-8", **env}
     environment["PATH"] = _get_absolute_search_path(environment)
     environment[OWNER_ENV_VAR] = str(get_scratch_directory())
-    executable = _find_executable(argv[0], environment)
-    command = _add_limits([executable, *argv[1:]], limits)
-    child = _Child(name.partition(" ")[0] or argv[0], limits, supervisor)
-    work = limits.confinement.work if limits.confinement else None
-    await _change_links(restore_links, work)
-    name, started = name or describe_command(argv), monotonic()
-    try:
-        with report_activity(name):
-            return await child.run(command, stdin, cwd or get_scratch_directory(), environment)
-    finally:
-        log_tool(name, monotonic() - started)
-        await _change_links(disable_links, work)
+    return environment
 
 
-async def _change_links(change: Callable[[Path], None], work: Path | None) -> None:
-    """Change the links in a confined tool's directory. If that fails, take the directory away."""
-    if work is None:
+async def _change_links(change: Callable[[Path], None], work_dir: Path | None) -> None:
+    """Disable or restore the links in a confined tool's directory, see `links.py`.
+
+    If that fails, the directory may still have unsafe links. It's then renamed, so that no caller
+    can use it.
+    """
+    if work_dir is None:
         return
+
     try:
-        await asyncio.to_thread(change, work)
+        await asyncio.to_thread(change, work_dir)
     except (OSError, ValueError) as error:
         with suppress(FileNotFoundError):
-            work.rename(work.with_suffix(".rejected"))
+            work_dir.rename(work_dir.with_suffix(".rejected"))
         message = "the working directory has a path or a link that is too long, or invalid"
         raise ProcessError(message) from error
 
@@ -229,22 +234,33 @@ def _find_executable(name: str, environ: Mapping[str, str]) -> str:
     return str(executable)
 
 
-def _add_limits(argv: list[str], limits: Limits) -> list[str]:
-    """Wrap `argv` in the commands that set its resource limits and restrict its network."""
-    argv = limits.confinement.wrap(argv) if limits.confinement else argv
-    limit_args = []
+def _wrap_with_limits(argv: list[str], limits: Limits) -> list[str]:
+    """Wrap `argv` in the commands that set up the limits which the kernel enforces.
+
+    The confinement has to be the innermost wrapper. It forbids new namespaces, so `unshare` would
+    fail inside of it.
+    """
+    command = limits.confinement.wrap(argv) if limits.confinement else argv
+    command = _wrap_with_resource_limits(command, limits)
+    return command if limits.network else isolate_network(command)
+
+
+def _wrap_with_resource_limits(argv: list[str], limits: Limits) -> list[str]:
+    """Wrap `argv` in `limits_child.py`, if any of that script's limits apply."""
+    assignments = []
     if not process_tree.can_measure_memory() and sys.platform != "darwin":
-        limit_args.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
+        assignments.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
     if limits.file_bytes is not None:
-        limit_args.append(f"FSIZE={limits.file_bytes}")
+        assignments.append(f"FSIZE={limits.file_bytes}")
     if limits.allowed_port is not None and sys.platform == "linux":
-        limit_args.append(f"PORT={limits.allowed_port}")
-    if limit_args == ["FSIZE=0"]:  # OPA runs once per target, and sh starts 20 ms faster
-        argv = ["/bin/sh", "-c", 'ulimit -f 0 && exec "$0" "$@"', *argv]
-    elif limit_args:
-        python = [sys.executable, "-I", "-S", "-c", _SET_LIMITS_AND_EXEC]
-        argv = [*python, ",".join(limit_args), *argv]
-    return argv if limits.network else isolate_network(argv)
+        assignments.append(f"PORT={limits.allowed_port}")
+
+    if not assignments:
+        return argv
+    if assignments == ["FSIZE=0"]:
+        # A shortcut for OPA, which runs once per target: sh starts 20 ms faster than Python.
+        return ["/bin/sh", "-c", 'ulimit -f 0 && exec "$0" "$@"', *argv]
+    return [sys.executable, "-I", "-S", _LIMITS_SCRIPT, ",".join(assignments), *argv]
 
 
 @cache
@@ -253,6 +269,8 @@ def _find_unshare_prefix() -> tuple[str, ...]:
     executable = search_path("unshare")
     if executable is None:
         return ()
+
+    # New user (-U) and network (-n) namespaces, with our user mapped to root (-r).
     prefix = (str(executable), "-Urn", "--")
     try:
         completed = subprocess.run(
@@ -276,7 +294,15 @@ def describe_network_isolation() -> str:
 
 
 class _Child:
-    """One run of a tool."""
+    """One run of a tool: start it, wait for its exit or an exceeded limit, and always clean up.
+
+    Attributes:
+        name: The tool's name for error messages. They omit the arguments, which may be secret.
+        process: None until the tool has started.
+        output_too_large: Gets an OutputTooLarge as soon as either stream exceeds the limit.
+        outputs: The readers of stdout and stderr, in this order.
+        transports: Our ends of those two pipes.
+    """
 
     def __init__(self, executable: str, limits: Limits, supervisor: Supervisor | None) -> None:
         self.name = os.path.basename(executable)
@@ -295,23 +321,26 @@ class _Child:
             with _open_input(stdin) as stdin_fd:
                 self.process = await self._start(argv, stdin_fd, cwd, env)
             returncode = await self._wait_within_limits(self.process)
+
             stdout, stderr = (bytes(output.data) for output in self.outputs)
             if returncode and not self.limits.may_be_killed:
                 self._raise_if_killed(returncode, stderr)
             return CompletedProcess(returncode, stdout, stderr, monotonic() - started)
         finally:
-            await self._stop()
+            await self._clean_up()
 
     def _raise_if_killed(self, returncode: int, stderr: bytes) -> None:
+        """Raise Killed if the machine caused the failure, rather than the tool's input."""
         advice = "check that the machine has enough memory and disk space, and try again"
-        if returncode in _FATAL_SIGNALS:
-            raise Killed(f"{self.name} was killed by {_FATAL_SIGNALS[returncode]}: {advice}")
-        if _EXHAUSTED.search(stderr):
+        if returncode in _SIGNAL_BY_RETURNCODE:
+            raise Killed(f"{self.name} was killed by {_SIGNAL_BY_RETURNCODE[returncode]}: {advice}")
+        if _reports_lack_of_resources(stderr):
             raise Killed(f"{self.name} ran out of resources: {advice}")
 
     async def _start(
         self, argv: Sequence[str], stdin_fd: int, cwd: Path, env: Mapping[str, str]
     ) -> ChildProcess:
+        # Close our copies of the write ends after the start, or the pipes would never end.
         with ExitStack() as write_ends:
             stdout = await self._open_output("stdout", write_ends)
             stderr = await self._open_output("stderr", write_ends)
@@ -336,11 +365,13 @@ class _Child:
             f"{self.name} printed more than {max_bytes:,} bytes on {stream} and was stopped: "
             "reduce its output"
         )
+
         read_end, write_end = os.pipe()
         write_ends.callback(os.close, write_end)
         transport, output = await asyncio.get_running_loop().connect_read_pipe(
             lambda: _Output(max_bytes, self.output_too_large, error), os.fdopen(read_end, "rb", 0)
         )
+
         if self.supervisor is not None and stream == "stdout":
             output.on_line = self.supervisor.on_line
         self.transports.append(transport)
@@ -348,16 +379,20 @@ class _Child:
         return write_end
 
     async def _wait_within_limits(self, process: ChildProcess) -> int:
-        exit_task = asyncio.ensure_future(self._wait(process))
+        """Return the exit code, or raise OutputTooLarge, MemoryExceeded or TimedOut."""
+        exit_task = asyncio.ensure_future(self._wait_for_exit(process))
         memory_task = asyncio.ensure_future(self._watch_memory(process.pid))
         stop_task = asyncio.ensure_future(self._stop_on_request(process))
         timeout = self.limits.timeout.total_seconds()
+
         try:
             events: set[asyncio.Future[Any]] = {exit_task, memory_task, self.output_too_large}
             await asyncio.wait(events, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
-            for failure in (self.output_too_large, memory_task):
-                if failure.done():
-                    failure.result()
+
+            # Check the limits first: a tool that has exceeded one may also have exited by now.
+            for violation in (self.output_too_large, memory_task):
+                if violation.done():
+                    violation.result()  # raises its error
             if not exit_task.done():
                 raise TimedOut(
                     f"{self.name} did not finish within {timeout:g} s and was stopped: "
@@ -379,7 +414,7 @@ class _Child:
         await asyncio.sleep(self.limits.grace_period.total_seconds())
         process_tree.kill_session(process.pid)
 
-    async def _wait(self, process: ChildProcess) -> int:
+    async def _wait_for_exit(self, process: ChildProcess) -> int:
         """Wait for the exit code, kill leftover processes, and let the output pipes drain."""
         returncode = await process.wait()
         process_tree.kill_session(process.pid)
@@ -401,13 +436,14 @@ class _Child:
                     "was killed: reduce its input"
                 )
 
-    async def _stop(self) -> None:
-        """Stop the child if it's still running."""
+    async def _clean_up(self) -> None:
+        """Stop the child if it's still running, and close its pipes."""
         try:
             if self.process is not None and not self.process.has_exited:
                 await self._terminate(self.process)
             if self.process is not None and self.limits.confinement:
-                # The first process of a PID namespace is in the session, and is the last to end.
+                # `disable_links` needs all confined processes to have ended. Some may have left the
+                # session, but PID 1 of their namespace is in it, and is the last to end.
                 while process_tree.is_session_running(self.process.pid):
                     await asyncio.sleep(_MEMORY_POLL_SECONDS)
         finally:
@@ -422,11 +458,26 @@ class _Child:
         process_tree.send_signal(process.pid, self.limits.stop_signal)
         exit_task = asyncio.ensure_future(process.wait())
         try:
-            # In a canceled task, `asyncio.timeout` of Python 3.11.2 raises CancelledError.
+            # Don't use `asyncio.timeout`: in a canceled task, Python 3.11.2 raises CancelledError.
             await asyncio.wait([exit_task], timeout=self.limits.grace_period.total_seconds())
         finally:
             process_tree.kill_session(process.pid)
         await exit_task
+
+
+def _reports_lack_of_resources(stderr: bytes) -> bool:
+    """Return whether a Go program ran out of memory, threads, disk space or file descriptors.
+
+    Only the message shows this, because the exit code is an ordinary one.
+
+    >>> _reports_lack_of_resources(b"fatal error: runtime: out of memory")
+    True
+    >>> _reports_lack_of_resources(b"Error: write chart.tgz: no space left on device")
+    True
+    >>> _reports_lack_of_resources(b"Error: invalid value 'fatal error: out of memory'")
+    False
+    """
+    return _OUT_OF_RESOURCES.search(stderr) is not None
 
 
 class _Output(asyncio.Protocol):
@@ -436,17 +487,24 @@ class _Output(asyncio.Protocol):
         self.data = bytearray()
         self.on_line: Callable[[bytes], None] | None = None
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._max_bytes, self._too_large, self._error = max_bytes, too_large, error
+        self._max_bytes = max_bytes
+        self._too_large = too_large
+        self._error = error
 
     def data_received(self, data: bytes) -> None:
-        if len(self.data) + len(data) <= self._max_bytes:
-            self.data += data
-            if self.on_line is not None and b"\n" in data:
-                line_start = self.data.rfind(b"\n", 0, -len(data)) + 1
-                for line in bytes(self.data[line_start:]).split(b"\n")[:-1]:
-                    self.on_line(line)
-        elif not self._too_large.done():
-            self._too_large.set_exception(self._error)
+        if len(self.data) + len(data) > self._max_bytes:
+            if not self._too_large.done():
+                self._too_large.set_exception(self._error)
+            return
+
+        old_length = len(self.data)
+        self.data += data
+        if self.on_line is not None and b"\n" in data:
+            # The first line may have begun in an earlier chunk.
+            line_start = self.data.rfind(b"\n", 0, old_length) + 1
+            *complete_lines, _incomplete = bytes(self.data[line_start:]).split(b"\n")
+            for line in complete_lines:
+                self.on_line(line)
 
     def connection_lost(self, exc: Exception | None) -> None:
         if not self.closed.done():
