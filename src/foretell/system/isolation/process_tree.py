@@ -1,7 +1,8 @@
 """Find, measure and kill a child process together with all processes that it started.
 
-A child is the leader of its own session. The processes that it starts are in that session, or are
-its descendants. A daemon in a new session whose parent has ended isn't found.
+Each child of Foretell leads its own session, so its pid (`leader_pid`) is also the id of its
+session and of its process group. The processes that it starts are in that session, or are its
+descendants. A daemon in a new session whose parent has ended isn't found.
 
 `scratch` also runs this file as a cleanup script: `process_tree.py VARIABLE DIRECTORY`. The script
 waits until standard input closes. Then it kills all processes whose environment has
@@ -26,6 +27,13 @@ _CLEANUP_PASSES: Final = 10
 """Clean up repeatedly: a process that is still starting doesn't have its environment yet."""
 _CLEANUP_INTERVAL_SECONDS: Final = 0.1
 
+# Positions in /proc/PID/stat, counted from the field after the name. See proc_pid_stat(5).
+_STAT_STATE: Final = 0
+_STAT_PARENT: Final = 1
+_STAT_SESSION: Final = 3
+_STAT_RESIDENT_PAGES: Final = 21
+_ENDED_STATES: Final = (b"Z", b"X")  # zombie, dead
+
 
 class _Process(NamedTuple):
     parent: int
@@ -44,15 +52,18 @@ def measure_session_memory(leader_pid: int) -> dict[int, int]:
 
     Shared pages count for each process that maps them. Returns {} if the system has no /proc.
     """
-    # Most sessions are empty by now, and finding that out needs no file of any process.
+    # This usually runs after a tool has exited. Detect an empty session without reading any file.
     if not any(_is_in_session(pid, leader_pid) for pid in _list_pids()):
         return {}
+
     processes = _read_processes()
     pids = {pid for pid, process in processes.items() if process.session == leader_pid}
-    children = pids
-    while children:
-        children = {pid for pid, process in processes.items() if process.parent in pids} - pids
-        pids |= children
+
+    # Add descendants that have left the session, one generation at a time.
+    newly_found = pids
+    while newly_found:
+        newly_found = {pid for pid, process in processes.items() if process.parent in pids} - pids
+        pids |= newly_found
     return {pid: processes[pid].memory_bytes for pid in pids}
 
 
@@ -66,12 +77,15 @@ def measure_tree_memory(leader_pid: int) -> dict[int, int]:
     pending = [leader_pid]
     while pending:
         pid = pending.pop()
-        process, children = _read_process(pid), _read_children(pid)
-        if process is not None:
-            memory_by_pid[pid] = process.memory_bytes
-            if children is None:
-                return measure_session_memory(leader_pid)
-            pending += children
+        process = _read_process(pid)
+        children = _read_children(pid)
+        if process is None:  # it has just ended
+            continue
+        if children is None:
+            return measure_session_memory(leader_pid)
+
+        memory_by_pid[pid] = process.memory_bytes
+        pending += children
     return memory_by_pid
 
 
@@ -89,6 +103,7 @@ def _read_children(pid: int) -> list[int] | None:
             with open(_PROC / str(pid) / "task" / thread / "children", "rb", 0) as file:
                 children += map(int, file.read().split())
     except FileNotFoundError:
+        # Either the process has ended, or the kernel has no `children` files.
         return None if _read_process(pid) else []
     except OSError:
         return []
@@ -97,7 +112,8 @@ def _read_children(pid: int) -> list[int] | None:
 
 def kill_session(leader_pid: int) -> None:
     """Send SIGKILL to all processes of the session. Ignores processes that have ended."""
-    pids = measure_session_memory(leader_pid)
+    # List them first: once a parent is dead, its children in other sessions can't be found.
+    pids = measure_session_memory(leader_pid).keys()
     send_signal(leader_pid, signal.SIGKILL)
     for pid in pids:
         with suppress(ProcessLookupError, PermissionError):
@@ -153,21 +169,28 @@ def _read_processes() -> dict[int, _Process]:
 
 
 def _read_process(pid: int) -> _Process | None:
-    """Read /proc/PID/stat, see proc_pid_stat(5)."""
+    """Read /proc/PID/stat. Return None if the process is gone, or the system has no /proc."""
     try:
         with open(f"/proc/{pid}/stat", "rb", 0) as file:
             text = file.read(1024)
     except OSError:
         return None
+
+    # The line starts with "PID (NAME)", and the name can contain spaces and parentheses.
     fields = text.rpartition(b")")[2].split()
-    parent, session, resident_pages = int(fields[1]), int(fields[3]), int(fields[21])
-    return _Process(parent, session, resident_pages * _PAGE_BYTES, fields[0] in b"ZX")
+    return _Process(
+        parent=int(fields[_STAT_PARENT]),
+        session=int(fields[_STAT_SESSION]),
+        memory_bytes=int(fields[_STAT_RESIDENT_PAGES]) * _PAGE_BYTES,
+        has_ended=fields[_STAT_STATE] in _ENDED_STATES,
+    )
 
 
 def remove_directory(directory: Path) -> None:
     """Delete a directory, even a read-only one. Follows no links, and ignores errors."""
     with suppress(OSError, RecursionError):
         shutil.rmtree(directory, ignore_errors=True)
+        # If anything is left, it's in read-only directories.
         for _, _, _, descriptor in os.fwalk(directory):
             os.chmod(descriptor, 0o700)
         shutil.rmtree(directory, ignore_errors=True)

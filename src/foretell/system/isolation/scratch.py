@@ -1,7 +1,13 @@
 """Clean up temporary directories and child processes when this process exits.
 
-This works even after SIGKILL, because a separate cleanup process waits for this one to exit. If the
-whole machine goes down, Foretell removes the directories the next time it starts.
+Each Foretell process has a *scratch directory* for its temporary files, and marks its children with
+that path in `OWNER_ENV_VAR`. Cache entries are prepared in *staging directories* inside the cache.
+Two mechanisms remove them, even if this process can't:
+
+- A separate cleanup process (`process_tree.py`) waits for this one to exit, even by SIGKILL. It
+  then kills the marked processes, and deletes the directories.
+- If the whole machine goes down, `remove_leftovers` deletes the directories at the next start. Each
+  has a lock file that its process keeps locked, so an unlocked one is abandoned.
 """
 
 import fcntl
@@ -47,11 +53,13 @@ def get_scratch_directory() -> Path:
     """
     if inherited := os.environ.get(OWNER_ENV_VAR):
         return Path(inherited)
+
     remove_leftovers()
     directory = Path(tempfile.mkdtemp(prefix=_PREFIX)).resolve()  # on macOS, /tmp is a link
     lock_fd = _lock_directory(directory)
     read_end, write_end = os.pipe()
     _open_files.extend((lock_fd, write_end))
+
     # This script cleans up when the pipe closes, which happens when this process exits.
     argv = [sys.executable, "-I", "-S", process_tree.__file__, OWNER_ENV_VAR, str(directory)]
     spawn(argv, cwd=Path("/"), log=Path(os.devnull), env={}, stdin=read_end)
@@ -91,8 +99,8 @@ def make_tool_tmp_dir() -> Iterator[Path]:
 
 def list_scratch_directories() -> list[Path]:
     """Return the scratch directories of this process and of the others."""
-    own = get_scratch_directory()
-    return [own, *own.parent.glob(f"{_PREFIX}*")]
+    directory = get_scratch_directory()
+    return [directory, *directory.parent.glob(f"{_PREFIX}*")]
 
 
 def remove_leftovers(cache_dir: Path | None = None) -> None:
