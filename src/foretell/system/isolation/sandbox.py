@@ -1,11 +1,22 @@
 """Run one of our functions on untrusted content, in a child process that can be killed.
 
-Use it for code that can't be interrupted in this process, or may need unbounded memory. The child
-has no inherited environment variables, no network (if the system supports that, see
-`process.describe_network_isolation`) and writes no files unless `Limits.file_bytes` allows it. It
-limits its own memory and CPU time; this module limits the duration.
+A crafted file can make a parser or a template run forever or use up all memory, and a thread can't
+be stopped. There are two ways to move such a call to a pool of child processes:
 
-Code that also runs in local plans takes an `Isolation`, which is a thread there.
+    await isolation.run(load_documents, text)               # any function, with pickled data
+    await Sandbox("package.module:f", limits).call(value)   # one fixed function, with JSON
+
+Most code takes an `Isolation`. That is a `FunctionSandbox` on a server, and only a thread in a
+local plan, whose files are trusted.
+
+A child (`sandbox_child.py`) has no inherited environment variables, no network (if the system
+supports that, see `process.describe_network_isolation`) and writes no files unless
+`Limits.file_bytes` allows it. It limits its own memory and CPU time; this module limits the
+duration. There are two invariants:
+
+- A response is only data. Malicious input may have compromised the child, so a pickle from it can
+  name only data classes (`_DataUnpickler`).
+- A child whose call was interrupted is never reused, or the next call would get its late response.
 """
 
 import asyncio
@@ -41,13 +52,17 @@ from foretell.system.isolation.process import (
     TimedOut,
     isolate_network,
 )
-from foretell.system.isolation.sandbox_child import NO_ENTRY_POINT, handle_pickled_call
+from foretell.system.isolation.sandbox_child import (
+    LENGTH_BYTES,
+    NO_ENTRY_POINT,
+    RESPONSE_TOO_LARGE,
+    handle_pickled_call,
+)
 from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directory
 
-_LENGTH_BYTES: Final = 4
 _START_TIMEOUT: Final = timedelta(seconds=30)
 """The time limit for importing the function. A call's own limit starts afterward."""
-_PATIENCE_SECONDS: Final = 1.5
+_WAIT_BEFORE_NEW_CHILD_SECONDS: Final = 1.5
 """About what a new child needs for its imports. Most calls are much shorter."""
 _MAX_IDLE_MEMORY_RATIO: Final = 0.25
 """A child isn't reused if it still holds over a quarter of its memory limit after a call."""
@@ -93,7 +108,7 @@ class CopyingIsolation:
         """Return a copy of the function's result. Raises as `FunctionSandbox.run` does."""
         call = pickle.dumps(partial(function, *args, **kwargs))
         response = await asyncio.to_thread(handle_pickled_call, call)
-        result: T = _read_response(response, function.__name__, FUNCTION_LIMITS)
+        result: T = _read_pickled_response(response, function.__name__, FUNCTION_LIMITS)
         return result
 
 
@@ -112,17 +127,18 @@ class ChildDied(Killed):
 class Sandbox:
     """A pool of child processes that call `entry_point` ("package.module:function").
 
-    The function takes and returns one JSON value. Another child starts only if a call has waited
-    for a while, and stays for later calls. `limits.timeout` applies to a call,
-    `limits.memory_bytes` to the child's address space (Python alone needs about 30 MB), and
-    `limits.output_bytes` to a result. A child never has a network. Use the sandbox in one event
-    loop, and close it there.
+    The function takes and returns one JSON value. The pool starts with one child, and grows up to
+    `max_processes` when calls have to wait. Use the sandbox in one event loop, and close it there.
+
+    `limits.timeout` applies to a call, `limits.memory_bytes` to the child's address space (Python
+    alone needs about 30 MB), and `limits.output_bytes` to a result. `limits.network` is ignored.
     """
 
     def __init__(self, entry_point: str, limits: Limits, *, max_processes: int = 1) -> None:
-        self._entry_point, self._limits = entry_point, limits
-        self._semaphore = asyncio.Semaphore(1)
-        self._spare_processes = max_processes - 1
+        self._entry_point = entry_point
+        self._limits = limits
+        self._slots = asyncio.Semaphore(1)  # a running call holds one; `_add_slot` adds more
+        self._addable_slots = max_processes - 1
         self._idle: list[_Child] = []
         self._closed = False
 
@@ -149,11 +165,10 @@ class Sandbox:
     async def _send_request(
         self, request: bytes, task_name: str, timeout: timedelta | None = None
     ) -> bytes:
+        """Return a child's response. `task_name` is the subject of error messages."""
+        call_timeout = min(timeout or self._limits.timeout, self._limits.timeout)
         async with self._acquire_child() as child:
-            child.task_name = task_name
-            return await child.send_request(
-                request, min(timeout or self._limits.timeout, self._limits.timeout)
-            )
+            return await child.send_request(request, task_name, call_timeout)
 
     async def aclose(self) -> None:
         """Kill the idle child processes. Busy processes are killed when their call ends."""
@@ -164,7 +179,7 @@ class Sandbox:
     @asynccontextmanager
     async def _acquire_child(self) -> AsyncIterator["_Child"]:
         """Yield an idle or a new child process. It's killed, not reused, if the block raises."""
-        async with self._take_turn():
+        async with self._hold_slot():
             child = self._idle.pop() if self._idle else _Child(self._entry_point, self._limits)
             try:
                 yield child
@@ -177,22 +192,24 @@ class Sandbox:
                 self._idle.append(child)
 
     @asynccontextmanager
-    async def _take_turn(self) -> AsyncIterator[None]:
-        """Wait until a child is free. If that takes longer than starting one, allow one more."""
-        timer = asyncio.get_running_loop().call_later(_PATIENCE_SECONDS, self._allow_another_child)
+    async def _hold_slot(self) -> AsyncIterator[None]:
+        """Wait for a free slot. If that takes longer than starting a child, grow the pool."""
+        loop = asyncio.get_running_loop()
+        timer = loop.call_later(_WAIT_BEFORE_NEW_CHILD_SECONDS, self._add_slot)
         try:
-            await self._semaphore.acquire()
+            await self._slots.acquire()
         finally:
             timer.cancel()
+
         try:
             yield
         finally:
-            self._semaphore.release()
+            self._slots.release()
 
-    def _allow_another_child(self) -> None:
-        if self._spare_processes:
-            self._spare_processes -= 1
-            self._semaphore.release()
+    def _add_slot(self) -> None:
+        if self._addable_slots:
+            self._addable_slots -= 1
+            self._slots.release()
 
 
 class FunctionSandbox(Sandbox):
@@ -212,17 +229,18 @@ class FunctionSandbox(Sandbox):
         Raises OSError as the function does, SandboxBug for any other exception, and ProcessError if
         it exceeds a limit.
         """
-        task_name = f"the step {function.__name__.strip('_').replace('_', ' ')!r}"
+        step = function.__name__.strip("_").replace("_", " ")  # _load_chart -> load chart
+        task_name = f"the step {step!r}"
         call = pickle.dumps(partial(function, *args, **kwargs))
         try:
             response = await self._send_request(call, task_name)
         except (TimedOut, MemoryExceeded) as error:
             raise type(error)(f"{error.message}: its input is too large") from error
-        result: T = _read_response(response, task_name, self._limits)
+        result: T = _read_pickled_response(response, task_name, self._limits)
         return result
 
 
-def _read_response(response: bytes, task_name: str, limits: Limits) -> Any:
+def _read_pickled_response(response: bytes, task_name: str, limits: Limits) -> Any:
     """Return the result of a pickled call, or raise its error."""
     if response.startswith(b"{"):  # a failure is JSON, a result is a pickle
         failure = json.loads(response)["failure"]
@@ -230,6 +248,7 @@ def _read_response(response: bytes, task_name: str, limits: Limits) -> Any:
         if failure["errno"]:
             raise OSError(failure["errno"], os.strerror(failure["errno"]))
         raise SandboxBug(failure["type"], failure["message"])
+
     result = _DataUnpickler(io.BytesIO(response)).load()
     if isinstance(result, ForetellError):
         raise result
@@ -239,7 +258,7 @@ def _read_response(response: bytes, task_name: str, limits: Limits) -> Any:
 def _raise_if_over_limit(failure: Mapping[str, Any], task_name: str, limits: Limits) -> None:
     if failure["type"] == "MemoryError":
         raise _make_memory_error(task_name, limits)
-    if failure["type"] == "ResponseTooLarge":
+    if failure["type"] == RESPONSE_TOO_LARGE:
         raise OutputTooLarge(
             f"{task_name} returned more than {limits.output_bytes:,} bytes: reduce its output"
         )
@@ -278,25 +297,26 @@ class _DataUnpickler(pickle.Unpickler):
 
 
 class _Child:
+    """One child process and its pipes. It starts with the first request, or if it has exited."""
+
     def __init__(self, entry_point: str, limits: Limits) -> None:
-        self._entry_point, self._limits = entry_point, limits
-        self.task_name = entry_point
+        self._entry_point = entry_point
+        self._limits = limits
+        self._task_name = entry_point  # names the current call in error messages
         self._process: ChildProcess | None = None
         self._responses = asyncio.StreamReader()
         self._read_pipe: asyncio.ReadTransport | None = None
         self._write_pipe: asyncio.WriteTransport | None = None
 
-    async def send_request(self, request: bytes, timeout: timedelta) -> bytes:
+    async def send_request(self, request: bytes, task_name: str, timeout: timedelta) -> bytes:
+        """Return the response. If this raises, the caller has to kill the child."""
+        self._task_name = task_name
         if self._process is None or self._process.has_exited:
             self._close_pipes()
+            # Store the process before the first `await`, so that `kill` finds it if we're canceled.
             self._process = self._start()
             await self._connect_pipes(self._process)
-            startup_message = json.loads(
-                await self._with_timeout(_START_TIMEOUT, self._receive(self._process))
-            )
-            if "failure" in startup_message:
-                reason = "{type}: {message}".format_map(startup_message["failure"])
-                raise ChildDied(f"{self._entry_point} could not be loaded: {reason}")
+            await self._wait_until_ready(self._process)
         return await self._with_timeout(timeout, self._exchange(self._process, request))
 
     def uses_too_much_memory(self) -> bool:
@@ -317,6 +337,7 @@ class _Child:
     def _start(self) -> ChildProcess:
         limits = self._limits
         cpu_seconds = math.ceil(limits.timeout.total_seconds())
+        # `sandbox_child.main` reads them in this order.
         limit_args = (
             limits.memory_bytes,
             cpu_seconds,
@@ -341,10 +362,18 @@ class _Child:
                 lambda: asyncio.StreamReaderProtocol(self._responses), process.stdout
             )
         except asyncio.CancelledError:
+            # No transport owns stdin yet, so `_close_pipes` wouldn't close it.
             assert process.stdin is not None
             process.stdin.close()
             raise
         self._write_pipe, _ = await loop.connect_write_pipe(asyncio.Protocol, process.stdin)
+
+    async def _wait_until_ready(self, process: ChildProcess) -> None:
+        """Wait for the child's first message, which it sends after importing the entry point."""
+        message = json.loads(await self._with_timeout(_START_TIMEOUT, self._receive(process)))
+        if "failure" in message:
+            reason = "{type}: {message}".format_map(message["failure"])
+            raise ChildDied(f"{self._entry_point} could not be loaded: {reason}")
 
     def _close_pipes(self) -> None:
         """Close both pipes, even if they still have data."""
@@ -359,31 +388,31 @@ class _Child:
                 return await awaitable
         except TimeoutError as error:
             raise TimedOut(
-                f"{self.task_name} did not finish within {timeout.total_seconds():g} s "
+                f"{self._task_name} did not finish within {timeout.total_seconds():g} s "
                 "and was killed"
             ) from error
 
     async def _exchange(self, process: ChildProcess, request: bytes) -> bytes:
         """Send a length-prefixed request to the child process, and return its response."""
         assert self._write_pipe is not None
-        self._write_pipe.write(len(request).to_bytes(_LENGTH_BYTES, "big") + request)
+        self._write_pipe.write(len(request).to_bytes(LENGTH_BYTES, "big") + request)
         return await self._receive(process)
 
     async def _receive(self, process: ChildProcess) -> bytes:
         try:
-            header = await self._responses.readexactly(_LENGTH_BYTES)
+            header = await self._responses.readexactly(LENGTH_BYTES)
             return await self._responses.readexactly(int.from_bytes(header, "big"))
         except asyncio.IncompleteReadError as error:
             raise self._make_exit_error(await process.wait()) from error
 
     def _make_exit_error(self, returncode: int) -> ProcessError:
         if returncode == -signal.SIGXCPU:
-            return TimedOut(f"{self.task_name} used up its CPU time and was killed")
+            return TimedOut(f"{self._task_name} used up its CPU time and was killed")
         if returncode in (-signal.SIGABRT, -signal.SIGSEGV):
             # This is how native code exits when it runs out of memory.
-            return _make_memory_error(self.task_name, self._limits)
+            return _make_memory_error(self._task_name, self._limits)
         return ChildDied(
-            f"the child process that runs {self.task_name} ended with status {returncode}"
+            f"the child process that runs {self._task_name} ended with status {returncode}"
         )
 
 

@@ -1,8 +1,15 @@
 """The child process of `sandbox`: set limits, import one function, and handle calls.
 
-It starts often, so it imports few modules. Parent and child exchange messages over stdin and
-stdout. Each message starts with its length (4 bytes, big-endian), followed by UTF-8 JSON.
-`FunctionSandbox` uses pickles for its calls and results instead.
+Parent and child exchange messages over stdin and stdout. Each message starts with its length
+(4 bytes, big-endian). The child first sends `{}` when it's ready, and then answers each request:
+
+    entry point          request                 response
+    "module:function"    the argument as JSON    {"value": ...}
+    NO_ENTRY_POINT       a pickled call          the pickled result, or the pickled ForetellError
+
+After an error, the child instead sends `{"failure": {"type": ..., "message": ..., "errno": ...}}`.
+
+The child starts often, so it imports few modules.
 """
 
 import gc
@@ -24,9 +31,12 @@ from foretell.errors import ForetellError
 
 NO_ENTRY_POINT = "-"
 """Passed in place of an entry point if each request contains the function to call, as a pickle."""
+RESPONSE_TOO_LARGE = "ResponseTooLarge"
+"""The failure type that replaces a response which exceeds the limit."""
+LENGTH_BYTES = 4
+_READY_MESSAGE = b"{}"
 _MAX_OPEN_FILES = 32
 """Enough for imports."""
-_LENGTH_BYTES = 4
 _MAX_ERROR_CHARS = 4000
 
 
@@ -34,30 +44,35 @@ def main() -> None:
     """Set the limits, import the entry point, and handle calls."""
     entry_point = sys.argv[1]
     memory_bytes, cpu_seconds, max_response_bytes, max_file_bytes = map(int, sys.argv[2:6])
-    requests, responses = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
+
+    # Copy the pipes to other descriptors before stdin and stdout are redirected.
+    requests = os.fdopen(os.dup(0), "rb")
+    responses = os.fdopen(os.dup(1), "wb")
     _silence_standard_streams()
+
     gc.set_threshold(100_000, 20, 20)  # with the defaults, collecting takes a tenth of the time
-    with suppress(OSError, ValueError):  # macOS refuses it
-        resource.setrlimit(resource.RLIMIT_AS, (memory_bytes, memory_bytes))
-    for limit, value in (
-        (resource.RLIMIT_FSIZE, max_file_bytes),
-        (resource.RLIMIT_NOFILE, _MAX_OPEN_FILES),
-        (resource.RLIMIT_CORE, 0),
-    ):
-        resource.setrlimit(limit, (value, value))
+    _set_fixed_limits(memory_bytes, max_file_bytes)
     extend_cpu_limit(cpu_seconds)
+
     try:
-        handle = (
-            handle_pickled_call
-            if entry_point == NO_ENTRY_POINT
-            else partial(_handle_json_call, _import_function(entry_point))
-        )
+        handle = _load_handler(entry_point)
     except BaseException as error:
-        return _send(responses, _encode_failure(type(error).__name__, str(error)))
-    _send(responses, b"{}")  # tells the parent that the child is ready
+        _send(responses, _encode_failure(type(error).__name__, str(error)))
+        return
+    _send(responses, _READY_MESSAGE)
+
     while (request := _receive(requests)) is not None:
         extend_cpu_limit(cpu_seconds)
         _send(responses, _reject_if_too_large(handle(request), max_response_bytes))
+
+
+def _set_fixed_limits(memory_bytes: int, max_file_bytes: int) -> None:
+    """Set the limits that last for all calls. They are hard limits, which a call can't raise."""
+    with suppress(OSError, ValueError):  # macOS refuses it
+        resource.setrlimit(resource.RLIMIT_AS, (memory_bytes, memory_bytes))
+    resource.setrlimit(resource.RLIMIT_FSIZE, (max_file_bytes, max_file_bytes))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (_MAX_OPEN_FILES, _MAX_OPEN_FILES))
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 
 
 def extend_cpu_limit(seconds: int) -> None:
@@ -75,10 +90,14 @@ def _silence_standard_streams() -> None:
     os.close(null)
 
 
-def _import_function(entry_point: str) -> Callable[[Any], Any]:
+def _load_handler(entry_point: str) -> Callable[[bytes], bytes]:
+    """Return the function that turns a request into a response."""
+    if entry_point == NO_ENTRY_POINT:
+        return handle_pickled_call
+
     module, _, name = entry_point.partition(":")
-    function: Callable[[Any], Any] = getattr(importlib.import_module(module), name)
-    return function
+    function = getattr(importlib.import_module(module), name)
+    return partial(_handle_json_call, function)
 
 
 def _handle_json_call(function: Callable[[Any], Any], request: bytes) -> bytes:
@@ -104,7 +123,10 @@ def handle_pickled_call(request: bytes) -> bytes:
 
 class _DataPickler(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
-        """Python 3.11.2 pickles an enum as a call of `getattr`, which the parent refuses."""
+        """Pickle an enum as a call of its class.
+
+        Python 3.11.2 would pickle it as a call of `getattr`, which the parent refuses to load.
+        """
         return (type(value), (value.value,)) if isinstance(value, Enum) else NotImplemented
 
 
@@ -120,15 +142,15 @@ def _encode_failure(error_type: str, message: str, errno: int | None = None) -> 
 
 
 def _reject_if_too_large(response: bytes, limit: int) -> bytes:
-    return response if len(response) <= limit else _encode_failure("ResponseTooLarge", "")
+    return response if len(response) <= limit else _encode_failure(RESPONSE_TOO_LARGE, "")
 
 
 def _receive(stream: BinaryIO) -> bytes | None:
     """Read one length-prefixed message. Return None at the end of the stream."""
-    header = stream.read(_LENGTH_BYTES)
-    return stream.read(int.from_bytes(header, "big")) if len(header) == _LENGTH_BYTES else None
+    header = stream.read(LENGTH_BYTES)
+    return stream.read(int.from_bytes(header, "big")) if len(header) == LENGTH_BYTES else None
 
 
 def _send(stream: BinaryIO, body: bytes) -> None:
-    stream.write(len(body).to_bytes(_LENGTH_BYTES, "big") + body)
+    stream.write(len(body).to_bytes(LENGTH_BYTES, "big") + body)
     stream.flush()
