@@ -1,22 +1,32 @@
 """Connect only to allowed servers: public ones, and private ones in FORETELL_PRIVATE_HOSTS.
 
-A name is resolved once, and the connection goes to the address that was checked. Tools such as
-git and helm connect through a proxy that does the same for every server, even after a redirect.
+URLs in files, redirects and responses can be chosen by an attacker. They must not lead Foretell to
+its internal network, or to a cloud's metadata service (ADR 14).
+
+The invariant: a connection goes to the IP address that was checked. Checking a name isn't enough,
+because its DNS server could return a public address for the check, and a private one for the
+connection (DNS rebinding). So every client connects to the result of `Network.resolve`:
+
+- Foretell's own requests do that in the transport of `http.py`.
+- Tools such as git and helm run through `Network.run`. It gives them a local proxy that checks
+  every server, even after a redirect.
+
+The exception is a proxy from HTTPS_PROXY, which resolves names itself: see `Network.choose_proxy`.
 """
 
 import asyncio
 import ipaddress
 import socket
-from asyncio import StreamReader, StreamWriter
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import InvalidRequest, Unavailable
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.isolation.process import CompletedProcess, Limits, run
+from foretell.system.socks_proxy import open_socks_proxy
 from foretell.text.urls import Url, parse_url
 
 _IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
@@ -27,17 +37,17 @@ _METADATA_NETWORKS: Final = [
     ipaddress.IPv4Network(network) for network in ("168.63.129.16/32", "192.0.0.0/24")
 ]
 """Metadata services of Azure and Oracle Cloud, which look like public addresses."""
-_SOCKS_VERSION: Final = 5
-_SOCKS_IPV4: Final = 1
-_SOCKS_DOMAIN_NAME: Final = 3
-_SOCKS_SUCCEEDED: Final = 0
-_SOCKS_NOT_ALLOWED: Final = 2
-_SOCKS_HOST_UNREACHABLE: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
 class TlsFiles:
-    """A CA to trust besides the machine's, and a client certificate."""
+    """The TLS settings for a server. Each string is the path of a file, or "" for none.
+
+    Attributes:
+        ca: A CA to trust in addition to the machine's.
+        certificate: A client certificate.
+        key: The certificate's private key, unless the certificate's file contains it.
+    """
 
     ca: str = ""
     certificate: str = ""
@@ -49,9 +59,11 @@ class TlsFiles:
 class Network:
     """Decides which servers can be reached.
 
-    Public servers are always allowed. `private_hosts` lists the host names, IP addresses and
-    networks that are allowed too. If it's None, as in a local plan, every server is allowed.
-    With `uses_proxy`, variables such as HTTPS_PROXY apply.
+    Attributes:
+        private_hosts: The host names (in lower case), IP addresses and networks that are allowed in
+            addition to public servers. `()` allows only public servers. None turns the check off,
+            as in a local plan, whose files are trusted.
+        uses_proxy: Whether variables such as HTTPS_PROXY apply.
     """
 
     private_hosts: tuple[str, ...] | None = None
@@ -60,28 +72,22 @@ class Network:
     @classmethod
     def from_settings(cls, settings: AgentSettings, *hosts: str) -> "Network":
         """Return the network restrictions from the settings, with `hosts` also allowed."""
-        private_hosts = None if settings.trusted else (*settings.private_hosts, *hosts)
-        return cls(private_hosts, settings.trusted or settings.use_proxy)
+        if settings.trusted:
+            return cls(private_hosts=None, uses_proxy=True)
+        return cls(private_hosts=(*settings.private_hosts, *hosts), uses_proxy=settings.use_proxy)
 
     async def choose_proxy(self, url: Url) -> str:
-        """Return the proxy for an http(s) URL, or "". Raises as `resolve` does.
+        """Return the environment's proxy for an http(s) URL, or "" for a direct connection.
 
-        A proxy resolves the name again, so it has to prevent DNS rebinding itself.
+        Before it returns a proxy, it checks the URL's host, and raises as `resolve` does. The proxy
+        resolves the name again, so it has to prevent DNS rebinding itself.
         """
         if not self.uses_proxy or url.is_loopback:
             return ""
-        from urllib import request  # slow to import
 
-        proxy = request.getproxies_environment().get(url.scheme)
-        if not proxy or request.proxy_bypass(url.server):
-            return ""
-        proxy = proxy if "://" in proxy else f"http://{proxy}"
-        try:
-            parse_url(proxy)
-        except InvalidRequest:
-            raise InvalidRequest(f"{url.scheme.upper()}_PROXY: expected an http(s) URL") from None
-        if not self.allows_by_name(url.host):
-            await self.resolve(url.host)
+        proxy = _read_proxy_variable(url)
+        if proxy and not self.allows_by_name(url.host):
+            await self.resolve(url.host)  # raises if the host isn't allowed
         return proxy
 
     async def resolve(self, host: str) -> str:
@@ -96,9 +102,11 @@ class Network:
         except (OSError, UnicodeError) as error:
             reason = getattr(error, "strerror", None) or error
             raise Unavailable(f"cannot find {host}: {reason}") from error
-        for *_, address in results:
-            if self._allows_address(host, str(address[0])):
-                return str(address[0])
+
+        for *_, socket_address in results:
+            address = str(socket_address[0])
+            if self._allows_address(address, host=host):
+                return address
         raise InvalidRequest(
             f"{host} is not a public server: add it to FORETELL_PRIVATE_HOSTS to allow "
             "connections to it"
@@ -108,13 +116,16 @@ class Network:
         """Return whether `host` is allowed by name, even if its IP addresses are private."""
         return self.private_hosts is None or host.rstrip(".").lower() in self.private_hosts
 
-    def _allows_address(self, host: str, address: str) -> bool:
+    def _allows_address(self, address: str, *, host: str = "") -> bool:
+        """Return whether an IP address is allowed. `host` is the name that resolved to it."""
         if self.private_hosts is None or self.allows_by_name(host):
             return True
-        ip = _find_embedded_address(ipaddress.ip_address(address.partition("%")[0]))
-        return is_public(ip) or any(
-            ip in network for network in _parse_networks(self.private_hosts)
-        )
+
+        without_zone = address.partition("%")[0]  # as in fe80::1%eth0
+        ip = _unwrap_ipv4(ipaddress.ip_address(without_zone))
+        if is_public(ip):
+            return True
+        return any(ip in network for network in _parse_networks(self.private_hosts))
 
     async def run(
         self,
@@ -132,16 +143,20 @@ class Network:
         """
         if self.private_hosts is None:
             return await run(argv, limits=limits, env=env, cwd=cwd, stdin=stdin)
-        async with _open_proxy(self) as proxy:
-            # Go programs bypass the proxy for 127.0.0.1, so block all ports except the proxy's.
-            port = None if self._allows_address("", "127.0.0.1") else proxy.port
+
+        async with open_socks_proxy(self.resolve) as proxy:
+            # Go programs bypass the proxy for 127.0.0.1. Unless that address is allowed anyway,
+            # block all ports except the proxy's. That needs Linux 6.7, see `limits_child.py`.
+            allowed_port = None if self._allows_address("127.0.0.1") else proxy.port
             completed = await run(
                 argv,
-                limits=replace(limits, allowed_port=port),
+                limits=replace(limits, allowed_port=allowed_port),
                 env={**env, **proxy.make_env()},
                 cwd=cwd,
                 stdin=stdin,
             )
+
+        # The tool gets only a SOCKS status code. The proxy's error has the host and the solution.
         if completed.returncode != 0 and proxy.errors:
             raise proxy.errors[0]
         return completed
@@ -150,15 +165,45 @@ class Network:
 UNRESTRICTED: Final = Network()
 
 
+def _read_proxy_variable(url: Url) -> str:
+    """Return the URL in HTTP_PROXY or HTTPS_PROXY, or "" if it's unset or NO_PROXY matches."""
+    from urllib import request  # slow to import
+
+    proxy = request.getproxies_environment().get(url.scheme)
+    if not proxy or request.proxy_bypass(url.server):
+        return ""
+
+    proxy_url = proxy if "://" in proxy else f"http://{proxy}"
+    try:
+        parse_url(proxy_url)
+    except InvalidRequest:
+        raise InvalidRequest(f"{url.scheme.upper()}_PROXY: expected an http(s) URL") from None
+    return proxy_url
+
+
 def is_public(ip: _IpAddress) -> bool:
-    """Return whether the address is publicly routable, and not a cloud metadata service."""
+    """Return whether the address is publicly routable, and not a cloud metadata service.
+
+    >>> is_public(ipaddress.ip_address("8.8.8.8"))
+    True
+    >>> private = ["10.0.0.1", "169.254.169.254", "168.63.129.16", "::1"]
+    >>> any(is_public(ipaddress.ip_address(address)) for address in private)
+    False
+    """
     if isinstance(ip, ipaddress.IPv6Address):
         return ip in _GLOBAL_UNICAST and ip.is_global
     return ip.is_global and not ip.is_multicast and not any(ip in net for net in _METADATA_NETWORKS)
 
 
-def _find_embedded_address(ip: _IpAddress) -> _IpAddress:
-    """Return the IPv4 address that an IPv6 address embeds, or else `ip`."""
+def _unwrap_ipv4(ip: _IpAddress) -> _IpAddress:
+    """Return the IPv4 address that an IPv6 address embeds, or else `ip`.
+
+    The connection ends up at the embedded address, so that is the one to check.
+
+    >>> spellings = ["::ffff:10.0.0.1", "64:ff9b::10.0.0.1", "2002:a00:1::"]
+    >>> {str(_unwrap_ipv4(ipaddress.ip_address(address))) for address in spellings}
+    {'10.0.0.1'}
+    """
     if isinstance(ip, ipaddress.IPv4Address):
         return ip
     if ip in _NAT64_PREFIX:
@@ -172,92 +217,3 @@ def _parse_networks(hosts: Sequence[str]) -> list[ipaddress.IPv4Network | ipaddr
         with suppress(ValueError):  # a host name, not a network
             networks.append(ipaddress.ip_network(host, strict=False))
     return networks
-
-
-@dataclass(frozen=True, slots=True)
-class _Proxy:
-    """A SOCKS5 proxy (RFC 1928) for one tool. `errors` has the blocked and unknown hosts."""
-
-    network: Network
-    port: int = 0
-    errors: list[InvalidRequest | Unavailable] = field(default_factory=list)
-
-    def make_env(self) -> Mapping[str, str]:
-        """Return proxy variables for curl and Go. `socks5h` makes curl leave DNS to the proxy."""
-        address = f"://127.0.0.1:{self.port}"
-        curl = dict.fromkeys(("http_proxy", "https_proxy"), f"socks5h{address}")
-        return curl | dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"socks5{address}")
-
-    async def serve(self, reader: StreamReader, writer: StreamWriter) -> None:
-        """Handle one SOCKS5 client's connection."""
-        with suppress(OSError, EOFError):
-            try:
-                _, method_count = await reader.readexactly(2)
-                await reader.readexactly(method_count)
-                writer.write(bytes([_SOCKS_VERSION, 0]))  # no authentication
-                host, port = await _read_socks_request(reader)
-                await self._relay_to_server(host, port, reader, writer)
-            finally:
-                writer.close()
-
-    async def _relay_to_server(
-        self, host: str, port: int, reader: StreamReader, writer: StreamWriter
-    ) -> None:
-        """Connect a SOCKS client to `host` if that is allowed, and copy data both ways."""
-        try:
-            ip = await self.network.resolve(host)
-            server_reader, server_writer = await asyncio.open_connection(ip, port)
-        except (InvalidRequest, Unavailable) as error:
-            self.errors.append(error)
-            return _send_socks_reply(writer, _SOCKS_NOT_ALLOWED)
-        except OSError:
-            return _send_socks_reply(writer, _SOCKS_HOST_UNREACHABLE)
-        _send_socks_reply(writer, _SOCKS_SUCCEEDED)
-        try:
-            await asyncio.gather(_pipe(reader, server_writer), _pipe(server_reader, writer))
-        finally:
-            server_writer.close()
-
-
-@asynccontextmanager
-async def _open_proxy(network: Network) -> AsyncIterator[_Proxy]:
-    """Run a SOCKS proxy on loopback that connects only to hosts which `network` allows."""
-    tasks = set[asyncio.Task[None]]()
-    proxy = _Proxy(network)
-
-    def accept(reader: StreamReader, writer: StreamWriter) -> None:
-        task = asyncio.create_task(proxy.serve(reader, writer))
-        tasks.add(task)
-        task.add_done_callback(tasks.discard)
-
-    server = await asyncio.start_server(accept, "127.0.0.1", 0)
-    try:
-        yield replace(proxy, port=server.sockets[0].getsockname()[1])
-    finally:
-        server.close()
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-
-
-async def _read_socks_request(reader: StreamReader) -> tuple[str, int]:
-    """Return the host and port of a SOCKS5 request (RFC 1928, section 4)."""
-    *_, address_type = await reader.readexactly(4)
-    if address_type == _SOCKS_DOMAIN_NAME:
-        (length,) = await reader.readexactly(1)
-        host = (await reader.readexactly(length)).decode("ascii", "replace")
-    else:
-        length = 4 if address_type == _SOCKS_IPV4 else 16
-        host = str(ipaddress.ip_address(await reader.readexactly(length)))
-    return host, int.from_bytes(await reader.readexactly(2), "big")
-
-
-def _send_socks_reply(writer: StreamWriter, status: int) -> None:
-    writer.write(bytes([_SOCKS_VERSION, status, 0, _SOCKS_IPV4]) + bytes(6))  # bound to 0.0.0.0:0
-
-
-async def _pipe(reader: StreamReader, writer: StreamWriter) -> None:
-    while data := await reader.read(65_536):
-        writer.write(data)
-        await writer.drain()
-    writer.write_eof()

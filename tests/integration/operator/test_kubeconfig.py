@@ -15,7 +15,7 @@ from foretell.errors import InvalidRequest
 from foretell.operator.client.client import connect
 from foretell.operator.client.config import load_context
 from foretell.system.http_server import serve_app
-from foretell.system.network import _pipe, _read_socks_request, _send_socks_reply
+from foretell.system.socks_proxy import _copy, _read_request, _send_reply
 
 
 @pytest.fixture
@@ -66,12 +66,12 @@ async def test_a_private_server_is_reached_through_the_proxy(
         else:
             await reader.readexactly(3)
             writer.write(b"\x05\x00")  # no authentication
-            await _read_socks_request(reader)
-            _send_socks_reply(writer, 0)
+            await _read_request(reader)
+            _send_reply(writer, 0)
 
         server_reader, server_writer = await asyncio.open_connection("127.0.0.1", port)
         with closing(writer), closing(server_writer):
-            pipes = _pipe(reader, server_writer), _pipe(server_reader, writer)
+            pipes = _copy(reader, server_writer), _copy(server_reader, writer)
             await asyncio.gather(*pipes, return_exceptions=True)
         finished.set()
 
