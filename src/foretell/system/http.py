@@ -1,6 +1,12 @@
 """HTTP client with limits, safe retries, and errors without secrets.
 
-Use one client per server. An error status, such as 404 or 500, doesn't raise an exception.
+Use one client per server. An error status, such as 404 or 500, doesn't raise an exception:
+
+    async with HttpClient("https://api.example.com", HttpOptions(headers=headers)) as client:
+        response = await client.request("GET", "/items")
+        items = response.json() if response.status == 200 else []
+
+A request that isn't idempotent is repeated only if the server can't have received it.
 """
 
 import asyncio
@@ -31,11 +37,20 @@ IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "PUT", "DELETE", "OPTIONS"})
 UNAVAILABLE_STATUSES = frozenset({502, 503, 504})
 """Statuses of a proxy or server that is temporarily unavailable."""
 _CONNECT_ERRORS = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
+_ACCEPTED_ENCODINGS = ("", "identity", "gzip")
+_MAX_DOUBLINGS = 20
+"""Keeps the backoff from overflowing after many attempts."""
 
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """Timeouts and retries. `read_timeout` is the longest wait between two chunks of a response."""
+    """Timeouts and retries.
+
+    Attributes:
+        read_timeout: The longest wait between two chunks of a response.
+        attempts: The maximum number of attempts, including the first.
+        statuses: The statuses after which an idempotent request is repeated.
+    """
 
     connect_timeout: timedelta = timedelta(seconds=10)
     read_timeout: timedelta = timedelta(seconds=60)
@@ -49,7 +64,7 @@ class RetryPolicy:
         max_delay = self.max_delay.total_seconds()
         if retry_after is not None and retry_after.isdecimal():
             return min(float(retry_after), max_delay)
-        backoff = self.initial_delay.total_seconds() * 2.0 ** min(attempt, 20)
+        backoff = self.initial_delay.total_seconds() * 2.0 ** min(attempt, _MAX_DOUBLINGS)
         return min(backoff, max_delay) * random.uniform(0.5, 1.0)
 
     def compute_delay_after(self, attempt: Attempt["Response"]) -> float:
@@ -86,25 +101,34 @@ async def _skip_rate_limit(method: str, path: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class HttpOptions:
-    """Options of a client. `secrets` are masked in errors. `ca_file` replaces the system's CAs."""
+    """Options of a client.
+
+    Attributes:
+        headers: Sent with every request.
+        secrets: Strings to mask in error messages.
+        ca_file: A file with the CAs to trust instead of the default ones.
+        tls: Replaces `ca_file`, for example to send a client certificate.
+        throttle: Called with method and path before each attempt, to wait for a rate limit.
+        max_bytes: The limit for a response body, after decompression.
+        network: The servers that the client may connect to.
+        uses_proxy: Whether variables such as HTTPS_PROXY apply. They never do if `network` is
+            restricted.
+        proxy: The URL of a proxy for all requests. This bypasses `network`, so get it from
+            `Network.choose_proxy`, which checks the host.
+        transport: For tests: an httpx transport instead of the network.
+    """
 
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     secrets: frozenset[str] = field(default=frozenset(), repr=False)
     ca_file: str = ""
     tls: ssl.SSLContext | None = None
-    """Replaces `ca_file`, for example to send a client certificate."""
     retry_policy: RetryPolicy = RetryPolicy()
     throttle: Callable[[str, str], Awaitable[None]] = _skip_rate_limit
-    """Called with method and path before each attempt, to wait for a rate limit."""
     max_bytes: int = 256 * 1024 * 1024
     network: Network = UNRESTRICTED
-    """The servers that the client may connect to."""
     uses_proxy: bool = True
-    """Whether variables such as HTTPS_PROXY apply."""
     proxy: str = field(default="", repr=False)
-    """The URL of a proxy for all requests."""
     transport: Any = None
-    """For tests: an httpx transport instead of the network."""
 
 
 class HttpClient:
@@ -123,22 +147,7 @@ class HttpClient:
         except InvalidRequest as error:
             raise InvalidRequest(f"{error.message}, got {mask_credentials(base_url)!r}") from None
         self._sleep = sleep
-        retry_policy = self._options.retry_policy
-        verify = self._options.tls or _make_verify_option(self._options.ca_file)
-        transport = self._options.transport
-        if transport is None and self._options.network.private_hosts is not None:
-            transport = _RestrictedTransport(self._options.network, verify)
-        self._client = httpx.AsyncClient(
-            headers={"Accept-Encoding": "gzip", **self._options.headers},
-            timeout=httpx.Timeout(
-                retry_policy.read_timeout.total_seconds(),
-                connect=retry_policy.connect_timeout.total_seconds(),
-            ),
-            verify=verify,
-            transport=transport,
-            proxy=self._options.proxy or None,
-            trust_env=self._options.uses_proxy,
-        )
+        self._client = _make_httpx_client(self._options)
 
     async def __aenter__(self) -> Self:
         return self
@@ -183,6 +192,7 @@ class HttpClient:
         request = self._client.build_request(
             method, self._build_url(path), content=content, headers=headers, params=params
         )
+
         if idempotent is None:
             idempotent = method in IDEMPOTENT_METHODS
         return await self._send_with_retries(request, idempotent=idempotent)
@@ -229,6 +239,7 @@ class HttpClient:
             raise self._convert_error(request.method, request.url.path, error) from error
 
     async def _send(self, request: httpx.Request) -> Response:
+        """Make one attempt. Errors that a retry can't fix become InvalidRequest."""
         await self._options.throttle(request.method, request.url.path)
         try:
             response = await self._client.send(request, stream=True)
@@ -236,19 +247,9 @@ class HttpClient:
             if problem := _explain_tls_error(error):
                 raise InvalidRequest(f"{self._format_masked_url('')}: {problem}") from error
             raise
+
         try:
-            # Nested encodings could expand one chunk enormously before the size check sees it.
-            if response.headers.get("content-encoding", "").lower() not in ("", "identity", "gzip"):
-                raise httpx.DecodingError("expected gzip or no Content-Encoding")
-            body = bytearray()
-            async for chunk in response.aiter_bytes():
-                body += chunk
-                if len(body) > self._options.max_bytes:
-                    url = self._format_masked_url(request.url.path)
-                    raise InvalidRequest(
-                        f"{request.method} {url}: the response has more than "
-                        f"{self._options.max_bytes:,} bytes"
-                    )
+            body = await self._read_body(request, response)
         except httpx.DecodingError as error:
             url = self._format_masked_url(request.url.path)
             raise InvalidRequest(
@@ -256,7 +257,25 @@ class HttpClient:
             ) from error
         finally:
             await response.aclose()
-        return Response(response.status_code, dict(response.headers), bytes(body))
+        return Response(response.status_code, dict(response.headers), body)
+
+    async def _read_body(self, request: httpx.Request, response: httpx.Response) -> bytes:
+        """Return the decompressed body, and stop reading as soon as it exceeds `max_bytes`."""
+        # With nested encodings such as "gzip, gzip", one chunk could expand enormously before the
+        # size check sees it.
+        if response.headers.get("content-encoding", "").lower() not in _ACCEPTED_ENCODINGS:
+            raise httpx.DecodingError("expected gzip or no Content-Encoding")
+
+        body = bytearray()
+        async for chunk in response.aiter_bytes():
+            body += chunk
+            if len(body) > self._options.max_bytes:
+                url = self._format_masked_url(request.url.path)
+                raise InvalidRequest(
+                    f"{request.method} {url}: the response has more than "
+                    f"{self._options.max_bytes:,} bytes"
+                )
+        return bytes(body)
 
     def _build_url(self, path: str) -> str:
         """Append `path` to the base URL.
@@ -266,9 +285,10 @@ class HttpClient:
         return f"{self._url}/{path.lstrip('/')}"
 
     def _format_masked_url(self, path: str) -> str:
-        # Omit the query, which can contain a signature. httpx has decoded the path.
-        path = quote(path.partition("?")[0].lstrip("/"), safe=string.punctuation)
-        return mask_credentials(str(replace(self._url, path=f"/{path}")))
+        """Return the URL for an error message, without the query, which can have a signature."""
+        bare_path = path.partition("?")[0].lstrip("/")
+        quoted_path = quote(bare_path, safe=string.punctuation)  # httpx has decoded the path
+        return mask_credentials(str(replace(self._url, path=f"/{quoted_path}")))
 
     def _convert_error(self, method: str, path: str, error: httpx.TransportError) -> Unavailable:
         reason = self.mask(str(error)) or type(error).__name__
@@ -276,16 +296,38 @@ class HttpClient:
 
     def mask(self, text: str) -> str:
         """Mask this client's secrets in `text`, and anything else that looks like a credential."""
+        # Longest first, in case one secret contains another.
         for secret in sorted(self._options.secrets, key=len, reverse=True):
-            text = text.replace(secret, MASK) if secret else text
+            if secret:
+                text = text.replace(secret, MASK)
         return mask_credentials(text)
+
+
+def _make_httpx_client(options: HttpOptions) -> httpx.AsyncClient:
+    tls = options.tls or _load_tls_context(options.ca_file)
+    transport = options.transport
+    is_restricted = options.network.private_hosts is not None
+    if transport is None and is_restricted:
+        transport = _RestrictedTransport(options.network, tls)
+
+    return httpx.AsyncClient(
+        headers={"Accept-Encoding": "gzip", **options.headers},
+        timeout=httpx.Timeout(
+            options.retry_policy.read_timeout.total_seconds(),
+            connect=options.retry_policy.connect_timeout.total_seconds(),
+        ),
+        verify=tls,
+        transport=transport,
+        proxy=options.proxy or None,
+        trust_env=options.uses_proxy,
+    )
 
 
 class _RestrictedTransport(httpx.AsyncHTTPTransport):
     """Connects only to servers that the network allows."""
 
-    def __init__(self, network: Network, verify: Any) -> None:
-        super().__init__(verify=verify)
+    def __init__(self, network: Network, tls: ssl.SSLContext) -> None:
+        super().__init__(verify=tls)
         self._network = network
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
@@ -294,7 +336,9 @@ class _RestrictedTransport(httpx.AsyncHTTPTransport):
         try:
             address = await self._network.resolve(host)
         except Unavailable as error:
+            # A failed lookup is retried. A forbidden host raises InvalidRequest, which isn't.
             raise httpx.ConnectError(error.message, request=request) from error
+
         pinned_request = httpx.Request(
             request.method,
             request.url.copy_with(host=address),
@@ -325,11 +369,12 @@ def make_default_tls_context() -> ssl.SSLContext:
 
 
 @lru_cache(maxsize=4)
-def _load_shared_tls_context(*_variables: str | None) -> ssl.SSLContext:
+def _load_shared_tls_context(*_cache_key: str | None) -> ssl.SSLContext:
+    """Return the default context. The key is the values of the variables that it depends on."""
     return make_default_tls_context()
 
 
-def _make_verify_option(ca_file: str) -> ssl.SSLContext:
+def _load_tls_context(ca_file: str) -> ssl.SSLContext:
     """Return a context for `ca_file`. The default CAs are loaded once, because that is slow."""
     if not ca_file:
         return _load_shared_tls_context(os.getenv("SSL_CERT_FILE"), os.getenv("SSL_CERT_DIR"))
