@@ -1,4 +1,9 @@
-"""Download from a URL that a repository's files name."""
+"""Download from a URL in a repository's files, such as that of a Helm chart.
+
+The URL and its redirects are untrusted. So each redirect is a new request, which `Network` checks
+again, and the `Authorization` header goes only to the origin (scheme, host and port) of the
+requested URL.
+"""
 
 import asyncio
 import os
@@ -30,7 +35,9 @@ _RETRIES = RetryPolicy(
 class Downloader:
     """Follows redirects, and retries temporary errors.
 
-    `authorization` is sent only to the server of the requested URL, and never after it redirects.
+    Attributes:
+        authorization: The value of the `Authorization` header, or "" for none.
+        timeout: The limit for a whole download, including its redirects and retries.
     """
 
     network: Network
@@ -47,32 +54,44 @@ class Downloader:
         return response.body
 
     async def request(self, url: Url, accept: str = "*/*") -> Response:
-        """Return the response. Raises as `read` does, except for a status below 500."""
-        name = str(url).partition("?")[0]  # the query may have a signature
+        """Return the final response, which may have a status such as 401 or 404.
+
+        If a redirect has led to another origin, the response has no headers.
+
+        Raises:
+            AgentUnavailable: A later retry may help: no response, or status 408, 429 or 5xx.
+            AgentRejected: A retry won't help, for example because the host isn't allowed.
+        """
+        shown_url = str(url).partition("?")[0]  # the query may have a signature
         try:
             async with asyncio.timeout(self.timeout.total_seconds()):
                 response = await self._follow_redirects(url, accept)
         except TimeoutError:
-            raise AgentUnavailable(f"cannot download {name}: timed out") from None
+            raise AgentUnavailable(f"cannot download {shown_url}: timed out") from None
         except Unavailable as error:
             raise AgentUnavailable(error.message) from error
         except InvalidRequest as error:
-            raise AgentRejected(f"cannot download {name}: {error.message}") from error
+            raise AgentRejected(f"cannot download {shown_url}: {error.message}") from error
+
         if response.status >= 500 or response.status in _RETRIES.statuses:
-            raise AgentUnavailable(f"cannot download {name}: status {response.status}")
+            raise AgentUnavailable(f"cannot download {shown_url}: status {response.status}")
         return response
 
-    async def _follow_redirects(self, first: Url, accept: str) -> Response:
-        url = first
+    async def _follow_redirects(self, requested_url: Url, accept: str) -> Response:
+        url = requested_url
         for _ in range(_MAX_REDIRECTS + 1):
-            is_own = url.origin == first.origin
+            is_same_origin = url.origin == requested_url.origin
             headers = {"Accept": accept}
-            if is_own and self.authorization:
+            if is_same_origin and self.authorization:
                 headers["Authorization"] = self.authorization
             response = await self._send(url, headers)
-            if response.status // 100 != 3 or "location" not in response.headers:
-                # Another server must not ask for credentials in the name of the first one.
-                return response if is_own else replace(response, headers={})
+
+            is_redirect = 300 <= response.status < 400 and "location" in response.headers
+            if not is_redirect:
+                # Drop the headers of another origin. With `WWW-Authenticate`, it could make the
+                # caller send it the credentials for the requested server.
+                return response if is_same_origin else replace(response, headers={})
+
             try:
                 url = parse_url(urljoin(str(url), response.headers["location"]))
             except ValueError:
@@ -85,6 +104,7 @@ class Downloader:
             tls=_make_tls_context(self.tls, os.getenv("SSL_CERT_FILE"), os.getenv("SSL_CERT_DIR")),
             retry_policy=_RETRIES,
             max_bytes=self.max_bytes,
+            # With a proxy, we connect only to that, and `choose_proxy` has checked the URL's host.
             network=UNRESTRICTED if proxy else self.network,
             uses_proxy=False,
             proxy=proxy,
@@ -94,8 +114,12 @@ class Downloader:
 
 
 @lru_cache(maxsize=16)
-def _make_tls_context(files: TlsFiles, *_variables: str | None) -> ssl.SSLContext:
-    """Return a context that trusts what helm trusts. Loading the machine's CAs is slow."""
+def _make_tls_context(files: TlsFiles, *_cache_key: str | None) -> ssl.SSLContext:
+    """Return a context that trusts the same CAs as helm.
+
+    It's cached, because loading the machine's CAs is slow. `_cache_key` has the values of the
+    environment variables that select them.
+    """
     try:
         context = make_default_tls_context()
         context.load_default_certs()
@@ -105,7 +129,9 @@ def _make_tls_context(files: TlsFiles, *_variables: str | None) -> ssl.SSLContex
             context.load_cert_chain(files.certificate, files.key or None)
     except OSError as error:
         raise InvalidRequest(f"cannot read a CA or a certificate: {error.strerror}") from error
+
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Go accepts CAs that this flag refuses
     if files.skips_verification:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False  # `ssl` requires this before CERT_NONE
+        context.verify_mode = ssl.CERT_NONE
     return context
