@@ -25,7 +25,9 @@ WRITE_TIMEOUT_SECONDS = 60
 class _Connection(H11Protocol):
     """A connection that is closed if a request isn't complete in time.
 
-    uvicorn itself only limits how long a connection is idle between requests.
+    uvicorn itself only limits how long a connection is idle between requests, so a slow client
+    could keep one open forever. h11 tracks the client's progress in `conn.their_state`: `IDLE`
+    until the headers are complete, and then `SEND_BODY` until the body is.
     """
 
     _read_timer: asyncio.TimerHandle | None = None
@@ -46,7 +48,8 @@ class _Connection(H11Protocol):
 
     def _update_read_timer(self) -> None:
         """Keep the read timeout running until the client has sent a complete request."""
-        if self.conn.their_state not in (h11.IDLE, h11.SEND_BODY):
+        is_request_complete = self.conn.their_state not in (h11.IDLE, h11.SEND_BODY)
+        if is_request_complete:
             self._cancel_read_timer()
         elif self._read_timer is None:
             self._read_timer = self.loop.call_later(READ_TIMEOUT_SECONDS, self.transport.abort)
@@ -87,10 +90,13 @@ async def serve_app(
         timeout_graceful_shutdown=SHUTDOWN_TIMEOUT_SECONDS,
         ssl_context_factory=(lambda *_: tls) if tls else None,
     )
+
     server = _Server(config)
     server_task = asyncio.create_task(server.serve(sockets=[listener]))
     try:
-        yield f"{'https' if tls else 'http'}://{_format_host(host)}:{listener.getsockname()[1]}"
+        scheme = "https" if tls else "http"
+        bound_port = listener.getsockname()[1]
+        yield f"{scheme}://{_format_host(host)}:{bound_port}"
     finally:
         server.should_exit = True
         await server_task

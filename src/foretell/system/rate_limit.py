@@ -25,7 +25,8 @@ class InMemoryRateLimiter:
     """A `RateLimiter` for plans without a shared database. Use it in one event loop.
 
     It uses the generic cell rate algorithm (ITU-T I.371, annex A): each call delays the next one by
-    an interval. After an idle period, up to `burst` calls are allowed at once.
+    an interval. After an idle period, up to `burst` calls are allowed at once. For example, with
+    `per_second=1` and `burst=3`, five simultaneous calls wait for 0, 0, 0, 1 and 2 seconds.
     """
 
     def __init__(
@@ -43,12 +44,16 @@ class InMemoryRateLimiter:
         """Wait until one call is allowed."""
         interval = 1 / per_second
         now = self._now()
+
+        # Each call gets a time slot. Unused slots of the recent past allow a burst.
         earliest = now - (burst - 1) * interval
         due_at = max(
             self._next_call_at.get(key, earliest),
             earliest,
             self._blocked_until.get(key, earliest),
         )
+
+        # Reserve the slot before sleeping, so that callers are served in order.
         self._next_call_at[key] = due_at + interval
         if due_at > now:
             await self._sleep(due_at - now)
