@@ -1,4 +1,15 @@
-"""Resolve the config of one side of a plan: its templates, secrets and environment variables."""
+"""Resolve the config of one side of a plan: its templates, secrets and environment variables.
+
+A *side* is the base (`context.current`) or the head (`context.proposed`) of a target. The *plan
+key* is the secret that signs approvals, so whoever has it can approve any plan.
+
+Terraform runs code of the pull request, so this module limits the variables that it gets:
+
+- It gets only those that the config's `env` lists. On a server, FORETELL_TERRAFORM_ENV must list
+  them too.
+- It gets none whose value contains the plan key.
+- In a job that comments, it gets no token of the forge; see `reject_forge_tokens`.
+"""
 
 import shlex
 from collections.abc import Collection, Iterator, Sequence
@@ -25,7 +36,13 @@ from foretell.terraform.stack import Stack, read_stack
 from foretell.text.nested import find_maps
 
 _PUBLIC_BACKEND_SETTINGS = ("bucket", "key", "prefix", "path", "region", "container_name")
-"""Other settings can be credentials, or addresses that have some."""
+"""Other settings can be credentials, or URLs that contain credentials."""
+
+# Values for the `omitted_keys` of `prepare_side`. A job may lack the secrets behind these keys.
+WITHOUT_KEY = ("planKey",)
+WITHOUT_KEY_OR_ENV = ("planKey", "env")
+WITHOUT_CREDENTIALS = ("env", "backendConfig")
+WITHOUT_KEY_OR_CREDENTIALS = ("planKey", "env", "backendConfig")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,12 +70,15 @@ def select_env_variables(
             f"env: {', '.join(forbidden)} not allowed: a server passes only the variables in "
             "FORETELL_TERRAFORM_ENV"
         )
-    variables, secret_values = {}, set()
+
+    variables = {}
+    secret_values = set()
     for entry, source in zip(entries, names, strict=True):
         if entry.value is not None:
             variables[entry.name] = entry.value
         elif not entry.optional or secrets.is_set(source):
-            variables[entry.name] = value = secrets.resolve({"env": source}).value
+            value = secrets.resolve({"env": source}).value
+            variables[entry.name] = value
             if any(_may_hold_secret(name, value, secret_names) for name in (entry.name, source)):
                 secret_values.add(value)
     return SelectedVariables(variables, frozenset(secret_values))
@@ -73,8 +93,11 @@ def _may_hold_secret(name: str, value: str, secret_names: SecretNames) -> bool:
 class PreparedSide:
     """The config of one side, with its environment variables and secrets.
 
-    `config_secrets` are the secrets that the config refers to. `secrets` has the same values, plus
-    the secret values of the environment variables. `secret_files` are the files of references.
+    Attributes:
+        variables: The environment variables for Terraform.
+        config_secrets: The values of the config's secret references.
+        secrets: All values to mask: `config_secrets`, and the variables that may be secret.
+        secret_files: The files that secret references name, to hide from Terraform.
     """
 
     config: TerraformConfig
@@ -100,6 +123,7 @@ class PreparedSide:
         for name, value in config.backend_config.items():
             is_public = name in _PUBLIC_BACKEND_SETTINGS
             words += ["--backend-config", f"{name}={value if is_public else 'YOUR_VALUE'}"]
+
         command = shlex.join(map(self.mask, words))
         if config.workspace:
             return f"TF_WORKSPACE={shlex.quote(self.mask(config.workspace))} {command}"
@@ -109,38 +133,52 @@ class PreparedSide:
 async def prepare_side(
     context: DispatchContext, side: Side, tools: AgentTools, omitted_keys: Collection[str] = ()
 ) -> PreparedSide:
-    """Resolve the config without `omitted_keys`, and read its variables. Raises AgentError."""
+    """Resolve a side's config, and read its environment variables. Raises AgentError.
+
+    Args:
+        omitted_keys: Config keys whose secrets aren't read; see the `WITHOUT_…` constants. If `env`
+            is one, `variables` is empty, but `config.env` stays: an approval covers the literal
+            values in it.
+    """
     secret_files = tuple(_list_secret_files(side))
-    # An approval covers the values that `env` spells out, so only its other variables are omitted.
     dropped_keys = set(omitted_keys) - {"env"}
     kept = {key: value for key, value in side.agent_config.items() if key not in dropped_keys}
     with mask_errors():
         side = replace(side, agent_config=protect_vars(kept))
         resolved = await CONFIG.resolve(side, tools, context.workspace_id)
+
+    settings = tools.settings
     with mask_errors(resolved.secrets):
         config = CONFIG.read(resolved.value)
-        settings, names = tools.settings, get_name_patterns(context.compare)
+        secret_names = get_name_patterns(context.compare)
         allowed = None if settings.is_local else settings.get(TerraformSettings).terraform_env
         environment = str(side.environment.get("name"))
         entries = [] if "env" in omitted_keys else config.list_variables(environment)
-        env = select_env_variables(entries, tools.secrets, allowed, names)
+        selected = select_env_variables(entries, tools.secrets, allowed, secret_names)
+
     # A server has many repositories, which must not share a key.
     default_key = read_repository_key(settings) if settings.is_local else None
     if config.plan_key is None and "planKey" not in omitted_keys:
         config = config.model_copy(update={"plan_key": default_key})
-    for name, value in env.variables.items():
+    for name, value in selected.variables.items():
         if any(key and key in value for key in (config.plan_key, default_key)):
             raise AgentRejected(f"env: {name} has the plan key, which Terraform must not get")
-    secrets = resolved.secrets | env.secrets
-    return PreparedSide(config, env.variables, resolved.secrets, secrets, secret_files)
+
+    return PreparedSide(
+        config=config,
+        variables=selected.variables,
+        config_secrets=resolved.secrets,
+        secrets=resolved.secrets | selected.secrets,
+        secret_files=secret_files,
+    )
 
 
 async def check_out_tree(
     context: DispatchContext, side: Side, config: TerraformConfig, tools: AgentTools
 ) -> VersionFiles:
     """Return the checkout of one side of `context`. Raises AgentError."""
-    repositories, repository = Repositories.from_tools(tools), config.repository
-    location = RepositoryLocation(repository.url, repository.token or "")
+    repositories = Repositories.from_tools(tools)
+    location = RepositoryLocation(config.repository.url, config.repository.token or "")
     return await repositories.check_out(location, side, context)
 
 
@@ -152,19 +190,32 @@ async def check_out_stack(
     *,
     is_standalone: bool = False,
 ) -> Stack:
-    """Return the stack of one side of `context`, as `read_stack` does. Raises AgentError."""
+    """Return the stack of one side of `context`. Raises AgentError.
+
+    Args:
+        is_standalone: Passed to `read_stack`. Set it to find out whether a change affects the
+            stack, not to run Terraform.
+    """
     tree = (await check_out_tree(context, side, config, tools)).root
-    run, path = tools.isolation.run, config.repository.path
     environment = str(side.environment.get("name"))
-    # A stack that runs keeps the files of all environments, like one that is applied by its hash.
-    values = config.list_written_variables(environment) if is_standalone else None
-    stack = await run(
-        read_stack, tree, path, config.var_files, is_standalone=is_standalone, environment=values
+    # A stack that runs keeps the files of all environments, so that it has the same files as in
+    # `foretell apply` with a hash. The variables would narrow the files down to one environment.
+    variables = config.list_written_variables(environment) if is_standalone else None
+    stack = await tools.isolation.run(
+        read_stack,
+        tree,
+        config.repository.path,
+        config.var_files,
+        is_standalone=is_standalone,
+        environment=variables,
     )
+
     stack = replace(stack, inputs=config.list_written_inputs(environment))
     if not config.backend_files:
         return replace(stack, backend_config=config.backend_config)
-    return await run(stack.with_backend, config.backend_files, config.backend_config)
+    return await tools.isolation.run(
+        stack.with_backend, config.backend_files, config.backend_config
+    )
 
 
 def read_repository_key(settings: AgentSettings) -> str | None:
@@ -176,7 +227,7 @@ def read_repository_key(settings: AgentSettings) -> str | None:
 
 def reject_forge_tokens(config: TerraformConfig) -> None:
     """Raise AgentRejected if the config passes a token of the forge to Terraform."""
-    sources = (item if isinstance(item, str) else item.source_name for item in config.env)
+    sources = (entry if isinstance(entry, str) else entry.source_name for entry in config.env)
     if names := sorted(FORGE_TOKEN_VARIABLES.intersection(sources)):
         raise AgentRejected(
             f"env: {', '.join(names)} not allowed in a job that comments, because Terraform could "
@@ -197,7 +248,7 @@ def reject_readable_plan_key(side: Side, tools: AgentTools) -> None:
 
 
 def _list_secret_files(side: Side) -> Iterator[Path]:
-    """Yield the files of secret references, except those whose content Terraform gets anyway."""
+    """Yield the files of secret references, except in `backendConfig`, which Terraform gets."""
     for value in find_maps([side.agent_config, side.variables, side.resource], ["backendConfig"]):
         kind, name = read_secret_reference(value) or ("", "")
         if kind == "file":
