@@ -43,7 +43,8 @@ from foretell.terraform.local.side import (
     reject_forge_tokens,
     reject_readable_plan_key,
 )
-from foretell.terraform.local.stacks import has_equal_inputs, read_stacks, read_target_stack
+from foretell.terraform.local.stacks import read_stacks
+from foretell.terraform.local.target_stack import has_equal_inputs, read_target_stack
 from foretell.terraform.plan.approval import Scope, compute_approval, make_scope
 from foretell.terraform.plan.fingerprint import Fingerprint, make_fingerprint
 from foretell.terraform.plan.hash import EMPTY_HASH, choose_plan_key

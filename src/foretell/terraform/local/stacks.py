@@ -1,108 +1,88 @@
-"""Read the stacks of a repository's targets, without running Terraform."""
+"""Build the dependency graph of a repository's stacks, without running Terraform.
+
+A stack's *upstreams* are the stacks that it depends on: through `terraform_remote_state`, a
+Terragrunt `dependency`, or the config's `dependsOn`. An upstream doesn't have to be a target of
+this agent, so the repository is searched for other root modules if a target may read one.
+
+A stack is identified by the *address* of its state, which is derived from its backend's settings
+and its workspace (ADR 43). Parts of an address are UNKNOWN if they can't be evaluated.
+"""
 
 import asyncio
-import os
 import posixpath
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.engine.targets.template_inputs import digest_config
 from foretell.errors import AgentRejected
-from foretell.model.context import DispatchContext, Side
+from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.tree import list_entries
 from foretell.terraform.graph.configuration import (
     CONFIGURATION_SUFFIXES,
-    VAR_FILE_SUFFIXES,
     StackInputs,
     StackInterface,
-    StateRead,
-    parse_module,
-    read_interface,
 )
-from foretell.terraform.graph.expressions import UNKNOWN, convert_to_text, is_known, may_be_equal
+from foretell.terraform.graph.expressions import UNKNOWN, is_known, may_be_equal
 from foretell.terraform.graph.order import StackGraph, StackLink, StackNode
-from foretell.terraform.graph.states import TREE, make_address
-from foretell.terraform.graph.units import Unit
-from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig
-from foretell.terraform.local.preflight import run_preflight_checks
-from foretell.terraform.local.side import PreparedSide, check_out_stack, prepare_side
-from foretell.terraform.missing_content import require_content
-from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
+from foretell.terraform.graph.states import TREE
+from foretell.terraform.local.target_stack import (
+    TargetStack,
+    add_base_outputs,
+    read_interface,
+    read_target_stack,
+)
 from foretell.terraform.stack import (
-    Stack,
-    digest_entry,
     is_generated,
     read_module_files,
     read_stack,
 )
-from foretell.text.nested import find_strings, get_map
 
 _ROOT_FILES: Final = ("terragrunt.hcl", "terraform.tfstate")
 _HAS_BACKEND: Final = re.compile(r'\b(?:backend|cloud)(?:" *+:|(?: ++"?\w++"?)? *+\{)')
-_NAMES_VAR_FILE: Final = re.compile(r'tfvars(?:\.json)?\\?"|\bfileset\(')
-
-
-@dataclass(frozen=True, slots=True)
-class TargetStack:
-    """The stack of one invocation. `directory` is its root module, or None if that can't be read.
-
-    `changed_files` are those of its files that differ between the revisions, or None if that's
-    unknown. With an `error`, it can't be planned. A stack that isn't `is_target` is planned by
-    another agent or by none, and has the `context` of a target.
-    """
-
-    context: DispatchContext
-    directory: str | None = None
-    interface: StackInterface = field(default_factory=StackInterface)
-    depends_on: tuple[str, ...] = ()
-    is_changed: bool = True
-    changed_files: tuple[str, ...] | None = None
-    error: str = ""
-    unit: Unit | None = None
-    is_target: bool = True
-    problems: tuple[str, ...] = ()
-    """Why a plan wouldn't be the one that the team gets."""
-    ambiguity_if_no_state: str = ""
-    """Set if the stack is a guess, and the change doesn't add it. Then it must have a state."""
-    has_new_address: bool = False
-    """Whether the change adds the stack, or gives it another state."""
-
-    @property
-    def is_removed(self) -> bool:
-        """Whether only the base has this target."""
-        return self.is_target and self.context.proposed is None
+"""Matches `backend "s3" {` and `cloud {`, and `"backend":` in JSON."""
 
 
 @dataclass(frozen=True, slots=True)
 class RepositoryStacks:
-    """The stacks by their names in `graph`, and the name of each invocation's stack."""
+    """The stacks of a repository.
+
+    Attributes:
+        stacks: The stacks by their names in `graph`.
+        names: The name of each invocation's stack.
+    """
 
     graph: StackGraph
     stacks: Mapping[str, TargetStack]
     names: Mapping[InvocationId, str]
 
     def find_heirs(self, name: str) -> dict[str, bool]:
-        """Return the targets that may have the state of a removed one, and whether that's sure."""
-        old, heirs = self.stacks[name], {}
-        for other, new in self.stacks.items() if old.is_removed else ():
-            addresses = old.interface.address, new.interface.address
-            if new.is_target and not new.is_removed:
-                if addresses[0] == addresses[1] and is_known(addresses[0]):
-                    return {other: True}
-                # A state in the repository can move with its directory.
-                may_be_same = may_be_equal(*addresses) or all(TREE in item for item in addresses)
-                is_unclear = new.problems and new.directory == old.directory
-                if is_unclear or (may_be_same and new.context.current is None):
-                    heirs[other] = False
+        """Find the targets that may take over the state of a removed one, as after a rename.
+
+        Returns:
+            `{heir: True}` if one target certainly has the same state. Otherwise, each candidate
+            with the value False. Nothing if the stack isn't removed.
+        """
+        removed = self.stacks[name]
+        if not removed.is_removed:
+            return {}
+
+        address = removed.interface.address
+        heirs = {}
+        for candidate_name, candidate in self.stacks.items():
+            if not candidate.is_target or candidate.is_removed:
+                continue
+            if candidate.interface.address == address and is_known(address):
+                return {candidate_name: True}
+            if _may_inherit_state(candidate, removed):
+                heirs[candidate_name] = False
         return heirs
 
 
@@ -114,113 +94,87 @@ async def read_stacks(
     Raises AgentUnavailable.
     """
     targets = await asyncio.gather(*(read_target_stack(context, tools) for context in contexts))
-    targets = _reject_shared_states(targets)
-    if not only_targets and _reads_other_stacks(targets):
-        targets += await _read_other_stacks(targets, tools)
-    stacks = dict(zip(_make_names(targets), targets, strict=True))
-    nodes, shadowed = [], set(_list_shadowed(stacks))
+    stacks = [_check_state_is_unshared(target, targets) for target in targets]
+    if not only_targets and _reads_other_stacks(stacks):
+        stacks += await _read_other_stacks(stacks, tools)
+    return _link_stacks(dict(zip(_make_names(stacks), stacks, strict=True)))
+
+
+def _link_stacks(stacks: Mapping[str, TargetStack]) -> RepositoryStacks:
+    """Build the graph. A stack with an invalid `dependsOn` gets an `error` and no links."""
+    shadowed = set(_list_shadowed(stacks))
     upstreams = {name: stack for name, stack in stacks.items() if name not in shadowed}
-    for name, stack in list(stacks.items()):
+
+    checked_stacks = dict(stacks)
+    nodes = []
+    for name, stack in stacks.items():
         links: tuple[StackLink, ...] = ()
         try:
             links = tuple(_link_dependencies(stack, upstreams))
         except AgentRejected as error:
-            stacks[name] = replace(stack, error=error.message)
+            checked_stacks[name] = replace(stack, error=error.message)
+
         interface = stack.interface
-        if name in shadowed:
+        if name in shadowed:  # no stack reads this address
             interface = replace(interface, address=f"shadowed:{name}", outputs=frozenset())
-        nodes.append(StackNode(name, interface, links, stack.is_changed, stack.is_removed))
+        nodes.append(
+            StackNode(
+                name, interface, links, is_changed=stack.is_changed, is_removed=stack.is_removed
+            )
+        )
+
     names = {stack.context.invocation_id: name for name, stack in stacks.items() if stack.is_target}
-    return RepositoryStacks(StackGraph(nodes), stacks, names)
+    return RepositoryStacks(StackGraph(nodes), checked_stacks, names)
 
 
-async def read_target_stack(context: DispatchContext, tools: AgentTools) -> TargetStack:
-    """Return one stack, compared with the base's. If it can't be read, it counts as changed."""
-    try:
-        stack, inputs, config = await _read_side(context, context.side, tools)
-    except AgentRejected:  # its plan reports the error
-        return TargetStack(context)
-    interface = await tools.isolation.run(_read_interface, stack, inputs)
-    target = TargetStack(context, stack.module, interface, (*config.depends_on,), unit=stack.unit)
-    if context.revisions is None:
-        return target
-    target = replace(target, problems=await run_preflight_checks(context, config, stack, tools))
-    if not (context.current and context.proposed):
-        changes = await CheckoutProvider(tools.settings).compare(*context.revisions)
-        is_own = stack.tree in (changes.base.resolve(), changes.head.resolve())
-        files = await tools.isolation.run(_digest_inputs, stack, interface.address)
-        changed = tuple(sorted(changes.files & set(files))) if is_own else None
-        return replace(target, changed_files=changed, has_new_address=context.current is None)
-    target = replace(target, ambiguity_if_no_state=context.side.guesses.ambiguity_if_no_state)
-    try:
-        base, base_inputs, _ = await _read_side(context, context.current, tools)
-    except AgentRejected:
-        return target
-    changed_files = await tools.isolation.run(_list_changed_files, base, stack, interface.address)
-    configs = {digest_config("", side) for side in (context.current, context.proposed)}
-    old = interface
-    if changed_files or inputs != base_inputs:
-        old = await tools.isolation.run(_read_interface, base, base_inputs)
-        interface = _add_outputs(interface, old)
-    return replace(
-        target,
-        interface=interface,
-        is_changed=bool(changed_files) or len(configs) > 1 or inputs != base_inputs,
-        changed_files=changed_files,
-        has_new_address=old.address != interface.address,
-    )
+def _may_inherit_state(candidate: TargetStack, removed: TargetStack) -> bool:
+    # With a problem, such as an ambiguous workspace, the candidate's address isn't reliable.
+    if candidate.problems and candidate.directory == removed.directory:
+        return True
+
+    old = removed.interface.address
+    new = candidate.interface.address
+    may_have_moved = TREE in old and TREE in new  # a state in git moves with its directory
+    is_added = candidate.context.current is None
+    return is_added and (may_be_equal(old, new) or may_have_moved)
 
 
-async def has_equal_inputs(context: DispatchContext, tools: AgentTools) -> bool:
-    """Return whether both sides have the same config and the same files. Raises AgentError."""
-    if context.current is None:
-        return False
-
-    base, base_inputs, base_config = await _read_side(context, context.current, tools)
-    head, head_inputs, head_config = await _read_side(context, context.side, tools)
-    # The repository's URL may name the revision.
-    base_config = base_config.model_copy(update={"repository": head_config.repository})
-    if base_config != head_config or base_inputs != head_inputs:
-        return False
-
-    await tools.isolation.run(require_content, head)
-    interface = await tools.isolation.run(_read_interface, head, head_inputs)
-    return not await tools.isolation.run(_list_changed_files, base, head, interface.address)
-
-
-def _reject_shared_states(targets: Sequence[TargetStack]) -> list[TargetStack]:
-    """Give a problem to each stack that starts to use the state of another one.
+def _check_state_is_unshared(stack: TargetStack, targets: Sequence[TargetStack]) -> TargetStack:
+    """Return the stack, with a problem if it starts to use the state of another target.
 
     Otherwise, a change could plan production's state under the name and the rules of staging.
     """
-    checked = []
-    for stack in targets:
-        address = stack.interface.address
-        others = targets if stack.has_new_address and is_known(address) else ()
-        owners = [x for x in others if x.interface.address == address and not x.is_removed]
-        owner = next((x for x in owners if _identify(x) != _identify(stack)), None)
-        problems = stack.problems
-        if owner:
-            name = f"{owner.directory or '.'} in {owner.context.side.environment['name']}"
-            problems += (
+    address = stack.interface.address
+    if not (stack.has_new_address and is_known(address)):
+        return stack
+
+    for other in targets:
+        uses_state = other.interface.address == address and not other.is_removed
+        if uses_state and _identify_target(other) != _identify_target(stack):
+            name = f"{other.directory or '.'} in {other.context.side.environment['name']}"
+            problem = (
                 f"this stack would have the same state as {name}. Give it another backend key or "
-                "workspace",
+                "workspace"
             )
-        checked.append(replace(stack, problems=problems))
-    return checked
+            return replace(stack, problems=(*stack.problems, problem))
+    return stack
 
 
-def _identify(stack: TargetStack) -> tuple[object, ...]:
+def _identify_target(stack: TargetStack) -> tuple[object, ...]:
     side = stack.context.side
-    return tuple(item["id"] for item in (side.deployment, side.environment, side.resource))
+    return side.deployment["id"], side.environment["id"], side.resource["id"]
 
 
 def _list_shadowed(stacks: Mapping[str, TargetStack]) -> Iterator[str]:
-    """Yield the second plans of targets, with the base's config (ADR 30). They aren't applied."""
+    """Yield the names of the stacks that repeat an earlier one.
+
+    If a change edits a target's config, the target may be planned a second time, with the base's
+    config (ADR 30). That plan is never applied, so it must not be another stack's upstream.
+    """
     seen = set()
     for name, stack in stacks.items():
         key = (
-            *_identify(stack),
+            *_identify_target(stack),
             stack.context.agent.name,
             stack.directory,
             stack.interface.address,
@@ -234,12 +188,14 @@ def _reads_other_stacks(targets: Sequence[TargetStack]) -> bool:
     """Return whether a target may depend on a stack that isn't a target."""
     addresses = {stack.interface.address for stack in targets if is_known(stack.interface.address)}
     directories = {stack.directory for stack in targets}
-    return any(
-        not addresses.issuperset(read.address for read in stack.interface.reads)
-        or not directories.issuperset(_list_declared_directories(stack))
-        or not directories.issuperset(stack.unit.dependencies if stack.unit else ())
-        for stack in targets
-    )
+    for stack in targets:
+        if any(read.address not in addresses for read in stack.interface.reads):
+            return True
+        if not directories.issuperset(_list_declared_directories(stack)):
+            return True
+        if stack.unit and not directories.issuperset(stack.unit.dependencies):
+            return True
+    return False
 
 
 async def _read_other_stacks(
@@ -249,12 +205,15 @@ async def _read_other_stacks(
     context = targets[0].context
     if context.revisions is None:
         return []
-    checkouts, run = CheckoutProvider(tools.settings), tools.isolation.run
+
+    checkouts = CheckoutProvider(tools.settings)
     trees = [await checkouts.check_out(checkout) for checkout in context.revisions]
-    directories = await run(_find_root_modules, trees) - {stack.directory for stack in targets}
-    addresses = {read.address for stack in targets for read in stack.interface.reads}
-    read = partial(run, _read_other_stack, context, trees, addresses)
-    return await asyncio.gather(*map(read, sorted(directories)))
+    root_modules = await tools.isolation.run(_find_root_modules, trees)
+    directories = root_modules - {stack.directory for stack in targets}
+
+    read_addresses = {read.address for stack in targets for read in stack.interface.reads}
+    read_one = partial(tools.isolation.run, _read_other_stack, context, trees, read_addresses)
+    return await asyncio.gather(*map(read_one, sorted(directories)))
 
 
 def _find_root_modules(trees: Sequence[Path]) -> set[str]:
@@ -273,125 +232,44 @@ def _find_root_modules(trees: Sequence[Path]) -> set[str]:
 
 
 def _read_other_stack(
-    context: DispatchContext, trees: Sequence[Path], addresses: Collection[str], directory: str
+    context: DispatchContext, trees: Sequence[Path], read_addresses: Collection[str], directory: str
 ) -> TargetStack:
-    """Without a config, its workspace is unknown, unless `addresses` has its default one."""
-    sides = []
+    """Read a root module that isn't a target.
+
+    Args:
+        trees: The checkouts of the base and the head.
+        read_addresses: The addresses of the states that the targets read.
+    """
+    revisions = []
     for tree in trees:
         with suppress(AgentRejected):
-            sides.append(read_stack(tree, directory or ".", is_standalone=True))
-    interfaces = [_read_interface(stack, StackInputs(directory)) for stack in sides]
-    interface = interfaces[-1] if sides else StackInterface(outputs=frozenset())
-    if sides and interface.address not in addresses:
-        interface = _read_interface(sides[-1], StackInputs(directory, workspace=UNKNOWN))
+            revisions.append(read_stack(tree, directory or ".", is_standalone=True))
+    if not revisions:
+        return TargetStack(context, directory, StackInterface(outputs=frozenset()), is_target=False)
+
+    # If only one revision has the stack, it is both the oldest and the newest.
+    oldest = revisions[0]
+    newest = revisions[-1]
+    interfaces = [read_interface(stack, StackInputs(directory)) for stack in revisions]
+    interface = interfaces[-1]
+    # No config names the workspace. Assume the default one only if a target reads its state.
+    if interface.address not in read_addresses:
+        interface = read_interface(newest, StackInputs(directory, workspace=UNKNOWN))
+
     return TargetStack(
         context,
         directory,
-        _add_outputs(interface, interfaces[0]) if sides else interface,
-        is_changed=len(sides) < len(trees) or sides[0].files != sides[-1].files,
-        unit=sides[-1].unit if sides else None,
+        add_base_outputs(interface, base=interfaces[0]),
+        is_changed=len(revisions) < len(trees) or oldest.files != newest.files,
+        unit=newest.unit,
         is_target=False,
     )
 
 
-def _add_outputs(interface: StackInterface, base: StackInterface) -> StackInterface:
-    """Add the base's outputs, because the reader of a removed output depends on the stack too."""
-    old, new = base.outputs, interface.outputs
-    outputs = None if old is None or new is None else old | new
-    return replace(interface, outputs=outputs, sensitive=base.sensitive | interface.sensitive)
-
-
-async def _read_side(
-    context: DispatchContext, side: Side, tools: AgentTools
-) -> tuple[Stack, StackInputs, TerraformConfig]:
-    """Return a side's files, inputs and config. Missing secrets are unknown values."""
-    prepared = await _prepare_with_available_secrets(context, side, tools)
-    config = prepared.config
-    stack = await check_out_stack(context, side, config, tools, is_standalone=True)
-    variables = dict.fromkeys(find_strings(side.agent_config.get("env")), UNKNOWN)
-    secret_keys = get_map(side.agent_config, "backendConfig")
-    inputs = StackInputs(
-        stack.module,
-        stack.var_files,
-        config.workspace or DEFAULT_WORKSPACE,
-        {**stack.backend_config, **(config.backend_config or dict.fromkeys(secret_keys, UNKNOWN))},
-        {
-            name.removeprefix(INPUT_PREFIX): value
-            for name, value in (variables | prepared.variables).items()
-            if name.startswith(INPUT_PREFIX)
-        }
-        | config.vars,
-    )
-    return stack, inputs, config
-
-
-async def _prepare_with_available_secrets(
-    context: DispatchContext, side: Side, tools: AgentTools
-) -> PreparedSide:
-    for omitted_keys in (("planKey",), ("planKey", "env")):
-        with suppress(AgentRejected):
-            return await prepare_side(context, side, tools, omitted_keys)
-    return await prepare_side(context, side, tools, ("planKey", "env", "backendConfig"))
-
-
-def _read_interface(stack: Stack, inputs: StackInputs) -> StackInterface:
-    unit = stack.unit
-    if unit is None:
-        return read_interface(inputs, stack.read_directory)
-    reads: list[StateRead] = []
-    for directory in sorted({unit.directory, *unit.sources}):
-        # An input that can't be evaluated may replace any default.
-        names = parse_module(stack.read_directory(directory)).select("variable")
-        values = {name: convert_to_text(unit.inputs.get(name)) for name in names}
-        module = replace(inputs, module=directory, variables={**values, **inputs.variables})
-        reads += read_interface(module, stack.read_directory).reads
-    backend, config = (unit.remote_state.get(key, UNKNOWN) for key in ("backend", "config"))
-    config = {**config, **inputs.backend_config} if isinstance(config, dict) else UNKNOWN
-    return StackInterface(
-        make_address(backend, config, inputs.workspace, unit.directory),
-        tuple(reads),
-        backend_settings=repr((backend, config, inputs.workspace)),
-    )
-
-
-def _list_changed_files(base: Stack, head: Stack, address: str) -> tuple[str, ...]:
-    """Return the files that differ. `address` is that of the stack's state, which may be one."""
-    before, after = (_digest_inputs(stack, address) for stack in (base, head))
-    return tuple(sorted(path for path in before | after if before.get(path) != after.get(path)))
-
-
-def _digest_inputs(stack: Stack, address: str) -> dict[str, str]:
-    digests = {**stack.files, **stack.states}
-    _, is_in_tree, path = address.partition(f":{TREE}/")
-    if is_in_tree and is_known(path) and os.path.isfile(stack.tree / path):
-        digests[path] = digest_entry(stack.tree / path)
-    for path in _list_unused_var_files(stack):
-        del digests[path]
-    return digests | {path: digest_entry(stack.tree / path) for path in stack.backend_files}
-
-
-def _list_unused_var_files(stack: Stack) -> list[str]:
-    """Return the variables files of other environments, unless the code may read them."""
-    is_var_file = partial(_has_suffix, (*VAR_FILE_SUFFIXES, ".tfbackend"))
-    unused = [
-        path
-        for path in filter(is_var_file, stack.files)
-        if path not in stack.var_files and not stack.loads_automatically(path)
-    ]
-    if not unused or any(digest.startswith("link") for digest in stack.files.values()):
-        return []
-    code = filter(partial(_has_suffix, (*CONFIGURATION_SUFFIXES, ".hcl")), stack.files)
-    texts = ((stack.tree / path).read_text("utf-8", "replace") for path in code)
-    return [] if any(map(_NAMES_VAR_FILE.search, texts)) else unused
-
-
-def _has_suffix(suffixes: tuple[str, ...], path: str) -> bool:
-    return path.endswith(suffixes)
-
-
 def _make_names(stacks: Sequence[TargetStack]) -> Iterator[str]:
     """Name each stack after its directory. Add its environment if it shares the directory."""
-    directories, used = Counter(stack.directory for stack in stacks), Counter[str]()
+    directories = Counter(stack.directory for stack in stacks)
+    used = Counter[str]()
     for stack in stacks:
         side = stack.context.side
         name = stack.directory or str(side.resource["name"])
@@ -402,6 +280,7 @@ def _make_names(stacks: Sequence[TargetStack]) -> Iterator[str]:
 
 
 def _list_declared_directories(stack: TargetStack) -> list[str]:
+    """Return the paths in `dependsOn`, relative to the top of the repository."""
     return [
         posixpath.normpath(f"/{stack.directory}/{path}").lstrip("/") for path in stack.depends_on
     ]
@@ -410,7 +289,7 @@ def _list_declared_directories(stack: TargetStack) -> list[str]:
 def _link_dependencies(
     stack: TargetStack, stacks: Mapping[str, TargetStack]
 ) -> Iterator[StackLink]:
-    """Yield the links of `dependsOn`, and of a unit's dependencies."""
+    """Yield the links of `dependsOn`, and of Terragrunt's dependencies."""
     for directory in _list_declared_directories(stack):
         names = _select_upstreams(stack, directory, stacks)
         if not names:
@@ -419,7 +298,9 @@ def _link_dependencies(
                 "Use the path of a stack, relative to repository.path"
             )
         yield from map(StackLink, names)
-    for directory, outputs in stack.unit.dependencies.items() if stack.unit else ():
+
+    dependencies = stack.unit.dependencies if stack.unit else {}
+    for directory, outputs in dependencies.items():
         for name in _select_upstreams(stack, directory, stacks):
             yield StackLink(name, outputs)
 

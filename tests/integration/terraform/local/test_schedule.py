@@ -18,7 +18,8 @@ from foretell.system.settings import make_settings
 from foretell.terraform.graph.outputs import UpstreamEffect
 from foretell.terraform.local.commands import locate_planned_state
 from foretell.terraform.local.schedule import StackSchedule
-from foretell.terraform.local.stacks import read_stacks, read_target_stack
+from foretell.terraform.local.stacks import read_stacks
+from foretell.terraform.local.target_stack import read_target_stack
 from foretell.terraform.plan.approval import StackSetup, StateBackend
 from foretell.terraform.plan.stack_result import StackRun
 from foretell.testing.agents import agent_tools, make_context, make_side

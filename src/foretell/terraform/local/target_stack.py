@@ -1,0 +1,281 @@
+"""Read one target's stack at both revisions and compare them, without running Terraform.
+
+A stack counts as changed if its files, its config or its inputs differ between the base
+(`context.current`) and the head (`context.proposed`). Invariant: a stack that can't be read or
+compared counts as changed too. An unchanged stack may be reported as "no changes" without a plan.
+
+A stack's *interface* is the address of its state, the other states that it reads, and its outputs.
+`stacks.py` links stacks by their interfaces. A *unit* is a Terragrunt stack.
+"""
+
+import os
+import re
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.engine.targets.template_inputs import digest_config
+from foretell.errors import AgentRejected
+from foretell.model.context import DispatchContext, Side
+from foretell.system.checkout_provider import CheckoutProvider
+from foretell.terraform.graph.configuration import (
+    CONFIGURATION_SUFFIXES,
+    VAR_FILE_SUFFIXES,
+    StackInputs,
+    StackInterface,
+    StateRead,
+    parse_module,
+)
+from foretell.terraform.graph.configuration import (
+    read_interface as read_module_interface,
+)
+from foretell.terraform.graph.expressions import UNKNOWN, convert_to_text, is_known
+from foretell.terraform.graph.states import TREE, make_address
+from foretell.terraform.graph.units import Unit
+from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig
+from foretell.terraform.local.preflight import run_preflight_checks
+from foretell.terraform.local.side import (
+    WITHOUT_KEY,
+    WITHOUT_KEY_OR_CREDENTIALS,
+    WITHOUT_KEY_OR_ENV,
+    PreparedSide,
+    check_out_stack,
+    prepare_side,
+)
+from foretell.terraform.missing_content import require_content
+from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
+from foretell.terraform.stack import (
+    Stack,
+    digest_entry,
+)
+from foretell.text.nested import find_strings, get_map
+
+_NAMES_VAR_FILE: Final = re.compile(r'tfvars(?:\.json)?\\?"|\bfileset\(')
+"""Code that may read a var file itself, such as `file("prod.tfvars")` or any `fileset(…)`."""
+
+
+@dataclass(frozen=True, slots=True)
+class TargetStack:
+    """A stack, and how the change affects it.
+
+    Attributes:
+        directory: The root module, or None if the stack can't be read.
+        depends_on: The config's `dependsOn`, relative to `directory`.
+        changed_files: Its files that differ between the revisions, or None if that's unknown.
+        error: If not empty, the plan fails with this message.
+        is_target: False for a stack that targets may read, but that this agent doesn't plan. It
+            borrows the `context` of a target.
+        problems: Why a plan would differ from the team's own, so that none is made.
+        ambiguity_if_no_state: The diagnostic to report if the state turns out to be empty. It is
+            set if discovery guessed the stack's settings and the change doesn't add the stack.
+        has_new_address: Whether the change adds the stack, or gives it another state.
+    """
+
+    context: DispatchContext
+    directory: str | None = None
+    interface: StackInterface = field(default_factory=StackInterface)
+    depends_on: tuple[str, ...] = ()
+    is_changed: bool = True
+    changed_files: tuple[str, ...] | None = None
+    error: str = ""
+    unit: Unit | None = None
+    is_target: bool = True
+    problems: tuple[str, ...] = ()
+    ambiguity_if_no_state: str = ""
+    has_new_address: bool = False
+
+    @property
+    def is_removed(self) -> bool:
+        """Whether only the base has this target."""
+        return self.is_target and self.context.proposed is None
+
+
+@dataclass(frozen=True, slots=True)
+class _SideStack:
+    """The stack at one revision. In `inputs`, a secret that this job lacks is UNKNOWN."""
+
+    stack: Stack
+    inputs: StackInputs
+    config: TerraformConfig
+
+
+async def read_target_stack(context: DispatchContext, tools: AgentTools) -> TargetStack:
+    """Return one stack, compared with the base's. If it can't be read, it counts as changed."""
+    try:
+        planned = await _read_side(context, context.side, tools)
+    except AgentRejected:  # its plan reports the error
+        return TargetStack(context)
+
+    stack = planned.stack
+    target = TargetStack(
+        context,
+        directory=stack.module,
+        interface=await tools.isolation.run(read_interface, stack, planned.inputs),
+        depends_on=tuple(planned.config.depends_on),
+        unit=stack.unit,
+    )
+    if context.revisions is None:
+        return target
+
+    problems = await run_preflight_checks(context, planned.config, stack, tools)
+    target = replace(target, problems=problems)
+    if context.current and context.proposed:
+        target = replace(target, ambiguity_if_no_state=context.side.guesses.ambiguity_if_no_state)
+        return await _compare_with_base(target, planned, context.current, tools)
+
+    # The target is added or removed, so there is only one stack. Use git's list of changed files.
+    changes = await CheckoutProvider(tools.settings).compare(*context.revisions)
+    is_in_compared_repository = stack.tree in (changes.base.resolve(), changes.head.resolve())
+    files = await tools.isolation.run(_digest_inputs, stack, target.interface.address)
+    changed = tuple(sorted(changes.files & set(files))) if is_in_compared_repository else None
+    return replace(target, changed_files=changed, has_new_address=context.current is None)
+
+
+async def has_equal_inputs(context: DispatchContext, tools: AgentTools) -> bool:
+    """Return whether both sides have the same config and the same files. Raises AgentError."""
+    if context.current is None:
+        return False
+
+    base = await _read_side(context, context.current, tools)
+    head = await _read_side(context, context.side, tools)
+    # The repository's URL may name the revision.
+    base_config = base.config.model_copy(update={"repository": head.config.repository})
+    if base_config != head.config or base.inputs != head.inputs:
+        return False
+
+    isolation = tools.isolation
+    await isolation.run(require_content, head.stack)
+    interface = await isolation.run(read_interface, head.stack, head.inputs)
+    return not await isolation.run(_list_changed_files, base.stack, head.stack, interface.address)
+
+
+async def _compare_with_base(
+    target: TargetStack, head: _SideStack, base_side: Side, tools: AgentTools
+) -> TargetStack:
+    """Return a target that both revisions have, with the fields that describe its change."""
+    context = target.context
+    try:
+        base = await _read_side(context, base_side, tools)
+    except AgentRejected:
+        return target
+
+    interface = target.interface
+    changed_files = await tools.isolation.run(
+        _list_changed_files, base.stack, head.stack, interface.address
+    )
+    has_new_config = digest_config("", base_side) != digest_config("", context.side)
+    if not changed_files and head.inputs == base.inputs:
+        return replace(target, is_changed=has_new_config, changed_files=changed_files)
+
+    base_interface = await tools.isolation.run(read_interface, base.stack, base.inputs)
+    return replace(
+        target,
+        interface=add_base_outputs(interface, base_interface),
+        is_changed=True,
+        changed_files=changed_files,
+        has_new_address=base_interface.address != interface.address,
+    )
+
+
+def add_base_outputs(interface: StackInterface, base: StackInterface) -> StackInterface:
+    """Add the base's outputs, because the reader of a removed output depends on the stack too."""
+    outputs = None  # unknown
+    if base.outputs is not None and interface.outputs is not None:
+        outputs = base.outputs | interface.outputs
+    return replace(interface, outputs=outputs, sensitive=base.sensitive | interface.sensitive)
+
+
+async def _read_side(context: DispatchContext, side: Side, tools: AgentTools) -> _SideStack:
+    prepared = await _prepare_with_available_secrets(context, side, tools)
+    config = prepared.config
+    stack = await check_out_stack(context, side, config, tools, is_standalone=True)
+
+    # `prepared` may lack `env` and `backendConfig`. Their names are in the unresolved config.
+    unknown_env = dict.fromkeys(find_strings(side.agent_config.get("env")), UNKNOWN)
+    unknown_backend = dict.fromkeys(get_map(side.agent_config, "backendConfig"), UNKNOWN)
+    variables_from_env = {
+        name.removeprefix(INPUT_PREFIX): value
+        for name, value in (unknown_env | prepared.variables).items()
+        if name.startswith(INPUT_PREFIX)
+    }
+    inputs = StackInputs(
+        stack.module,
+        var_files=stack.var_files,
+        workspace=config.workspace or DEFAULT_WORKSPACE,
+        backend_config={**stack.backend_config, **(config.backend_config or unknown_backend)},
+        variables=variables_from_env | config.vars,
+    )
+    return _SideStack(stack, inputs, config)
+
+
+async def _prepare_with_available_secrets(
+    context: DispatchContext, side: Side, tools: AgentTools
+) -> PreparedSide:
+    """Resolve as much of the config as this job has secrets for. The plan key isn't needed."""
+    for omitted_keys in (WITHOUT_KEY, WITHOUT_KEY_OR_ENV):
+        with suppress(AgentRejected):
+            return await prepare_side(context, side, tools, omitted_keys)
+    return await prepare_side(context, side, tools, WITHOUT_KEY_OR_CREDENTIALS)
+
+
+def read_interface(stack: Stack, inputs: StackInputs) -> StackInterface:
+    """Read the interface of a plain stack or a Terragrunt unit from its files."""
+    unit = stack.unit
+    if unit is None:
+        return read_module_interface(inputs, stack.read_directory)
+
+    reads: list[StateRead] = []
+    for directory in sorted({unit.directory, *unit.sources}):
+        # Set every variable: an input that can't be evaluated may replace any default.
+        names = parse_module(stack.read_directory(directory)).select("variable")
+        values = {name: convert_to_text(unit.inputs.get(name)) for name in names}
+        module_inputs = replace(inputs, module=directory, variables={**values, **inputs.variables})
+        reads += read_module_interface(module_inputs, stack.read_directory).reads
+
+    backend = unit.remote_state.get("backend", UNKNOWN)
+    config = unit.remote_state.get("config", UNKNOWN)
+    config = {**config, **inputs.backend_config} if isinstance(config, dict) else UNKNOWN
+    return StackInterface(
+        make_address(backend, config, inputs.workspace, unit.directory),
+        tuple(reads),
+        backend_settings=repr((backend, config, inputs.workspace)),
+    )
+
+
+def _list_changed_files(base: Stack, head: Stack, state_address: str) -> tuple[str, ...]:
+    old = _digest_inputs(base, state_address)
+    new = _digest_inputs(head, state_address)
+    return tuple(sorted(path for path in old | new if old.get(path) != new.get(path)))
+
+
+def _digest_inputs(stack: Stack, state_address: str) -> dict[str, str]:
+    """Return the digest of each file that affects the plan, by its path in the repository."""
+    digests = {**stack.files, **stack.states}
+
+    # The address of a state file in the repository ends in `:/<repository>/PATH`.
+    _, is_in_tree, state_path = state_address.partition(f":{TREE}/")
+    if is_in_tree and is_known(state_path) and os.path.isfile(stack.tree / state_path):
+        digests[state_path] = digest_entry(stack.tree / state_path)
+
+    for path in _list_unused_var_files(stack):
+        del digests[path]
+    return digests | {path: digest_entry(stack.tree / path) for path in stack.backend_files}
+
+
+def _list_unused_var_files(stack: Stack) -> list[str]:
+    """Return the var and backend files of other environments, unless the stack may read them."""
+    unused = [
+        path
+        for path in stack.files
+        if path.endswith((*VAR_FILE_SUFFIXES, ".tfbackend"))
+        and path not in stack.var_files
+        and not stack.loads_automatically(path)
+    ]
+    # A symbolic link, whose digest starts with "link", may point to one of these files.
+    if not unused or any(digest.startswith("link") for digest in stack.files.values()):
+        return []
+
+    code_files = (path for path in stack.files if path.endswith((*CONFIGURATION_SUFFIXES, ".hcl")))
+    texts = ((stack.tree / path).read_text("utf-8", "replace") for path in code_files)
+    return [] if any(map(_NAMES_VAR_FILE.search, texts)) else unused
