@@ -1,7 +1,17 @@
 """Plan the stacks that a change affects, each with the planned outputs of its upstreams.
 
+An *upstream* is a stack whose outputs another stack, its *reader*, reads. If a change edits only
+`network`:
+
+    network    changed: planned first
+    └── app    reads an output that changes: planned with the new value
+    dns        unrelated: not planned
+
 Whichever invocation needs a stack first starts its plan. So a reader never waits for a queued
 invocation, and an upstream is planned even if its deployment isn't selected.
+
+Invariant: if an upstream may change and its new outputs are unknown, its readers get a diagnostic,
+and not "no changes".
 """
 
 import asyncio
@@ -26,6 +36,7 @@ from foretell.terraform.graph.outputs import (
 from foretell.terraform.graph.states import REMOTE_STATE, make_address
 from foretell.terraform.local.commands import locate_planned_state
 from foretell.terraform.local.stacks import RepositoryStacks
+from foretell.terraform.local.target_stack import TargetStack
 from foretell.terraform.plan.approval import builds_from_nothing
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules
@@ -33,6 +44,7 @@ from foretell.terraform.plan.stack_result import StackOutcome, StackRun
 from foretell.terraform.terragrunt.copy import EXCLUDED
 
 RunStack = Callable[[DispatchContext, UpstreamEffect], Awaitable[StackRun]]
+_UNCHANGED_OUTPUTS = PlannedOutputs()
 _UNKNOWN_OUTPUTS = PlannedOutputs(problem="has an unknown result")
 _UNPLANNED_OUTPUTS = PlannedOutputs(problem="may change, but isn't planned by this agent")
 
@@ -42,11 +54,19 @@ class UpstreamUnavailableError(AgentUnavailable):
 
 
 @dataclass(frozen=True, slots=True)
+class _StackResult:
+    """The `outcome` for a stack's own invocation, and the `outputs` for its readers."""
+
+    outcome: StackOutcome
+    outputs: PlannedOutputs = _UNCHANGED_OUTPUTS
+
+
+@dataclass(frozen=True, slots=True)
 class _RunFacts:
-    """A plan's outputs, the states that it has read, and their sensitive outputs."""
+    """A plan's outputs, the addresses of the states that it has read, and their secrets."""
 
     outputs: PlannedOutputs = field(default_factory=PlannedOutputs)
-    addresses: Sequence[str] = field(default=(), repr=False)
+    read_addresses: Sequence[str] = field(default=(), repr=False)
     secrets: frozenset[str] = field(default=frozenset(), repr=False)
 
 
@@ -56,16 +76,21 @@ class StackSchedule:
     def __init__(
         self, stacks: RepositoryStacks, tools: AgentTools, run: RunStack, *, plans_all: bool
     ) -> None:
-        self.stacks, self._graph = stacks, stacks.graph
-        self._tools, self._run, self._plans_all = tools, run, plans_all
+        self.stacks = stacks
+        self._graph = stacks.graph
+        self._tools = tools
+        self._run = run
+        self._plans_all = plans_all
         self._upstreams = {link.upstream for links in self._graph.links.values() for link in links}
+        # A task's result stays for later readers. An outcome holds the whole plan, so it is stored
+        # apart, and only until it is taken.
         self._tasks: dict[str, asyncio.Task[PlannedOutputs]] = {}
         self._outcomes: dict[str, StackOutcome] = {}
         self._taken: set[str] = set()
 
     async def take_outcome(self, name: str) -> StackOutcome:
         """Return a stack's outcome, and forget its plan. Raises AgentError."""
-        if name in self._taken:  # the invocation is tried again
+        if name in self._taken:  # the invocation is retried, so the stack is planned again
             self._tasks.pop(name, None)
         await self._wait_for(name)
         self._taken.add(name)
@@ -78,95 +103,110 @@ class StackSchedule:
         await asyncio.gather(*self._tasks.values(), return_exceptions=True)
 
     async def _wait_for(self, name: str) -> PlannedOutputs:
+        """Wait for a stack's task. Start one if there is none, or after a temporary failure."""
         task = self._tasks.get(name)
         if task is None or (task.done() and isinstance(task.exception(), AgentUnavailable)):
-            task = self._tasks[name] = asyncio.create_task(self._plan(name))
-        return await asyncio.shield(task)
+            task = asyncio.create_task(self._process(name))
+            self._tasks[name] = task
+        return await asyncio.shield(task)  # other invocations may wait for the same task
 
-    async def _plan(self, name: str) -> PlannedOutputs:
-        stack, effect = self.stacks.stacks[name], await self._assess(name)
+    async def _process(self, name: str) -> PlannedOutputs:
+        """Wait for the upstreams, store a target's outcome, and return the stack's outputs."""
+        stack = self.stacks.stacks[name]
+        effect = await self._wait_for_upstreams(name)
         is_affected = stack.is_changed or bool(effect.reasons or effect.problems)
         if not stack.is_target:
-            return _UNPLANNED_OUTPUTS if is_affected else PlannedOutputs()
+            return _UNPLANNED_OUTPUTS if is_affected else _UNCHANGED_OUTPUTS
+
+        result = await self._plan_target(name, effect, is_affected=is_affected)
+        self._outcomes[name] = result.outcome
+        return result.outputs
+
+    async def _plan_target(
+        self, name: str, effect: UpstreamEffect, *, is_affected: bool
+    ) -> _StackResult:
+        """Run Terraform, unless the plan is unnecessary or would be misleading."""
+        stack = self.stacks.stacks[name]
         if not (is_affected or self._plans_all):
-            self._outcomes[name] = StackOutcome()
-            return PlannedOutputs()
+            return _StackResult(StackOutcome())
+
+        # A removed stack isn't destroyed if another one, its heir, takes over its state.
         heirs = self.stacks.find_heirs(name)
-        if any(heirs.values()) and not stack.problems:
-            note = f"{next(iter(heirs))} now has this state, so its plan shows what changes"
-            self._outcomes[name] = StackOutcome(None, (note,))
-            return PlannedOutputs()
-        if diagnostics := self._diagnose(name, heirs, effect):
-            self._outcomes[name] = StackOutcome(diagnostics=diagnostics)
-            return _UNKNOWN_OUTPUTS
+        certain_heirs = [heir for heir, is_certain in heirs.items() if is_certain]
+        if certain_heirs and not stack.problems:
+            note = f"{certain_heirs[0]} now has this state, so its plan shows what changes"
+            return _StackResult(StackOutcome(notes=(note,)))
+        if diagnostics := _diagnose_before_plan(stack, heirs, effect):
+            return _StackResult(StackOutcome(diagnostics=diagnostics), _UNKNOWN_OUTPUTS)
+
         try:
             run = await self._run(stack.context, effect)
         except (AgentRejected, MachineFailure) as error:
-            if error.reason == EXCLUDED:
-                self._outcomes[name] = StackOutcome(None, (error.message,))
-                return PlannedOutputs()
-            message = "\n".join((error.message, *(f"This stack {item}" for item in effect.reasons)))
+            if error.reason == EXCLUDED:  # Terragrunt's config excludes this stack
+                return _StackResult(StackOutcome(notes=(error.message,)))
+            reasons = (f"This stack {reason}" for reason in effect.reasons)
+            message = "\n".join((error.message, *reasons))
             raise AgentRejected(message, reason=error.reason) from error
-        return await self._record(name, run, effect, is_affected=is_affected)
+        return await self._check_run(name, run, effect, is_affected=is_affected)
 
-    def _diagnose(
-        self, name: str, heirs: Iterable[str], effect: UpstreamEffect
-    ) -> tuple[Diagnostic, ...]:
-        """Return why a plan of the stack would be misleading, so that it isn't made."""
-        stack = self.stacks.stacks[name]
-        if stack.unit and stack.unit.problem:
-            return (Diagnostic(Reason.UNSUPPORTED, stack.unit.problem),)
-        if stack.problems:
-            return tuple(Diagnostic(Reason.MISSING_SETTING, detail) for detail in stack.problems)
-        unsure = [f"cannot tell whether {heir} takes over this state" for heir in heirs]
-        return tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in unsure or effect.problems)
-
-    async def _record(
+    async def _check_run(
         self, name: str, run: StackRun, effect: UpstreamEffect, *, is_affected: bool
-    ) -> PlannedOutputs:
-        """Keep the outcome of a finished plan, and return the outputs that its readers get."""
+    ) -> _StackResult:
+        """Check that a finished plan has used the expected states."""
         ambiguity = self.stacks.stacks[name].ambiguity_if_no_state
         lacks_state = False
         if ambiguity:
             lacks_state = await self._tools.isolation.run(_has_no_state, run.document)
         if lacks_state:
-            self._outcomes[name] = StackOutcome(
-                diagnostics=(Diagnostic(Reason.MISSING_SETTING, ambiguity),)
-            )
-            return _UNKNOWN_OUTPUTS
+            diagnostic = Diagnostic(Reason.MISSING_SETTING, ambiguity)
+            return _StackResult(StackOutcome(diagnostics=(diagnostic,)), _UNKNOWN_OUTPUTS)
+
         facts = await self._inspect(name, run)
-        run, outputs = replace(run, secrets=run.secrets | facts.secrets), facts.outputs
-        details = self._list_diagnostics(name, effect, facts.addresses)
+        run = replace(run, secrets=run.secrets | facts.secrets)
+        details = self._describe_outdated_reads(name, effect, facts.read_addresses)
         diagnostics = tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in details)
-        self._outcomes[name] = StackOutcome(run, effect.reasons, diagnostics)
+        outcome = StackOutcome(run, effect.reasons, diagnostics)
         if diagnostics:
-            return _UNKNOWN_OUTPUTS
+            return _StackResult(outcome, _UNKNOWN_OUTPUTS)
+
         # An unaffected stack isn't applied, so its drift doesn't reach its readers.
-        return outputs if is_affected else PlannedOutputs()
+        return _StackResult(outcome, facts.outputs if is_affected else _UNCHANGED_OUTPUTS)
 
     async def _inspect(self, name: str, run: StackRun) -> _RunFacts:
+        """Parse the plan, but only if the stack has readers or reads other states."""
+        is_upstream = name in self._upstreams
         reads_states = run.previous_outputs or REMOTE_STATE.encode() in run.document
-        if name not in self._upstreams and not reads_states:
+        if not is_upstream and not reads_states:
             return _RunFacts()
-        stack, graph = self.stacks.stacks[name], self._graph
-        rules = MaskingRules(get_name_patterns(stack.context.compare), run.secrets)
-        upstreams = (graph.nodes[link.upstream] for link in graph.list_all_links(name))
-        sensitive = {output for node in upstreams for output in node.interface.sensitive}
-        arguments = run, stack.directory or "", rules, sensitive, name in self._upstreams
-        return await self._tools.isolation.run(_inspect_run, *arguments)
 
-    async def _assess(self, name: str) -> UpstreamEffect:
-        """Wait for the upstreams. A removed stack is destroyed before they change."""
-        if self._graph.nodes[name].is_removed:
+        stack = self.stacks.stacks[name]
+        rules = MaskingRules(get_name_patterns(stack.context.compare), run.secrets)
+        upstreams = (self._graph.nodes[link.upstream] for link in self._graph.list_all_links(name))
+        sensitive = {output for node in upstreams for output in node.interface.sensitive}
+        return await self._tools.isolation.run(
+            _inspect_run,
+            run,
+            stack.directory or "",
+            rules,
+            sensitive_outputs=sensitive,
+            is_upstream=is_upstream,
+        )
+
+    async def _wait_for_upstreams(self, name: str) -> UpstreamEffect:
+        """Plan the stack's upstreams, and return their effect on it."""
+        if self._graph.nodes[name].is_removed:  # it is destroyed before its upstreams change
             return UpstreamEffect()
         if error := self.stacks.stacks[name].error:
             raise AgentRejected(error)
         if not self._graph.may_change(name):
             return UpstreamEffect()
+
+        # Check this before waiting, because the stacks of a cycle would wait for each other.
         try:
             self._graph.check_for_cycle(name)
         except InvalidRequest as cycle:
             raise AgentRejected(cycle.message) from cycle
+
         links = self._graph.links[name]
         effect = assess_upstreams(await asyncio.gather(*map(self._read_upstream, links)))
         unordered = (
@@ -179,7 +219,7 @@ class StackSchedule:
 
     async def _read_upstream(self, link: StackLink) -> tuple[StackLink, PlannedOutputs]:
         if not self._graph.may_change(link.upstream):
-            return link, PlannedOutputs()
+            return link, _UNCHANGED_OUTPUTS
         try:
             return link, await self._wait_for(link.upstream)
         except (AgentRejected, MachineFailure):
@@ -188,23 +228,44 @@ class StackSchedule:
             message = f"depends on {link.upstream}, which failed to plan"
             raise UpstreamUnavailableError(message) from error
 
-    def _list_diagnostics(
-        self, name: str, effect: UpstreamEffect, addresses: Sequence[str]
+    def _describe_outdated_reads(
+        self, name: str, effect: UpstreamEffect, read_addresses: Sequence[str]
     ) -> Iterator[str]:
-        """Compare the states that the plan has read with those that it was expected to read."""
-        graph, directory = self._graph, self.stacks.stacks[name].directory or ""
-        linked = {link.upstream: link for link in graph.list_all_links(name)}
-        unit = self.stacks.stacks[name].unit
+        """Yield a message for each changing stack whose new outputs the plan lacks."""
+        graph = self._graph
+        stack = self.stacks.stacks[name]
+        links = {link.upstream: link for link in graph.list_all_links(name)}
+
+        # The plan should have read a file with planned outputs instead of each upstream's state.
         for upstream, outputs in effect.changed.items():
             config = {"path": locate_planned_state(outputs)}
-            is_read = make_address("local", config, None, directory) in addresses
-            is_read |= unit is not None and outputs.directory in unit.dependencies
-            if linked[upstream].is_certain and not is_read:
+            planned_address = make_address("local", config, None, stack.directory or "")
+            is_dependency = stack.unit is not None and outputs.directory in stack.unit.dependencies
+            has_new_outputs = planned_address in read_addresses or is_dependency
+            if links[upstream].is_certain and not has_new_outputs:
                 yield f"this plan lacks the new outputs of {upstream}: apply that stack first"
-        for other in graph.nodes.keys() - linked.keys() - {name}:
-            is_read = graph.nodes[other].interface.address in addresses
-            if is_read and not graph.nodes[name].is_removed and graph.may_change(other, name):
+
+        # The plan may also have read a stack that wasn't recognized as an upstream.
+        if graph.nodes[name].is_removed:
+            return
+        for other in graph.nodes.keys() - links.keys() - {name}:
+            is_read = graph.nodes[other].interface.address in read_addresses
+            if is_read and graph.may_change(other, without=name):
                 yield f"reads the state of {other} as it is before this change: set `dependsOn`"
+
+
+def _diagnose_before_plan(
+    stack: TargetStack, heirs: Iterable[str], effect: UpstreamEffect
+) -> tuple[Diagnostic, ...]:
+    """Return the reasons why a plan of the stack would be misleading."""
+    if stack.unit and stack.unit.problem:
+        return (Diagnostic(Reason.UNSUPPORTED, stack.unit.problem),)
+    if stack.problems:
+        return tuple(Diagnostic(Reason.MISSING_SETTING, detail) for detail in stack.problems)
+
+    heir_problems = [f"cannot tell whether {heir} takes over this state" for heir in heirs]
+    details = heir_problems or effect.problems
+    return tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in details)
 
 
 def _has_no_state(document: bytes) -> bool:
@@ -215,14 +276,21 @@ def _has_no_state(document: bytes) -> bool:
 
 
 def _inspect_run(
-    run: StackRun, module: str, rules: MaskingRules, sensitive: set[str], is_upstream: bool
+    run: StackRun,
+    module: str,
+    rules: MaskingRules,
+    *,
+    sensitive_outputs: set[str],
+    is_upstream: bool,
 ) -> _RunFacts:
     try:
-        plan, backend = parse(run.document), run.installation.backend
+        plan = parse(run.document)
     except InvalidRequest as error:
         raise AgentRejected(f"the plan can't be read: {error}") from error
+
+    backend = run.installation.backend
     address = make_address(backend.type, dict(backend.settings), backend.workspace, module)
-    secrets = find_read_secrets(plan, sensitive, run.previous_outputs)
+    secrets = find_read_secrets(plan, sensitive_outputs, run.previous_outputs)
     rules = replace(rules, secrets=rules.secrets | secrets)
     outputs = read_planned_outputs(plan, address, rules) if is_upstream else PlannedOutputs()
     return _RunFacts(replace(outputs, directory=module), list_read_states(plan, module), secrets)
