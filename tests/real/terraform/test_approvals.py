@@ -18,7 +18,7 @@ import structlog
 from foretell.cli.app import run
 from foretell.system.http_server import serve_app
 from foretell.terraform.execution import approved
-from foretell.terraform.local import runs
+from foretell.terraform.local import environment as plan_environment
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     make_github,
@@ -377,7 +377,7 @@ def test_without_isolation_plan_and_apply_warn(repo: Repository, monkeypatch) ->
     async def cannot_isolate() -> bool:
         return False
 
-    for module in (runs, approved):
+    for module in (plan_environment, approved):
         monkeypatch.setattr(module, "can_isolate", cannot_isolate)
     repo.commit({"infra/main.tf": resource("1")})
     assert "can't isolate Terraform" in repo.plan()["message"]

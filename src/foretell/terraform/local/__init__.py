@@ -1,6 +1,11 @@
-"""Plan Terraform configurations with a local executable; see docs/guides/terraform.md.
+"""Plan Terraform stacks with a local executable; see docs/guides/terraform.md.
 
-Start reading at `agent.py`. `stacks.py` reads the stacks of both revisions, and `schedule.py` plans
-those that the change affects, in order. `runs.py` runs Terraform for one of them. `preflight.py`
-finds the reasons why a plan would be wrong.
+A *stack* is a root module with one state. Start reading at `agent.py`. A plan has four stages:
+
+1. Read: `side.py` resolves the config, `target_stack.py` finds out whether a stack changed, and
+   `preflight.py` whether its plan would be misleading. `stacks.py` links the stacks in a graph.
+2. Schedule: `schedule.py` plans the affected stacks in the order of their dependencies.
+3. Run: `runs.py` is the interface to `environment.py` (the executable and its confinement),
+   `planner.py` (one plan) and `base_comparison.py` (effects that a plan doesn't show).
+4. Report: `result.py` masks and signs the plan.
 """

@@ -1,62 +1,63 @@
-"""Plan Terraform configurations with a local `terraform` or `tofu`."""
+"""The `terraform` agent: plan stacks with a local `terraform` or `tofu`.
+
+The engine calls `plan` once for each target. If it compares two revisions of a repository, it first
+passes all targets to `set_peers`. These *peers* share one `StackSchedule`, which plans each stack
+after the stacks whose outputs it reads. Any other target is planned on its own.
+
+Invariant: Terraform runs code of the pull request, so in a pipeline that comments, it can't read
+the plan key (which signs approvals) or the token that writes comments. There are two setups:
+
+- One job: Terraform is isolated. `_require_isolation` refuses to run it otherwise.
+- Two jobs: the first one has neither secret, runs Terraform and saves the plan (`_save`). The
+  second one runs no Terraform, and signs and reports the saved plan (`_load`).
+
+`_run` checks this before it starts any executable of the stack.
+"""
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import EQUAL_INPUTS, Agent, AgentTools
-from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
+from foretell.errors import AgentRejected, MachineFailure
 from foretell.inventory.validation import FieldError
-from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.digest import MIN_KEY_BYTES, Key
+from foretell.model.digest import MIN_KEY_BYTES
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import PLAN_KIND, Done, KindResult, Outcome, Unsupported
+from foretell.model.result import Done, Outcome, Unsupported
 from foretell.model.secret_reference import read_secret_reference
 from foretell.reasons import Reason
-from foretell.secrets.masking import Secrets
-from foretell.secrets.names import get_name_patterns
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
 from foretell.system.quiet import get_log
-from foretell.terraform.diagnostics import format_warnings
-from foretell.terraform.fingerprints import save_fingerprint
 from foretell.terraform.graph.outputs import UpstreamEffect
 from foretell.terraform.graph.states import REMOTE_STATE
 from foretell.terraform.isolation import NOT_ISOLATED
 from foretell.terraform.local.config import CONFIG, TerraformConfig, protect_vars
+from foretell.terraform.local.environment import is_isolation_available
 from foretell.terraform.local.providers import ProviderCache
+from foretell.terraform.local.result import report_outcome
 from foretell.terraform.local.running_plans import PlanSlots, RunningPlans
 from foretell.terraform.local.runs import StackRunner
 from foretell.terraform.local.schedule import StackSchedule, UpstreamUnavailableError
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.local.side import (
-    PreparedSide,
-    check_out_tree,
+    WITHOUT_CREDENTIALS,
+    WITHOUT_KEY,
+    WITHOUT_KEY_OR_CREDENTIALS,
     prepare_side,
     reject_forge_tokens,
     reject_readable_plan_key,
 )
 from foretell.terraform.local.stacks import read_stacks
 from foretell.terraform.local.target_stack import has_equal_inputs, read_target_stack
-from foretell.terraform.plan.approval import Scope, compute_approval, make_scope
-from foretell.terraform.plan.fingerprint import Fingerprint, make_fingerprint
-from foretell.terraform.plan.hash import EMPTY_HASH, choose_plan_key
-from foretell.terraform.plan.parse import parse
-from foretell.terraform.plan.redaction import MaskingRules
-from foretell.terraform.plan.result import PlanResult, make_plan_result
-from foretell.terraform.plan.stack_result import (
-    StackOutcome,
-    StackRun,
-    add_encryption_change,
-    add_stack_facts,
-)
+from foretell.terraform.plan.stack_result import StackOutcome, StackRun
 from foretell.terraform.stack import Stack
 from foretell.terraform.terragrunt.copy import EXCLUDED
 from foretell.text.nested import find_maps, get_map
@@ -66,6 +67,7 @@ if TYPE_CHECKING:
 
 _PROVIDER_RETENTION: Final = timedelta(days=14)
 _NESTED_KEYS: Final = ("repository", "backendConfig")
+"""Config keys whose maps mix public values with secret references."""
 _SERVER_NOTE: Final = (
     "this plan reads other stacks' states as they are now. Only `foretell plan --local` uses their "
     "planned outputs"
@@ -86,12 +88,14 @@ class TerraformAgent(Agent):
     )
 
     def __init__(self, tools: AgentTools) -> None:
-        self._tools, cache = tools, tools.settings.cache_dir
+        self._tools = tools
+        cache = tools.settings.cache_dir
         self._plans = RunningPlans(cache / "terraform" / "plans")
         self._providers = ProviderCache(cache / "terraform" / "providers")
         self.runner = StackRunner(tools, self._plans, self._providers)
         self._slots = PlanSlots()
         self._peers: Sequence[DispatchContext] = ()
+        # All peers map to the same task, which creates their shared schedule.
         self._schedules: dict[InvocationId, asyncio.Task[StackSchedule]] = {}
         self._phases: dict[InvocationId, PhaseTimer] = {}
 
@@ -106,11 +110,11 @@ class TerraformAgent(Agent):
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Run the whole plan. Never returns Pending, because no other worker could resume it."""
         settings = self._tools.settings
-        directories = settings.get(TerraformSettings)
-        if settings.in_pipeline and directories.save_terraform:
-            return await self._save(context, self._open_transfer(directories.save_terraform))
-        if settings.in_pipeline and directories.load_terraform:
-            return await self._load(context, self._open_transfer(directories.load_terraform))
+        options = settings.get(TerraformSettings)
+        if settings.in_pipeline and options.save_terraform:
+            return await self._save(context, self._open_transfer(options.save_terraform))
+        if settings.in_pipeline and options.load_terraform:
+            return await self._load(context, self._open_transfer(options.load_terraform))
         return await self._plan_and_report(context)
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
@@ -146,14 +150,14 @@ class TerraformAgent(Agent):
                 if not any(map(read_secret_reference, find_maps(value)))
             }
 
-        side, config = context.side, protect_vars(context.side.agent_config)
+        config = protect_vars(context.side.agent_config)
         nested = {key: omit_references(get_map(config, key)) for key in _NESTED_KEYS}
-        side = replace(side, agent_config={**omit_references(config), **nested})
+        side = replace(context.side, agent_config={**omit_references(config), **nested})
         return CONFIG.read((await CONFIG.resolve(side, self._tools, context.workspace_id)).value)
 
     async def _plan_and_report(self, context: DispatchContext) -> Done:
         outcome, changed_files = await self._find_outcome(context)
-        done = await self._report(context, outcome, ())
+        done = await report_outcome(context, outcome, self._tools)
         phases = self._phases.pop(context.invocation_id, None)
         return replace(
             done, changed_files=changed_files, phases=phases.list_phases() if phases else ()
@@ -162,16 +166,17 @@ class TerraformAgent(Agent):
     async def _find_outcome(
         self, context: DispatchContext
     ) -> tuple[StackOutcome, tuple[str, ...] | None]:
-        """Return the stack's outcome, and those of its files that the change touches."""
+        """Return the stack's outcome, and its changed files (None if they are unknown)."""
         try:
             with limit_attempts(context.attempt, is_local=self._tools.settings.is_local):
                 if all(peer.invocation_id != context.invocation_id for peer in self._peers):
                     return await self._plan_standalone(context), None
+
                 schedule = await self._get_schedule(context)
                 name = schedule.stacks.names[context.invocation_id]
                 return await schedule.take_outcome(name), schedule.stacks.stacks[name].changed_files
         except AgentRejected as error:
-            if error.reason == EXCLUDED:
+            if error.reason == EXCLUDED:  # Terragrunt's config excludes this stack
                 return StackOutcome(None, (error.message,)), None
             if isinstance(error.__cause__, UpstreamUnavailableError):
                 diagnostic = Diagnostic(Reason.OTHER_STACK, error.__cause__.message)
@@ -184,6 +189,8 @@ class TerraformAgent(Agent):
         return StackOutcome(run, (_SERVER_NOTE,) if reads_state else ())
 
     async def _get_schedule(self, context: DispatchContext) -> StackSchedule:
+        """Return the peers' schedule. The first caller creates it; a failure is retried."""
+
         async def create() -> StackSchedule:
             stacks = await read_stacks(self._peers, self._tools)
             plans_all = await self._plans_all(context)
@@ -193,78 +200,53 @@ class TerraformAgent(Agent):
         if task is None or (task.done() and task.exception()):
             task = asyncio.create_task(create())
             self._schedules |= {peer.invocation_id: task for peer in self._peers}
-        return await asyncio.shield(task)
+        return await asyncio.shield(task)  # canceling one peer must not cancel it for the others
 
     async def _plans_all(self, context: DispatchContext) -> bool:
-        """Without a change to review, a plan compares all stacks with their states."""
+        """Return whether to plan unaffected stacks too: on request, or if nothing changed."""
         if context.plans_all or context.revisions is None:
             return True
+
         base, head = context.revisions
         if head.revision:
             return head.revision == base.revision
+        # The head is the work tree, with its uncommitted files.
         return not (await CheckoutProvider(self._tools.settings).compare(base, head)).files
 
     async def _start_run(self, context: DispatchContext, effect: UpstreamEffect) -> StackRun:
+        """Run Terraform in a task that `abandon` can cancel."""
         return await self._plans.run(context.invocation_id, self._run(context, effect))
 
     async def _run(self, context: DispatchContext, effect: UpstreamEffect) -> StackRun:
-        tools, phases = self._tools, PhaseTimer(self._tools.clock)
+        """Check that Terraform can't reach Foretell's secrets, wait for a slot, and plan."""
+        tools = self._tools
+        phases = PhaseTimer(tools.clock)
         phases.begin("checkout")
-        is_saved = (
-            tools.settings.in_pipeline and tools.settings.get(TerraformSettings).save_terraform
-        )
-        if is_saved:
+
+        settings = tools.settings
+        is_saving_job = settings.in_pipeline and settings.get(TerraformSettings).save_terraform
+        if is_saving_job:
             reject_readable_plan_key(context.side, tools)
-        prepared = await prepare_side(
-            context, context.side, tools, ("planKey",) if is_saved else ()
-        )
-        references = prepared.secrets
+        omitted_keys = WITHOUT_KEY if is_saving_job else ()
+        prepared = await prepare_side(context, context.side, tools, omitted_keys)
+        references = prepared.secrets  # without the upstreams' secrets
         prepared = replace(prepared, secrets=references | effect.secrets)
+
         with mask_errors(prepared.config_secrets):
-            if not is_saved:
+            if not is_saving_job:
                 await self._require_isolation(prepared.config)
             stack = await self.runner.check_out(context, prepared)
             environment = await self.runner.make_environment(context, prepared, stack)
+
             phases.begin("queue")
             async with self._slots.acquire():
                 phases.begin("plan")
-                upstreams = list(effect.changed.values())
-                run = await self.runner.run(context, prepared, stack, environment, upstreams)
+                run = await self.runner.run(
+                    context, prepared, stack, environment, upstreams=list(effect.changed.values())
+                )
+
         self._phases[context.invocation_id] = phases
         return replace(run, references=references)
-
-    async def _report(
-        self, context: DispatchContext, outcome: StackOutcome, omitted_keys: Sequence[str]
-    ) -> Done:
-        """Return the masked result. `omitted_keys` are those of the config that this job lacks."""
-        if outcome.run is None:
-            empty = KindResult(PLAN_KIND, "", "", None if outcome.diagnostics else False)
-            is_affected = bool(outcome.notes or outcome.diagnostics)
-            return Done(
-                (empty,),
-                notes=outcome.notes,
-                diagnostics=outcome.diagnostics,
-                is_affected=is_affected,
-            )
-        prepared = await prepare_side(context, context.side, self._tools, omitted_keys)
-        with mask_errors(prepared.config_secrets):
-            stack = await self.runner.check_out(context, prepared)
-            plan_result = await self._make_result(context, prepared, stack, outcome.run)
-            files = await check_out_tree(context, context.side, prepared.config, self._tools)
-        compared = ComparedRevisions(proposed_commit=files.commit, merged_into=files.merged_into)
-        has_key = prepared.config.plan_key is not None and not omitted_keys
-        warnings = [NOT_ISOLATED] if has_key and not await self.runner.can_isolate() else []
-        done = Done(
-            (plan_result.result,),
-            notes=(*warnings, *outcome.notes, *plan_result.notes),
-            diagnostics=(*outcome.diagnostics, *plan_result.diagnostics),
-            compared=compared,
-            apply_command=prepared.format_apply_command(),
-        )
-        if not outcome.diagnostics:
-            return done
-        result = replace(plan_result.result, has_changes=plan_result.result.has_changes or None)
-        return replace(done, results=(result,), is_input_complete=False)
 
     async def _save(self, context: DispatchContext, transfer: "PlanTransfer") -> Unsupported:
         """Run Terraform without the plan key, and save its plan or its error for another job."""
@@ -281,15 +263,21 @@ class TerraformAgent(Agent):
         """Return the result of a saved plan. This job has none of Terraform's credentials."""
         stack = await self._check_out_without_secrets(context)
         outcome = await asyncio.to_thread(transfer.load, context, stack)
+
+        # The other job ran the pull request's code, so its claim of "unaffected" is verified.
         target = await read_target_stack(context, self._tools)
-        if outcome == StackOutcome() and target.is_changed:
+        claims_unaffected = outcome == StackOutcome()
+        if claims_unaffected and target.is_changed:
             raise AgentRejected("the stack changes, but the job that runs Terraform didn't plan it")
-        done = await self._report(context, outcome, ("env", "backendConfig"))
+
+        done = await report_outcome(context, outcome, self._tools, WITHOUT_CREDENTIALS)
         return replace(done, changed_files=target.changed_files)
 
     async def _check_out_without_secrets(self, context: DispatchContext) -> Stack:
-        omitted_keys = "planKey", "env", "backendConfig"
-        prepared = await prepare_side(context, context.side, self._tools, omitted_keys)
+        """Return the stack as both jobs can read it, although they have different secrets."""
+        prepared = await prepare_side(
+            context, context.side, self._tools, WITHOUT_KEY_OR_CREDENTIALS
+        )
         with mask_errors(prepared.config_secrets):
             return await self.runner.check_out(context, prepared)
 
@@ -310,70 +298,14 @@ class TerraformAgent(Agent):
         settings = self._tools.settings
         if settings.in_pipeline:
             reject_forge_tokens(config)
-        if await self.runner.can_isolate():
+        if await is_isolation_available(self._tools):
             return
+
         if settings.in_pipeline:
             raise AgentRejected(
                 f"{NOT_ISOLATED}. Run Terraform in a job of its own: give the action the input "
                 "`save-terraform` there, and `load-terraform` in this job. Without the action, "
                 "set FORETELL_SAVE_TERRAFORM and FORETELL_LOAD_TERRAFORM"
             )
-        if not settings.is_local:
+        if not settings.is_local:  # a local plan gets the warning as a note in its result
             get_log().warning("terraform.not_isolated", reason=NOT_ISOLATED)
-
-    async def _make_result(
-        self, context: DispatchContext, prepared: PreparedSide, stack: Stack, run: StackRun
-    ) -> PlanResult:
-        """Return the masked result. With `planKey`, it has an approval for `foretell apply`."""
-        tools, plan_key = self._tools, prepared.config.plan_key
-        key = choose_plan_key(plan_key, tools.secret_key, context)
-        rules = MaskingRules(get_name_patterns(context.compare), prepared.secrets | run.secrets)
-        rules = replace(rules, references=prepared.secrets | run.references)
-        scope = None if plan_key is None else stack.scope
-        # A server doesn't plan a repository's Terraform.
-        is_local = context.mode is ComparisonMode.REVISIONS
-        read = await tools.isolation.run(_read_run, run, key, rules, scope, is_local=is_local)
-        if read.fingerprint:
-            arguments = read.result.result.approval, read.fingerprint, key.secret
-            await asyncio.to_thread(save_fingerprint, tools.settings.cache_dir, *arguments)
-        return read.result.with_severities(context.compare)
-
-
-@dataclass(frozen=True, slots=True)
-class _ReadRun:
-    result: PlanResult
-    fingerprint: Fingerprint | None = None
-
-
-def _read_run(
-    run: StackRun, key: Key, rules: MaskingRules, file_scope: Scope | None, *, is_local: bool
-) -> _ReadRun:
-    """Parse and mask a plan. Raises AgentRejected if it's invalid or the plan failed.
-
-    With `file_scope`, the result has an approval. A local plan then gets a fingerprint. Its hash is
-    the approval too, so that no script can pick up a hash that covers less.
-    """
-    try:
-        plan = parse(run.document)
-        if run.base.changes_encryption:
-            plan = add_encryption_change(plan)
-        plan_result = make_plan_result(
-            plan, key=key, rules=rules, exit_code=run.exit_code, unguarded=run.base.unguarded
-        )
-    except InvalidRequest as error:
-        raise AgentRejected(f"the plan can't be read: {error}") from error
-    if plan_result.errored:
-        raise AgentRejected("the plan failed and is incomplete: run it again")
-    plan_result = add_stack_facts(plan_result, plan, run, rules)
-    result = plan_result.result
-    secrets = rules.secrets | (result.unmasked.secrets if result.unmasked else frozenset())
-    warnings = format_warnings(run.warnings, Secrets(rules.names, secrets).mask_text, rules.names)
-    plan_result = replace(plan_result, notes=(*plan_result.notes, *warnings))
-    if file_scope is None or result.content_hash in ("", EMPTY_HASH):
-        return _ReadRun(plan_result)
-    scope = make_scope(plan, file_scope, run.installation, run.lineage)
-    approval = compute_approval(plan, key.secret, scope)
-    content_hash = approval if is_local else result.content_hash
-    result = replace(result, approval=approval, content_hash=content_hash)
-    fingerprint = make_fingerprint(plan, key.secret, rules, scope) if is_local else None
-    return _ReadRun(replace(plan_result, result=result), fingerprint)

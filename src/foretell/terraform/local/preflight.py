@@ -18,7 +18,7 @@ from foretell.terraform.graph.expressions import UNKNOWN, may_be_equal
 from foretell.terraform.graph.workspaces import find_workspace_use
 from foretell.terraform.local.commands import is_reserved_variable
 from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig
-from foretell.terraform.local.runs import find_checkout
+from foretell.terraform.local.environment import find_checkout
 from foretell.terraform.stack import Stack, is_generated
 from foretell.text.paths import list_parents
 from foretell.text.wording import join_names

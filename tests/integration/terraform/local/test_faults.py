@@ -26,7 +26,7 @@ from foretell.system.isolation.scratch import OWNER_ENV_VAR
 from foretell.system.settings import make_settings
 from foretell.terraform import driver
 from foretell.terraform.isolation import allow_writing, confine_plan
-from foretell.terraform.local import runs
+from foretell.terraform.local import environment as plan_environment
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.running_plans import DIRECTORY_VARIABLE
 from foretell.terraform.settings import TerraformRepositorySettings
@@ -49,7 +49,7 @@ def _let_the_fake_record(monkeypatch: pytest.MonkeyPatch) -> None:
     def confine(work: Path, tmp: Path, **options: Any) -> Confinement:
         return allow_writing(confine_plan(work, tmp, **options), [options["needed"][0].parent])
 
-    monkeypatch.setattr(runs, "confine_plan", confine)
+    monkeypatch.setattr(plan_environment, "confine_plan", confine)
 
 
 def read_calls(directory: Path) -> list[dict[str, Any]]:

@@ -13,7 +13,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import Done, Outcome
 from foretell.reasons import Reason
 from foretell.system.settings import make_settings
-from foretell.terraform.local import runs
+from foretell.terraform.local import environment as plan_environment
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.transfer import PlanTransfer
 from foretell.terraform.plan.stack_result import StackOutcome
@@ -56,7 +56,7 @@ def jobs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Jobs:
     async def cannot_isolate() -> bool:
         return False
 
-    monkeypatch.setattr(runs, "can_isolate", cannot_isolate)
+    monkeypatch.setattr(plan_environment, "can_isolate", cannot_isolate)
     write_fake(tmp_path / "bin")
     for name in ("tree", "plans"):
         (tmp_path / name).mkdir()

@@ -1,0 +1,313 @@
+"""Find the effects of a change that Terraform's plan doesn't show, by comparing it with the base.
+
+Terraform compares the head's code with a state, and never sees the base's code. So its plan
+doesn't mention that a pull request:
+
+- points the backend at another state, or edits a state file that is in git,
+- removes `prevent_destroy` from a resource, or
+- changes how OpenTofu encrypts the state.
+
+It also doesn't show which changes are *pending*: the base's own plan has them too, so the pull
+request doesn't cause them.
+
+Invariant: a base whose backend can't be read must not look like one with the same backend. The
+comparison is then `is_unreadable`. In a `DispatchContext`, `current` is the base and `proposed` is
+the head. A *unit* is a Terragrunt stack.
+"""
+
+import filecmp
+import posixpath
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentError, AgentRejected, InvalidRequest
+from foretell.model.context import ComparisonMode, DispatchContext, Side
+from foretell.model.digest import digest
+from foretell.system.tree import safe_join
+from foretell.terraform.graph.configuration import (
+    StackInputs,
+    have_same_backend,
+    list_encryption_settings,
+    list_guarded,
+)
+from foretell.terraform.graph.expressions import is_known
+from foretell.terraform.local.commands import PlanCommands, PlanEnvironment
+from foretell.terraform.local.environment import make_environment
+from foretell.terraform.local.planner import StackPlanner, find_state_file
+from foretell.terraform.local.side import (
+    WITHOUT_KEY_OR_ENV,
+    PreparedSide,
+    check_out_stack,
+    check_out_tree,
+    prepare_side,
+)
+from foretell.terraform.missing_content import require_content
+from foretell.terraform.plan.approval import StateBackend
+from foretell.terraform.plan.stack_result import (
+    BaseComparison,
+    StackRun,
+    destroys_objects,
+    list_common_changes,
+)
+from foretell.terraform.stack import Stack, read_stack
+
+
+class _NoBase(Enum):
+    """The reason why there is no base stack to compare with."""
+
+    ABSENT = auto()
+    UNREADABLE = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class _Base:
+    prepared: PreparedSide
+    stack: Stack
+
+
+@dataclass(frozen=True, slots=True)
+class BaseFindings:
+    """A comparison, and the base's secrets, which have to be masked in the head's plan too."""
+
+    comparison: BaseComparison = field(default_factory=BaseComparison)
+    secrets: frozenset[str] = field(default=frozenset(), repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class BaseComparer:
+    """Compares one planned stack with its base.
+
+    Attributes:
+        environment: The head's environment. Commands for the base run in it too.
+    """
+
+    planner: StackPlanner
+    context: DispatchContext
+    head: PreparedSide
+    head_stack: Stack
+    environment: PlanEnvironment
+
+    @property
+    def _tools(self) -> AgentTools:
+        return self.planner.tools
+
+    async def compare(self, head_run: StackRun, *, has_new_outputs: bool) -> BaseFindings:
+        """Return the differences. `has_new_outputs` means that an upstream's outputs change."""
+        context = self.context
+        if context.current is None or context.proposed is None:
+            return BaseFindings()
+
+        findings = await self._compare_states(context.current, head_run.installation.backend)
+
+        pending: frozenset[str] = frozenset()
+        if context.mode is ComparisonMode.REVISIONS:
+            with suppress(AgentError, InvalidRequest):  # the change may repair a broken base
+                pending = await self._find_pending(
+                    context.current, head_run, has_new_outputs=has_new_outputs
+                )
+
+        comparison = replace(
+            findings.comparison,
+            pending=pending,
+            changes_encryption=await changes_encryption(context, self.head_stack, self._tools),
+        )
+        return replace(findings, comparison=comparison)
+
+    async def _compare_states(self, base_side: Side, head_backend: StateBackend) -> BaseFindings:
+        """Compare the state file, `prevent_destroy` and the backend."""
+        base = await self._read_base(base_side)
+        if isinstance(base, _NoBase):
+            return BaseFindings(BaseComparison(is_unreadable=base is _NoBase.UNREADABLE))
+
+        # An uncommitted state differs after each local apply, which isn't an edit.
+        revisions = self.context.revisions
+        is_committed = revisions is None or bool(revisions.head.revision)
+        is_edited = is_committed and _differs_in_state(base.stack, self.head_stack, head_backend)
+        unguarded = await self._tools.isolation.run(_list_unguarded, base.stack, self.head_stack)
+        comparison = BaseComparison(is_state_edited=is_edited, unguarded=unguarded)
+
+        if not await self._is_backend_unchanged(base):
+            backend, secrets = await self._init_base(base)
+            comparison = replace(comparison, backend=backend, is_unreadable=not backend)
+            return BaseFindings(comparison, secrets)
+
+        # The state may hold sensitive outputs of an upstream that only the base still reads.
+        if _list_read_units(base.stack) - _list_read_units(self.head_stack):
+            _, secrets = await self._init_base(base)
+            return BaseFindings(comparison, secrets)
+        return BaseFindings(comparison)
+
+    async def _read_base(self, side: Side) -> _Base | _NoBase:
+        """Read the base's config and stack. Var files that the base lacks are left out."""
+        context = self.context
+        tools = self._tools
+        try:
+            prepared = await prepare_side(context, side, tools, WITHOUT_KEY_OR_ENV)
+            tree = (await check_out_tree(context, side, prepared.config, tools)).root
+        except AgentRejected:
+            # On a server, the deployed version doesn't have to name a commit.
+            must_exist = context.mode is ComparisonMode.REVISIONS
+            return _NoBase.UNREADABLE if must_exist else _NoBase.ABSENT
+
+        config = prepared.config
+        path = config.repository.path
+        if not safe_join(tree, path).is_dir():
+            return _NoBase.ABSENT
+
+        var_files = [name for name in config.var_files if (tree / path / name).is_file()]
+        stack = await tools.isolation.run(read_stack, tree, path, var_files)
+        try:
+            stack = await tools.isolation.run(
+                stack.with_backend, config.backend_files, config.backend_config
+            )
+        except AgentRejected:
+            return _NoBase.UNREADABLE
+        return _Base(prepared, stack)
+
+    async def _is_backend_unchanged(self, base: _Base) -> bool:
+        """Return True if the files and configs show that, so that no `init` is needed."""
+        base_config = base.prepared.config
+        if base.stack.backend_config != self.head_stack.backend_config:
+            return False
+        if base_config.workspace != self.head.config.workspace:
+            return False
+
+        has_same_variables = base_config.variable_options == self.head.config.variable_options
+        return await self._tools.isolation.run(
+            _has_same_backend, base.stack, self.head_stack, has_same_variables
+        )
+
+    async def _init_base(self, base: _Base) -> tuple[StateBackend | None, frozenset[str]]:
+        """Run `init` for the base. Return its backend (None if that fails) and its secrets."""
+        environment = self.environment
+        if base.stack.unit and not self.head_stack.unit:  # the head's environment lacks Terragrunt
+            environment = await make_environment(
+                self.context,
+                self.head,
+                base.stack,
+                self._tools,
+                provider_cache=self.planner.providers.directory,
+            )
+
+        config = base.prepared.config
+        secrets = base.prepared.secrets
+        async with self.planner.plans.create_directory(
+            self.context.invocation_id, base.stack, environment.unit_tools
+        ) as directory:
+            terraform = PlanCommands(directory, environment, config.variable_options)
+            backend = await terraform.find_backend(base.stack.backend_config, config.workspace)
+            if directory.unit:
+                secrets |= directory.unit.read_secrets()
+        return backend, secrets
+
+    async def _find_pending(
+        self, base_side: Side, head_run: StackRun, *, has_new_outputs: bool
+    ) -> frozenset[str]:
+        """Plan the base, and return the addresses of the changes that both plans have."""
+        context = self.context
+        isolation = self._tools.isolation
+        # A second plan is slow, so it is only made to explain a deletion.
+        if not await isolation.run(destroys_objects, head_run.document):
+            return frozenset()
+
+        config = (await prepare_side(context, base_side, self._tools, WITHOUT_KEY_OR_ENV)).config
+        base_stack = await check_out_stack(context, base_side, config, self._tools)
+
+        # The base is planned with the head's variables and tools, so it must need the same ones.
+        has_same_env = base_side.agent_config.get("env") == context.side.agent_config.get("env")
+        has_same_tools = bool(base_stack.unit) == bool(self.head_stack.unit)
+        if not (has_same_env and has_same_tools):
+            return frozenset()
+        if not has_new_outputs and base_stack.scope == self.head_stack.scope:
+            return frozenset()  # the inputs are the same, so this would repeat the head's plan
+
+        await isolation.run(require_content, base_stack)
+        base_run = await self.planner.plan(context, config, base_stack, self.environment)
+        if base_run.installation.backend != head_run.installation.backend:
+            return frozenset()
+        return await isolation.run(list_common_changes, base_run.document, head_run.document)
+
+
+async def changes_encryption(context: DispatchContext, stack: Stack, tools: AgentTools) -> bool:
+    """Return whether the head's `stack` encrypts its state, with other settings than the base."""
+    base_side = context.current
+    if base_side is None or context.proposed is None:
+        return False
+
+    head_digest = await tools.isolation.run(_digest_encryption, stack)
+    if head_digest is None:
+        return False
+
+    try:
+        config = (await prepare_side(context, base_side, tools, WITHOUT_KEY_OR_ENV)).config
+        base_stack = await check_out_stack(context, base_side, config, tools)
+    except AgentRejected:  # the base doesn't have this stack
+        return False
+    return head_digest != await tools.isolation.run(_digest_encryption, base_stack)
+
+
+def _digest_encryption(stack: Stack) -> str | None:
+    """Return a digest of the settings for the state's encryption, or None if there are none."""
+    inputs = StackInputs(stack.module, var_files=stack.var_files, variables=stack.inputs)
+    settings = list_encryption_settings(inputs, stack.read_directory)
+    if not settings:
+        return None
+
+    # Include the files that the settings read, as in `passphrase = file("key.txt")`.
+    key_files = [
+        file_digest
+        for path, file_digest in stack.files.items()
+        if any(f'{posixpath.basename(path)}")' in setting for setting in settings)
+    ]
+    return digest("encryption", settings, key_files)
+
+
+def _list_read_units(stack: Stack) -> set[str]:
+    """Return the directories of the Terragrunt dependencies whose outputs the stack reads."""
+    dependencies = stack.unit.dependencies if stack.unit else {}
+    # `outputs` is None if the stack may read all of them.
+    return {directory for directory, outputs in dependencies.items() if outputs is None or outputs}
+
+
+def _list_unguarded(base: Stack, head: Stack) -> frozenset[str]:
+    """Return the resource blocks that have `prevent_destroy` only in the base."""
+    guarded_in_base = _list_guarded_blocks(base)
+    if not guarded_in_base:
+        return frozenset()
+    return frozenset(guarded_in_base - _list_guarded_blocks(head))
+
+
+def _list_guarded_blocks(stack: Stack) -> set[str]:
+    directories = {stack.module}
+    if stack.unit:
+        directories |= stack.unit.sources
+    return {
+        address
+        for directory in directories
+        for address in list_guarded(directory, stack.read_directory)
+    }
+
+
+def _has_same_backend(base: Stack, head: Stack, has_same_variables: bool) -> bool:
+    """Return whether the code of both stacks certainly configures the same backend."""
+    has_same_files = base.files == head.files
+    if base.unit or head.unit:
+        old = base.unit.remote_state if base.unit else {}
+        new = head.unit.remote_state if head.unit else {}
+        return has_same_files or bool(old and old == new and is_known(old))
+
+    # OpenTofu allows variables in a backend block.
+    if has_same_files and has_same_variables:
+        return True
+    return have_same_backend(base.read_directory(base.module), head.read_directory(head.module))
+
+
+def _differs_in_state(base: Stack, head: Stack, backend: StateBackend) -> bool:
+    """Return whether a state file in the repository is added, removed or edited."""
+    old_file = find_state_file(base, backend)
+    new_file = find_state_file(head, backend)
+    if old_file is None or new_file is None:
+        return old_file != new_file
+    return not filecmp.cmp(old_file, new_file, shallow=False)

@@ -1,0 +1,175 @@
+"""Choose the executable of a plan, and confine it.
+
+A plan runs code of the pull request: providers, modules and `external` data sources. The pull
+request may also edit the agent's config. This module enforces two invariants:
+
+- `bin` can't name an arbitrary executable on a server, or a relative path in a CI job.
+- If the machine supports isolation, Terraform can't read Foretell's private files, the files of
+  secret references, or the git directories, in which a checkout leaves the forge's token.
+
+Without isolation, the environment has no confinement. The caller decides whether that is
+acceptable; see `TerraformAgent._require_isolation`. The design is in ADR 39.
+"""
+
+import posixpath
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentRejected, InvalidRequest
+from foretell.model.context import DispatchContext
+from foretell.secrets.names import get_name_patterns
+from foretell.system.agent_settings import AgentSettings
+from foretell.system.isolation.confinement import Confinement
+from foretell.system.toolchain import TOFU
+from foretell.system.tree import find_work_tree
+from foretell.terraform.cli import (
+    EXECUTABLE_NAMES,
+    TerraformCli,
+    choose_executable,
+    find_terraform,
+    find_terragrunt,
+)
+from foretell.terraform.isolation import can_isolate, confine_plan, list_git_directories
+from foretell.terraform.local.commands import PlanEnvironment
+from foretell.terraform.local.config import TerraformConfig
+from foretell.terraform.local.settings import TerraformSettings
+from foretell.terraform.local.side import (
+    PreparedSide,
+)
+from foretell.terraform.missing_content import require_content
+from foretell.terraform.repositories import LOCAL_REPOSITORY
+from foretell.terraform.stack import Stack
+from foretell.terraform.terragrunt.copy import UnitTools
+
+
+async def make_environment(
+    context: DispatchContext,
+    prepared: PreparedSide,
+    stack: Stack,
+    tools: AgentTools,
+    *,
+    provider_cache: Path,
+) -> PlanEnvironment:
+    """Check the stack's files, find the executables, and decide what they can access.
+
+    Raises:
+        AgentRejected: `bin` isn't allowed, a file is nested deeply enough to crash Terraform, or
+            the stack needs content from Git LFS or a submodule.
+    """
+    await tools.isolation.run(stack.check_nesting)
+    await tools.isolation.run(require_content, stack)
+
+    cli = await _find_cli(prepared.config.bin, stack, tools)
+    needed_paths = [cli.path, provider_cache]
+    unit_tools = None
+    if stack.unit:
+        unit_tools = await _find_unit_tools(context, prepared.config, cli, tools)
+        needed_paths.append(unit_tools.terragrunt.path)
+
+    secret_names = get_name_patterns(context.compare)
+    confine = None
+    if await is_isolation_available(tools):
+        confine = _prepare_confinement(context, prepared, tools.settings, needed_paths)
+
+    return PlanEnvironment(
+        cli=cli,
+        timeout=prepared.config.timeout,
+        variables=prepared.variables,
+        mask=prepared.mask,
+        secret_names=secret_names,
+        confine=confine,
+        unit_tools=unit_tools,
+    )
+
+
+async def is_isolation_available(tools: AgentTools) -> bool:
+    """Return whether this machine can confine Terraform. The answer is cached."""
+    return await tools.cache.get_or_create("terraform-isolation", can_isolate)
+
+
+def find_checkout(context: DispatchContext, url: str) -> Path:
+    """Return the absolute path of the user's work tree of the repository at `url`.
+
+    If there is no work tree, return a relative path that is only a directory name, such as `infra`
+    for `https://example.com/infra.git?ref=main`.
+    """
+    if url != LOCAL_REPOSITORY:
+        url_without_query = url.partition("?")[0].rstrip("/")
+        return Path(posixpath.basename(url_without_query).removesuffix(".git"))
+
+    # A checkout without a revision is a copy of the uncommitted files, not the user's directory.
+    commits = [checkout for checkout in context.revisions or () if checkout.revision]
+    directory = Path(commits[0].repository) if commits else Path.cwd()
+    try:
+        return find_work_tree(directory.resolve())
+    except InvalidRequest:
+        return Path(directory.name)
+
+
+async def _find_cli(requested: str | None, stack: Stack, tools: AgentTools) -> TerraformCli:
+    """Find the executable: the config's `bin`, else FORETELL_TERRAFORM, else search PATH."""
+    configured = str(tools.settings.get(TerraformSettings).terraform or "")
+    executable = requested or configured
+    if executable:
+        # This must come first, because `find_terraform` already runs the executable.
+        _check_executable(executable, configured, tools.settings)
+    else:
+        executable = choose_executable(stack.tree / stack.module, stack.unit)
+
+    if executable == TOFU.name:  # download OpenTofu only if it was chosen by name
+        executable = str(await tools.toolchain.find(TOFU))
+    return await tools.cache.get_or_create(
+        f"terraform-cli:{executable}", lambda: find_terraform(executable)
+    )
+
+
+def _check_executable(executable: str, configured: str, settings: AgentSettings) -> None:
+    """Raise AgentRejected if it isn't allowed here. `configured` is FORETELL_TERRAFORM."""
+    if not settings.is_local and executable not in (configured, *EXECUTABLE_NAMES):
+        raise AgentRejected(
+            f"bin: {executable} is not allowed: a server runs only the executable in "
+            f"FORETELL_TERRAFORM, or {' or '.join(EXECUTABLE_NAMES)} on its PATH"
+        )
+
+    is_relative_path = "/" in executable and not executable.startswith("/")
+    if settings.in_pipeline and is_relative_path:
+        raise AgentRejected(
+            f"bin: {executable} is not allowed in a CI job, because a pull request can replace "
+            "a file of the checkout: use a name or an absolute path"
+        )
+
+
+async def _find_unit_tools(
+    context: DispatchContext, config: TerraformConfig, cli: TerraformCli, tools: AgentTools
+) -> UnitTools:
+    """Find the tools for a Terragrunt unit, which is a directory with a `terragrunt.hcl`."""
+    find = partial(find_terragrunt, tools.toolchain)
+    return UnitTools(
+        terragrunt=await tools.cache.get_or_create("terragrunt", find),
+        terraform=cli.path,
+        checkout=find_checkout(context, config.repository.url),
+        is_confined=await is_isolation_available(tools),
+    )
+
+
+def _prepare_confinement(
+    context: DispatchContext,
+    prepared: PreparedSide,
+    settings: AgentSettings,
+    needed_paths: Sequence[Path],
+) -> Callable[[Path, Path], Confinement]:
+    """Return `PlanEnvironment.confine`. `needed_paths` stay readable inside private directories."""
+    # `confine_plan` grants write access to the directories that the variables name, and to caches
+    # below HOME, such as `.aws`. This user's other programs run files from there, so an untrusted
+    # config doesn't get that access through HOME.
+    variables = prepared.variables
+    if not settings.trusted:
+        variables = {**variables, "HOME": ""}
+
+    checkouts = [Path.cwd()]
+    if context.side.checkout:
+        checkouts.append(Path(context.side.checkout.repository))
+    private = (*settings.private_paths, *prepared.secret_files, *list_git_directories(*checkouts))
+    return partial(confine_plan, environment=variables, private=private, needed=tuple(needed_paths))

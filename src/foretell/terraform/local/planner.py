@@ -1,0 +1,139 @@
+"""Run one Terraform plan, in a temporary copy of its stack.
+
+Invariant: a plan changes neither the repository nor a state. Terraform works on a copy of the
+stack's files, under the confinement from `environment.py`. The copy is deleted afterward.
+
+The order of the steps matters:
+
+1. `init` runs before a state in the repository is copied. Otherwise, `init` would migrate that
+   state to whichever backend the pull request configures.
+2. The backend and the providers are recorded right after `init`, before `plan` runs providers.
+3. The upstreams' outputs are written after `init`, because the modules that it downloads may
+   read them too. An upstream is a stack whose outputs this one reads.
+"""
+
+import asyncio
+import posixpath
+import re
+import shutil
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.model.context import DispatchContext
+from foretell.system.tree import safe_join
+from foretell.terraform.cli import (
+    TerraformCli,
+)
+from foretell.terraform.graph.outputs import PlannedOutputs
+from foretell.terraform.installation import read_installation
+from foretell.terraform.local.commands import PlanCommands, PlanEnvironment, write_planned_states
+from foretell.terraform.local.config import TerraformConfig
+from foretell.terraform.local.providers import ProviderCache
+from foretell.terraform.local.running_plans import RunningPlans, WorkingDirectory
+from foretell.terraform.plan.approval import StackSetup, StateBackend
+from foretell.terraform.plan.stack_result import (
+    StackRun,
+)
+from foretell.terraform.stack import Stack, find_version_files
+
+_PLAN_VERSION: Final = re.compile(rb'"terraform_version": ?"([\w.-]++)"')
+_EXACT_VERSION: Final = re.compile(rb"\s*+v?(\d++\.\d++\.\d[\w.-]{0,30})")
+"""Matches `1.9.5` and `v1.10.0-rc1` in a file such as `.terraform-version`, but not `latest`."""
+
+
+@dataclass(frozen=True, slots=True)
+class StackPlanner:
+    """Plans one revision of a stack."""
+
+    tools: AgentTools
+    plans: RunningPlans
+    providers: ProviderCache
+
+    async def plan(
+        self,
+        context: DispatchContext,
+        config: TerraformConfig,
+        stack: Stack,
+        environment: PlanEnvironment,
+        *,
+        upstreams: Sequence[PlannedOutputs] = (),
+    ) -> StackRun:
+        """Return the unmasked plan. If the change removes the target, that is a destroy plan.
+
+        Raises:
+            ForetellError: A command failed. The error has Terraform's message.
+        """
+        isolation = self.tools.isolation
+        async with self.plans.create_directory(
+            context.invocation_id, stack, environment.unit_tools
+        ) as directory:
+            terraform = PlanCommands(directory, environment, config.variable_options)
+            unit = directory.unit  # set only for a Terragrunt stack
+            if unit:
+                # Terragrunt resolves its `dependency` blocks before it runs `init`.
+                unit.use_planned_outputs(upstreams)
+
+            async with self.providers.use_cache(environment.cli, directory) as providers:
+                await terraform.init(stack.backend_config, providers)
+            installation = await self._read_installation(directory, config.workspace)
+
+            await asyncio.to_thread(_copy_state, stack, installation.backend, directory)
+            if config.workspace is not None:
+                await terraform.select_workspace(config.workspace)
+            if upstreams:
+                await isolation.run(write_planned_states, directory, upstreams)
+
+            run = await terraform.plan(installation, destroy=not context.proposed)
+            notes = _describe_version_mismatches(stack, run.document, environment.cli)
+            run = replace(run, notes=tuple(notes))
+            if unit:
+                await isolation.run(unit.check_paths, run.document)
+                run = replace(run, secrets=unit.read_secrets())
+        return run
+
+    async def _read_installation(
+        self, directory: WorkingDirectory, workspace: str | None
+    ) -> StackSetup:
+        """Return the backend, providers and modules that `init` has set up."""
+        installation = await self.tools.isolation.run(
+            read_installation, directory.module, directory.data_dir, workspace, directory.root
+        )
+        if directory.unit:
+            return await asyncio.to_thread(directory.unit.complete_setup, installation)
+        return installation
+
+
+def find_state_file(stack: Stack, backend: StateBackend) -> Path | None:
+    """Return the state file, if the backend keeps it in the repository and it exists."""
+    if not backend.relative_state_path:
+        return None
+    file = safe_join(stack.tree, posixpath.join(stack.module, backend.relative_state_path))
+    return file if file.is_file() else None
+
+
+def _copy_state(stack: Stack, backend: StateBackend, directory: WorkingDirectory) -> None:
+    """Copy a state from the repository to the working directory. Call this only after `init`."""
+    if file := find_state_file(stack, backend):
+        name = posixpath.join(stack.module, backend.relative_state_path)
+        copy = safe_join(directory.root / "tree", name)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(file, copy)
+
+
+def _describe_version_mismatches(stack: Stack, document: bytes, cli: TerraformCli) -> Iterator[str]:
+    """Yield a note for each version file that pins another version than the one that planned.
+
+    The version comes from the plan and not from `cli`, because a version manager such as tfenv
+    chooses the version by directory.
+    """
+    used = _PLAN_VERSION.search(document)
+    for path in find_version_files(stack.tree, stack.module):
+        wanted = _EXACT_VERSION.match((stack.tree / path).read_bytes())
+        if used and wanted and cli.name in posixpath.basename(path) and wanted[1] != used[1]:
+            yield (
+                f"{path} asks for version {wanted[1].decode()}, but {used[1].decode()} made this "
+                "plan. Install that version, or set `bin`"
+            )

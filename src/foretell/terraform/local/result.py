@@ -1,0 +1,172 @@
+"""Turn a stack's unmasked plan into the agent's result.
+
+Invariant: the plan in a result is masked. It has an approval only if the config has a plan key, the
+secret that signs approvals. `foretell apply` plans again, and applies only a plan with the same
+approval (ADR 17 and 32).
+
+The config and the stack are read again here, because another CI job may have made the plan.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from foretell.engine.agent.errors import mask_errors
+from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentRejected, InvalidRequest
+from foretell.model.baseline import ComparedRevisions
+from foretell.model.context import ComparisonMode, DispatchContext
+from foretell.model.digest import Key
+from foretell.model.result import PLAN_KIND, Done, KindResult
+from foretell.secrets.masking import Secrets
+from foretell.secrets.names import get_name_patterns
+from foretell.terraform.diagnostics import format_warnings
+from foretell.terraform.fingerprints import save_fingerprint
+from foretell.terraform.isolation import NOT_ISOLATED
+from foretell.terraform.local.environment import is_isolation_available
+from foretell.terraform.local.side import (
+    PreparedSide,
+    check_out_stack,
+    check_out_tree,
+    prepare_side,
+)
+from foretell.terraform.plan.approval import Scope, compute_approval, make_scope
+from foretell.terraform.plan.fingerprint import Fingerprint, make_fingerprint
+from foretell.terraform.plan.hash import EMPTY_HASH, choose_plan_key
+from foretell.terraform.plan.parse import parse
+from foretell.terraform.plan.redaction import MaskingRules
+from foretell.terraform.plan.result import PlanResult, make_plan_result
+from foretell.terraform.plan.stack_result import (
+    StackOutcome,
+    StackRun,
+    add_encryption_change,
+    add_stack_facts,
+)
+from foretell.terraform.stack import Stack
+
+
+async def report_outcome(
+    context: DispatchContext,
+    outcome: StackOutcome,
+    tools: AgentTools,
+    omitted_keys: Sequence[str] = (),
+) -> Done:
+    """Return the masked result.
+
+    Args:
+        omitted_keys: The config keys whose secrets this job lacks. They are given only if another
+            job ran Terraform.
+    """
+    if outcome.run is None:
+        return _report_without_plan(outcome)
+
+    prepared = await prepare_side(context, context.side, tools, omitted_keys)
+    with mask_errors(prepared.config_secrets):
+        stack = await check_out_stack(context, context.side, prepared.config, tools)
+        plan_result = await _make_result(context, prepared, stack, outcome.run, tools=tools)
+        files = await check_out_tree(context, context.side, prepared.config, tools)
+
+    warnings = []
+    ran_next_to_key = prepared.config.plan_key is not None and not omitted_keys
+    if ran_next_to_key and not await is_isolation_available(tools):
+        warnings.append(NOT_ISOLATED)
+
+    done = Done(
+        (plan_result.result,),
+        notes=(*warnings, *outcome.notes, *plan_result.notes),
+        diagnostics=(*outcome.diagnostics, *plan_result.diagnostics),
+        compared=ComparedRevisions(proposed_commit=files.commit, merged_into=files.merged_into),
+        apply_command=prepared.format_apply_command(),
+    )
+    if not outcome.diagnostics:
+        return done
+
+    # The plan may have read outdated inputs, so "no changes" (False) becomes "unknown" (None).
+    result = replace(plan_result.result, has_changes=plan_result.result.has_changes or None)
+    return replace(done, results=(result,), is_input_complete=False)
+
+
+def _report_without_plan(outcome: StackOutcome) -> Done:
+    """Report "unknown" if the outcome has diagnostics, and "no changes" otherwise."""
+    has_changes = None if outcome.diagnostics else False
+    return Done(
+        (KindResult(PLAN_KIND, "", "", has_changes),),
+        notes=outcome.notes,
+        diagnostics=outcome.diagnostics,
+        is_affected=bool(outcome.notes or outcome.diagnostics),
+    )
+
+
+async def _make_result(
+    context: DispatchContext,
+    prepared: PreparedSide,
+    stack: Stack,
+    run: StackRun,
+    *,
+    tools: AgentTools,
+) -> PlanResult:
+    """Mask and sign a plan, and save its fingerprint."""
+    plan_key = prepared.config.plan_key
+    key = choose_plan_key(plan_key, tools.secret_key, context)
+    rules = MaskingRules(get_name_patterns(context.compare), prepared.secrets | run.secrets)
+    rules = replace(rules, references=prepared.secrets | run.references)
+    file_scope = None if plan_key is None else stack.scope
+    # A server never compares revisions for Terraform, so this mode means a local plan.
+    is_local = context.mode is ComparisonMode.REVISIONS
+    masked = await tools.isolation.run(
+        _read_run, run, key, rules, file_scope=file_scope, is_local=is_local
+    )
+
+    if masked.fingerprint:
+        approval = masked.plan_result.result.approval
+        await asyncio.to_thread(
+            save_fingerprint, tools.settings.cache_dir, approval, masked.fingerprint, key.secret
+        )
+    return masked.plan_result.with_severities(context.compare)
+
+
+@dataclass(frozen=True, slots=True)
+class _MaskedRun:
+    plan_result: PlanResult
+    fingerprint: Fingerprint | None = None
+
+
+def _read_run(
+    run: StackRun, key: Key, rules: MaskingRules, file_scope: Scope | None, *, is_local: bool
+) -> _MaskedRun:
+    """Parse, mask and sign a plan.
+
+    Args:
+        file_scope: The stack's inputs that the approval covers, or None for no approval.
+        is_local: Also make a fingerprint, and use the approval as the content hash. A script then
+            can't pick up a hash that covers less than the approval.
+
+    Raises:
+        AgentRejected: The plan is invalid, or it failed.
+    """
+    try:
+        plan = parse(run.document)
+        if run.base.changes_encryption:
+            plan = add_encryption_change(plan)
+        plan_result = make_plan_result(
+            plan, key=key, rules=rules, exit_code=run.exit_code, unguarded=run.base.unguarded
+        )
+    except InvalidRequest as error:
+        raise AgentRejected(f"the plan can't be read: {error}") from error
+    if plan_result.errored:
+        raise AgentRejected("the plan failed and is incomplete: run it again")
+
+    plan_result = add_stack_facts(plan_result, plan, run, rules)
+    result = plan_result.result
+    secrets = rules.secrets | (result.unmasked.secrets if result.unmasked else frozenset())
+    warnings = format_warnings(run.warnings, Secrets(rules.names, secrets).mask_text, rules.names)
+    plan_result = replace(plan_result, notes=(*plan_result.notes, *warnings))
+    if file_scope is None or result.content_hash in ("", EMPTY_HASH):
+        return _MaskedRun(plan_result)
+
+    scope = make_scope(plan, file_scope, run.installation, run.lineage)
+    approval = compute_approval(plan, key.secret, scope)
+    content_hash = approval if is_local else result.content_hash
+    result = replace(result, approval=approval, content_hash=content_hash)
+    fingerprint = make_fingerprint(plan, key.secret, rules, scope) if is_local else None
+    return _MaskedRun(replace(plan_result, result=result), fingerprint)
