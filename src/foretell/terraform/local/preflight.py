@@ -1,4 +1,10 @@
-"""Find out whether a plan of a stack would lack something that the team's own plan has."""
+"""Find the reasons why Foretell's plan of a stack would differ from the team's own plan.
+
+Foretell runs Terraform on a clean copy of the files in git, and with only the variables that the
+config's `env` lists. A team's own `terraform plan` may also get a git-ignored `terraform.tfvars`, a
+`TF_VAR_size` or a `TF_WORKSPACE`. A plan without those could hide a deletion or invent one, so such
+a stack is reported as unknown, and isn't planned. A *unit* is a Terragrunt stack.
+"""
 
 import posixpath
 from collections.abc import Collection, Iterator, Sequence
@@ -32,18 +38,26 @@ async def run_preflight_checks(
         return (ambiguity,)
     if problem := _find_job_options(config, tools.secrets):
         return (problem,)
-    ignored: Sequence[str] = ()
-    if (checkout := find_checkout(context, config.repository.url)).is_absolute():
+
+    ignored_files: Sequence[str] = ()
+    checkout = find_checkout(context, config.repository.url)
+    if checkout.is_absolute():  # otherwise, the user has no work tree of this repository
         list_files = partial(list_ignored, checkout)
-        ignored = await tools.cache.get_or_create(f"ignored-files:{checkout}", list_files)
-    keys = set(context.side.agent_config)
-    # An entry of `env` is a decision about its variable, even if it's for another environment.
-    decided = {entry if isinstance(entry, str) else entry.name for entry in config.env}
-    withheld = {x for x in tools.secrets.list_set_names() if not is_reserved_variable(x)} - decided
-    return await tools.isolation.run(_list_problems, stack, keys, ignored, withheld)
+        ignored_files = await tools.cache.get_or_create(f"ignored-files:{checkout}", list_files)
+
+    # A variable that `env` lists only for another environment is withheld on purpose.
+    listed = {entry if isinstance(entry, str) else entry.name for entry in config.env}
+    available = {name for name in tools.secrets.list_set_names() if not is_reserved_variable(name)}
+    return await tools.isolation.run(
+        _list_problems,
+        stack,
+        config_keys=set(context.side.agent_config),
+        ignored_files=ignored_files,
+        withheld_variables=available - listed,
+    )
 
 
-def _find_job_options(config: TerraformConfig, environment: SecretResolver) -> str:
+def _find_job_options(config: TerraformConfig, environment: SecretResolver) -> str | None:
     """Describe a variable of the job with which Terraform would plan something else, if any."""
     if environment.is_set("TF_WORKSPACE") and config.workspace is None:
         return (
@@ -56,19 +70,23 @@ def _find_job_options(config: TerraformConfig, environment: SecretResolver) -> s
                 f"{name} is set here, but Terraform doesn't get it. Move its options to `vars`, "
                 "`varFiles` or `backendConfig` in the inventory, and unset it"
             )
-    return ""
+    return None
 
 
 def _list_problems(
-    stack: Stack, keys: Collection[str], ignored: Sequence[str], withheld: Collection[str]
+    stack: Stack,
+    *,
+    config_keys: Collection[str],
+    ignored_files: Sequence[str],
+    withheld_variables: Collection[str],
 ) -> tuple[str, ...]:
-    problems = [] if stack.unit else list(_find_missing_keys(stack, keys))
-    if names := _find_read_variables(stack, withheld):
+    problems = [] if stack.unit else list(_find_missing_keys(stack, config_keys))
+    if names := _find_read_variables(stack, withheld_variables):
         problems.append(
             f"the stack reads {join_names(names)} from the environment, which is set here, but "
             "which `env` doesn't pass to Terraform. Add it to `env` in the inventory, or unset it"
         )
-    if needed := [path for path in ignored if _is_input(stack, path)]:
+    if needed := [path for path in ignored_files if _is_input(stack, path)]:
         problems.append(
             f"Terraform would read {join_names(needed)}, which git ignores, so a plan doesn't get "
             "it. Commit it, or pass variables as TF_VAR_… in `env` and move the file away"
@@ -77,19 +95,26 @@ def _list_problems(
 
 
 def _find_read_variables(stack: Stack, names: Collection[str]) -> list[str]:
-    """Return those environment variables that would make a difference to a plan in a checkout."""
-    patterns = stack.unit.variables - {UNKNOWN} if stack.unit else set()
-    read = {name for name in names if any(may_be_equal(pattern, name) for pattern in patterns)}
+    """Return those of the environment variables `names` that the stack would read."""
+    read: set[str] = set()
+    if stack.unit:
+        for pattern in stack.unit.variables - {UNKNOWN}:
+            read.update(name for name in names if may_be_equal(pattern, name))
     if any(name.startswith(INPUT_PREFIX) for name in names):
-        read |= {INPUT_PREFIX + name for name in _list_open_inputs(stack)}.intersection(names)
+        read |= {INPUT_PREFIX + name for name in _list_unassigned_inputs(stack)}.intersection(names)
     return sorted(read)
 
 
-def _list_open_inputs(stack: Stack) -> set[str]:
-    """Return the input variables that no file or option sets. Those win over the environment."""
-    declared = set(stack.unit.inputs) if stack.unit else set()
-    for directory in {stack.module, *(stack.unit.sources if stack.unit else ())}:
+def _list_unassigned_inputs(stack: Stack) -> set[str]:
+    """Return the input variables that no file or option sets, so that `TF_VAR_…` would."""
+    declared: set[str] = set()
+    directories = {stack.module}
+    if stack.unit:
+        declared.update(stack.unit.inputs)
+        directories |= stack.unit.sources
+    for directory in directories:
         declared.update(parse_module(stack.read_directory(directory)).select("variable"))
+
     assigned = set(stack.inputs)
     for path in stack.files:
         is_loaded = stack.loads_automatically(path) and posixpath.dirname(path) == stack.module
@@ -98,27 +123,40 @@ def _list_open_inputs(stack: Stack) -> set[str]:
     return declared - assigned
 
 
-def _find_missing_keys(stack: Stack, keys: Collection[str]) -> Iterator[str]:
-    """Ask about what an inventory that lists its deployments leaves open."""
-    if "workspace" not in keys:
-        modules = {posixpath.dirname(x) for x in stack.files if x.endswith(CONFIGURATION_SUFFIXES)}
+def _find_missing_keys(stack: Stack, config_keys: Collection[str]) -> Iterator[str]:
+    """Yield a question if the code suggests `workspace` or `varFiles`, but the config lacks it."""
+    if "workspace" not in config_keys:
+        modules = {
+            posixpath.dirname(path) for path in stack.files if path.endswith(CONFIGURATION_SUFFIXES)
+        }
         if any(find_workspace_use(stack.read_directory(directory)) for directory in modules):
             yield "the code uses `terraform.workspace`. Which is it? Set `workspace`"
-    own = (path for path in stack.files if stack.module in list_parents(path))
-    unused = [x for x in own if x.endswith(VAR_FILE_SUFFIXES) and not stack.loads_automatically(x)]
-    if unused and "varFiles" not in keys:
+
+    unused = [
+        path
+        for path in stack.files
+        if stack.module in list_parents(path)
+        and path.endswith(VAR_FILE_SUFFIXES)
+        and not stack.loads_automatically(path)
+    ]
+    if unused and "varFiles" not in config_keys:
         yield f"nothing passes {join_names(unused)}. Is that right? Set `varFiles`, even to []"
 
 
 def _is_input(stack: Stack, path: str) -> bool:
-    """Return whether Terraform would read a file at or below a path that the stack lacks."""
+    """Return whether Terraform would read this git-ignored file, or a file in this directory."""
     if path in stack.files or is_generated(posixpath.basename(path)):
         return False
-    is_own = posixpath.dirname(path) == stack.module
-    if is_own and (path.endswith(CONFIGURATION_SUFFIXES) or stack.loads_automatically(path)):
+
+    in_root_module = posixpath.dirname(path) == stack.module
+    if in_root_module and (
+        path.endswith(CONFIGURATION_SUFFIXES) or stack.loads_automatically(path)
+    ):
         return True
-    # Any stray file, such as `.DS_Store`, would match a name that is all unknown.
-    patterns = (x for x in stack.read_paths if not x.endswith(f"/{UNKNOWN}") and x != UNKNOWN)
-    return any(may_be_equal(pattern, path) for pattern in patterns) or any(
-        pattern.startswith(f"{path}/") for pattern in stack.read_paths
-    )
+
+    for pattern in stack.read_paths:
+        # In `file("dir/${var.name}")`, the name is unknown, and would match even `.DS_Store`.
+        has_unknown_name = posixpath.basename(pattern) == UNKNOWN
+        if not has_unknown_name and may_be_equal(pattern, path):
+            return True
+    return any(pattern.startswith(f"{path}/") for pattern in stack.read_paths)
