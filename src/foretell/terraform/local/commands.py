@@ -1,4 +1,16 @@
-"""Run the steps of the agent's plan, check the backend, and explain failures."""
+"""Run Terraform's commands for one plan, and explain their failures.
+
+Invariants:
+
+- No command locks or writes a real state. That is why a missing workspace isn't created.
+- The config's `env` can't set the variables that control how Terraform runs.
+- An error is masked before it is raised, because Terraform's output can quote secrets.
+
+To plan a stack with the future outputs of an *upstream* (a stack whose outputs it reads), those
+outputs are written to a local state file. An override file then points each
+`terraform_remote_state` at it. A *unit* is a Terragrunt stack, for which the commands run through
+Terragrunt.
+"""
 
 import asyncio
 import re
@@ -45,9 +57,11 @@ _OVERRIDE_FILE: Final = "~foretell_override.tf"
 """Override files are merged in the order of their names, so this one comes last."""
 _REMOTE_BACKENDS: Final = frozenset({"remote", "cloud"})
 _REMOTE_BLOCK: Final = re.compile(r'(?m)^[ \t]*(?:cloud\s*\{|backend\s*"(?:remote|cloud)"\s*\{)')
+"""Matches `cloud {` and `backend "remote" {` at the start of a line."""
 _BACKEND_BLOCK: Final = re.compile(
     r'(?m)^[^#/\n]{0,80}\b(?:backend[ \t]++"?\w++"?|backend"[ \t]*+:|cloud)[ \t]*+\{'
 )
+"""Matches `backend "s3" {`, `"backend": {` and `cloud {`, but not after `#` or `//`."""
 _REMOTE_PLAN_ERROR: Final = (
     "the configuration plans remotely, because it has a cloud block or uses the `remote` backend: "
     "use an agent of type terraform-cloud"
@@ -77,20 +91,20 @@ def write_planned_states(directory: WorkingDirectory, upstreams: Sequence[Planne
     files = {outputs.address: locate_planned_state(outputs) for outputs in upstreams}
     if len(files) < len(set(upstreams)):
         raise AgentRejected("two stacks that this one reads share a state: check their backends")
+
     for outputs in upstreams:
-        (directory.module / locate_planned_state(outputs)).write_text(
-            outputs.state, encoding="utf-8"
-        )
+        state_file = directory.module / locate_planned_state(outputs)
+        state_file.write_text(outputs.state, encoding="utf-8")
+
     tree = (directory.root / "tree").resolve()
     for module in list_module_directories(directory.module, directory.data_dir, directory.root):
-        if blocks := parse_module(read_module_files(tree, str(module))).select(
-            "data", REMOTE_STATE
-        ):
+        blocks = parse_module(read_module_files(tree, str(module))).select("data", REMOTE_STATE)
+        if blocks:
             _write_override(module, tree, format_override(blocks, files, str(tree)))
 
 
 def _write_override(module: Path, tree: Path, text: str) -> None:
-    """Add to a module's override file. Links of the repository can't redirect the write."""
+    """Append to a module's override file, unless a symbolic link leads out of `tree`."""
     file = module / _OVERRIDE_FILE
     if file.resolve().is_relative_to(tree.resolve()):
         old = file.read_text("utf-8") if file.exists() else ""
@@ -101,9 +115,13 @@ def _write_override(module: Path, tree: Path, text: str) -> None:
 class PlanEnvironment:
     """How the commands of a plan run.
 
-    `variables` are those that the config's `env` passes to Terraform. `timeout` limits all commands
-    together. `mask` masks secrets in messages. `confine` returns the confinement for its
-    directories, and is None if this machine has no isolation.
+    Attributes:
+        timeout: The time limit for all commands together.
+        variables: The environment variables that the config's `env` passes to Terraform.
+        mask: Masks the config's secrets in a message.
+        confine: Returns the confinement, given the working directory's `root` and `tmp`. None if
+            this machine has no isolation.
+        unit_tools: Set only for a Terragrunt unit.
     """
 
     cli: TerraformCli
@@ -128,8 +146,11 @@ class PlanCommands:
         variable_options: Sequence[str],
     ) -> None:
         self._variable_options = variable_options
-        self.cli, self.directory = environment.cli, directory
-        self._mask, self._secret_names = environment.mask, environment.secret_names
+        self.cli = environment.cli
+        self.directory = directory
+        self._mask = environment.mask
+        self._secret_names = environment.secret_names
+
         variables = {
             "HOME": str(directory.home),  # the config's `env` can replace these two
             "GIT_SSH_COMMAND": "ssh -o BatchMode=yes",
@@ -140,13 +161,17 @@ class PlanCommands:
             "TF_DATA_DIR": DATA_DIR,
         }
         limits = make_read_only_limits(environment.timeout)
-        confinement = (
-            environment.confine(directory.root, directory.tmp) if environment.confine else None
-        )
+        confinement = None
+        if environment.confine:
+            confinement = environment.confine(directory.root, directory.tmp)
+
         executable = self.cli.path
         if unit := directory.unit:
-            executable, variables = unit.executable, unit.adapt_environment(variables)
-            confinement = confinement and unit.adapt_confinement(confinement)
+            executable = unit.executable
+            variables = unit.adapt_environment(variables)
+            if confinement:
+                confinement = unit.adapt_confinement(confinement)
+
         limits = replace(limits, confinement=confinement)
         early = variable_options if self.cli.evaluates_variables_early else ()
         self._terraform = Terraform(
@@ -163,7 +188,9 @@ class PlanCommands:
         cache = providers or self.directory.plugin_cache
         environment = {**self._terraform.environment, "TF_PLUGIN_CACHE_DIR": str(cache)}
         terraform = replace(self._terraform, environment=environment)
-        unit, backend_files = self.directory.unit, self._write_backend_config(backend)
+        backend_files = self._write_backend_config(backend)
+
+        unit = self.directory.unit
         try:
             if unit:
                 await unit.evaluate(terraform)
@@ -172,6 +199,7 @@ class PlanCommands:
             if any(map(_REMOTE_BLOCK.search, self.directory.read_configuration())):
                 raise AgentRejected(_REMOTE_PLAN_ERROR) from failure
             raise self._explain(failure) from failure
+
         if unit:
             unit.check_module()
         self._check_backend(has_backend_config=bool(backend))
@@ -183,18 +211,21 @@ class PlanCommands:
         options = "-get=false", f"-plugin-dir={self.directory.plugin_cache}"
         try:
             await self._terraform.init(self._write_backend_config(config), *options)
-        except CommandFailed:  # modules and providers are missing, but the backend comes first
+        except CommandFailed:
+            # This is expected without modules and providers. `init` sets up the backend before it
+            # needs them, so the failure only matters if a declared backend wasn't recorded.
             texts = self.directory.read_configuration()
             may_have_backend = bool(self.directory.unit) or any(map(_BACKEND_BLOCK.search, texts))
         else:
             may_have_backend = False
+
         backend = read_backend(self.directory.data_dir, workspace)
         if self.directory.unit:
             backend = self.directory.unit.locate_backend(backend)
         return None if may_have_backend and not backend.type else backend
 
     async def select_workspace(self, workspace: str) -> None:
-        """Select a workspace. Creating one would write a state, so a new one is a local one."""
+        """Select a workspace. If it doesn't exist, plan against an empty state."""
         try:
             await self._terraform.select_workspace(workspace)
         except CommandFailed as failure:
@@ -203,7 +234,9 @@ class PlanCommands:
             await self._use_empty_state(workspace)
 
     async def _use_empty_state(self, workspace: str) -> None:
-        directory, states = self.directory, f"{DATA_DIR}/workspaces"
+        """Switch to a local backend. Creating the workspace in the real one would write a state."""
+        directory = self.directory
+        states = f"{DATA_DIR}/workspaces"
         backend = f'terraform {{\n  backend "local" {{\n    workspace_dir = "{states}"\n  }}\n}}\n'
         _write_override(directory.module, directory.root, backend)
         (directory.module / states / workspace).mkdir(parents=True, exist_ok=True)
@@ -222,6 +255,7 @@ class PlanCommands:
             document = await self._terraform.show(file)
         except CommandFailed as failure:
             raise self._explain(failure) from failure
+
         previous = await asyncio.to_thread(read_previous_outputs, file)
         lineage = read_lineage(file)
         run = StackRun(exit_code, document, installation, lineage, previous_outputs=previous)
@@ -251,7 +285,8 @@ class PlanCommands:
 
     def _explain(self, failure: CommandFailed) -> AgentError:
         """Return the error of a failed command, without secrets and temporary paths."""
-        directory, unit = self.directory, self.directory.unit
+        directory = self.directory
+        unit = directory.unit
         command = f"{'terragrunt' if unit else self.cli.name} {failure.subcommand}"
         if isinstance(failure.__cause__, TimedOut):
             seconds = self._terraform.limits.timeout.total_seconds()
@@ -260,18 +295,23 @@ class PlanCommands:
                 "`timeout` in the agent's config",
                 reason="timeout",
             )
+
         plans = []
         with suppress(InvalidRequest):
             plans.append(parse(failure.incomplete_plan))
         rules = MaskingRules(self._secret_names, unit.read_secrets() if unit else frozenset())
         secrets = collect_secrets(*plans, rules=rules)
         # A failed function quotes its argument, and any output of another state may be sensitive.
-        secrets.collect([item.value for plan in plans for item in list_read_outputs(plan)], True)
+        read_values = [output.value for plan in plans for output in list_read_outputs(plan)]
+        secrets.collect(read_values, True)
+
         paths = [directory.tmp, directory.module, directory.root / "tree", directory.root]
+        if unit:
+            paths.append(unit.root)
         return make_error(
             command,
             failure.output,
-            dict.fromkeys([*paths, unit.root] if unit else paths, ""),
-            lambda text: secrets.mask_text(self._mask(text)),
-            self._secret_names,
+            dict.fromkeys(paths, ""),
+            mask=lambda text: secrets.mask_text(self._mask(text)),
+            secret_names=self._secret_names,
         )
