@@ -11,6 +11,7 @@ import base64
 import hashlib
 import os
 import shutil
+import stat
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -49,12 +50,14 @@ class ProviderCache:
         if not lock_text:  # without a lock file, the providers' versions aren't pinned
             yield None
             return
+
         key = digest("terraform-providers", cli.name, cli.version, lock_text)
         cache_entry = self.directory / key.replace(":", "-")
         async with self._download_locks.setdefault(key, asyncio.Lock()):
             is_cached = await asyncio.to_thread(_touch_if_exists, cache_entry)
             if not is_cached and key not in self._uncacheable_lock_digests:
-                yield None
+                yield None  # `init` downloads while the lock is held, so other plans wait
+
                 # If `init` rewrote the lock file, the providers don't match the cache key.
                 if await asyncio.to_thread(_read_text_or_empty, lock_file) == lock_text:
                     is_cached = await asyncio.to_thread(
@@ -63,6 +66,8 @@ class ProviderCache:
                 if not is_cached:
                     self._uncacheable_lock_digests.add(key)
                 return
+
+        # Nothing is added to the cache, so `init` runs without the lock.
         yield cache_entry if is_cached else None
 
     def prune(self, older_than_s: float) -> int:
@@ -99,14 +104,17 @@ def _cache_providers(directory: WorkingDirectory, cache_entry: Path, lock_text: 
         content = staging_dir / "providers"
         try:
             checksums = {path.relative_to(providers): _hash_package(path) for path in packages}
-            if not packages or any(f'"{x}"' not in lock_text for x in checksums.values()):
+            are_locked = all(f'"{checksum}"' in lock_text for checksum in checksums.values())
+            if not packages or not are_locked:
                 return False
+
             for name, checksum in checksums.items():
-                copies = (entry / name for entry in cache_entry.parent.iterdir())
-                equal = (x for x in copies if _is_copy(x, providers / name, checksum))
-                if copy := next(equal, None):
-                    shutil.copytree(copy, content / name, copy_function=tree.link_or_copy)
-                else:  # through a hard link, the plan could still change the files
+                candidates = (entry / name for entry in cache_entry.parent.iterdir())
+                copies = (path for path in candidates if _is_copy(path, providers / name, checksum))
+                if cached_copy := next(copies, None):
+                    shutil.copytree(cached_copy, content / name, copy_function=tree.link_or_copy)
+                else:
+                    # Don't link to the plan's own files, because it could still change them.
                     shutil.copytree(providers / name, content / name)
         except OSError:
             return False
@@ -115,12 +123,16 @@ def _cache_providers(directory: WorkingDirectory, cache_entry: Path, lock_text: 
 
 
 def _is_copy(copy: Path, package: Path, checksum: str) -> bool:
-    """Compare the modes too. The checksum lacks them, so code of a plan could change them."""
+    """Return whether a cached package has the same content and permissions as `package`.
+
+    The checksum doesn't cover permissions, so the code of an earlier plan could have changed them.
+    """
+    read_and_execute = stat.S_IRUSR | stat.S_IXUSR
     return (
         copy.is_dir()
         and _hash_package(copy) == checksum
         and not any(
-            ((copy / name).stat().st_mode ^ (package / name).stat().st_mode) & 0o500
+            ((copy / name).stat().st_mode ^ (package / name).stat().st_mode) & read_and_execute
             for name in tree.list_entries(package, "")
         )
     )

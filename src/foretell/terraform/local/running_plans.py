@@ -1,4 +1,15 @@
-"""Give each plan its own directory, limit parallel plans, and stop canceled ones."""
+"""Give each plan its own directory, limit parallel plans, and stop canceled ones.
+
+Several Foretell processes can share a machine, and any of them may have to stop or clean up a plan
+of another one. They coordinate through the plan's directory:
+
+    INVOCATION-RANDOM/
+    ├── (lock file)    locked while the process that created the directory is alive
+    ├── stop           created by another process to request a stop; polled once a second
+    └── work/          `WorkingDirectory.root`, with the copy of the stack in `tree/`
+
+Terraform can write to `work/`, so the lock file and the stop request are outside of it (ADR 39).
+"""
 
 import asyncio
 import fcntl
@@ -28,9 +39,9 @@ _CGROUP: Final = Path("/sys/fs/cgroup")
 DIRECTORY_VARIABLE: Final = "FORETELL_PLAN_DIRECTORY"
 """Marks the processes of a plan. Its value is the plan's directory."""
 _STOP_FILE: Final = "stop"
-T = TypeVar("T")
 STOP_POLL_INTERVAL: Final = timedelta(seconds=1)
 """How often a plan checks whether another process asked it to stop."""
+T = TypeVar("T")
 
 
 class PlanSlots:
@@ -97,9 +108,10 @@ def _read_container_free_bytes() -> int | None:
 class WorkingDirectory:
     """The directory of one plan, deleted afterward. It contains secrets in clear text.
 
-    `module` is the root module. It is writable, because `init` writes its lock file there. `tmp` is
-    `TMPDIR`, where providers create their sockets. Terraform can write to `root`, so the files that
-    Foretell's processes share are in its parent.
+    Attributes:
+        module: The copy of the root module. `init` writes its lock file there.
+        tmp: `TMPDIR`, where providers create their sockets.
+        unit: Set only for a Terragrunt stack.
     """
 
     root: Path
@@ -173,6 +185,7 @@ def remove_if_orphaned(root: Path, *, request_stop: bool = True) -> bool:
         return False
     except FileNotFoundError:
         return False
+
     process_tree.kill_by_env_var(DIRECTORY_VARIABLE, str(root.resolve()))
     process_tree.remove_directory(root)
     return not root.exists()
@@ -182,7 +195,10 @@ def list_plan_directories(
     base_dir: Path, older_than_s: float, now_s: float
 ) -> Iterator[tuple[str, Path]]:
     """Yield (URL-quoted invocation id, path) of each plan directory older than `older_than_s`."""
-    for root in base_dir.glob("*-*") if base_dir.is_dir() else ():
+    if not base_dir.is_dir():
+        return
+
+    for root in base_dir.glob("*-*"):
         try:
             is_old = now_s - root.stat().st_mtime >= older_than_s
         except FileNotFoundError:
@@ -207,7 +223,7 @@ class RunningPlans:
             return await task
         except asyncio.CancelledError:
             caller = asyncio.current_task()
-            if caller is None or caller.cancelling():
+            if caller is None or caller.cancelling():  # the caller was canceled, not just the task
                 raise
             raise AgentRejected("the plan was canceled") from None
         finally:
@@ -237,8 +253,10 @@ class RunningPlans:
         Return the number of removed directories.
         """
         running_names = {_quote_id(invocation_id) for invocation_id in running_ids}
-        min_age, now = older_than.total_seconds(), time.time()
+        min_age = older_than.total_seconds()
+        now = time.time()
         expired_names = {name for name, _ in list_plan_directories(self._base_dir, min_age, now)}
+
         removed = 0
         for name, path in list_plan_directories(self._base_dir, 0, now):
             request_stop = name in expired_names and name not in running_names
@@ -254,6 +272,8 @@ class RunningPlans:
         """Create a working directory, and stop its plan if another process requests a stop."""
         name = _quote_id(invocation_id)
         context_manager = create_working_directory(self._base_dir, name, stack, unit_tools)
+        # Copying and deleting block, so the context manager is entered and exited in a thread. A
+        # thread can't be canceled, so the cleanup has to wait for `creation`.
         creation = asyncio.ensure_future(asyncio.to_thread(context_manager.__enter__))
         watcher: asyncio.Task[None] | None = None
         try:

@@ -26,7 +26,7 @@ _HINT: Final = "Run both jobs again, with the same options and FORETELL_TRANSFER
 
 @dataclass(frozen=True, slots=True)
 class _SavedRun:
-    """An outcome and a digest of its stack, or else the message of its error."""
+    """A file's content: either `outcome` and the digest of its `stack`, or an `error` message."""
 
     outcome: StackOutcome | None = None
     stack: str = ""
@@ -49,19 +49,22 @@ class PlanTransfer:
         self._write(context, _SavedRun(error=message))
 
     def load(self, context: DispatchContext, stack: Stack) -> StackOutcome:
-        """Return the plan of this very stack. Raises AgentRejected if there is none."""
+        """Return the saved plan. Raises AgentRejected if there is none for the stack's files."""
         file = self._get_path(context)
         if not file.is_file():
             raise AgentRejected(
                 f"the job that runs Terraform saved no plan for this target. {_HINT}"
             )
+
         content = file.read_bytes()
         try:
-            nonce, encrypted = content[:_NONCE_BYTES], content[_NONCE_BYTES:]
+            nonce = content[:_NONCE_BYTES]
+            encrypted = content[_NONCE_BYTES:]
             decrypted = self._make_cipher().decrypt(nonce, encrypted, file.name.encode())
             saved = msgspec.json.decode(decrypted, type=_SavedRun)
         except (InvalidTag, ValueError, msgspec.DecodeError):
             raise AgentRejected(f"cannot decrypt the saved plan. {_HINT}") from None
+
         if saved.outcome is None:
             raise AgentRejected(saved.error)
         if saved.stack != digest("stack1", stack.scope):
@@ -69,8 +72,10 @@ class PlanTransfer:
         return saved.outcome
 
     def _write(self, context: DispatchContext, saved: _SavedRun) -> None:
-        file, nonce = self._get_path(context), os.urandom(_NONCE_BYTES)
+        file = self._get_path(context)
+        nonce = os.urandom(_NONCE_BYTES)
         content = msgspec.json.encode(saved)
+        # The file's name is authenticated too, so a renamed file can't pass for another target's.
         file.write_bytes(nonce + self._make_cipher().encrypt(nonce, content, file.name.encode()))
 
     def _make_cipher(self) -> AESGCM:
