@@ -75,7 +75,11 @@ def _read_assignments(value: object) -> object:
 
 
 def protect_vars(config: JsonObject) -> JsonObject:
-    """Return the config with `vars` as a list if, as in `{env: prod}`, it looks like a secret."""
+    """Rewrite `vars` as a list if its map would be mistaken for a secret reference.
+
+    >>> protect_vars({"vars": {"env": "prod"}})
+    {'vars': ['env=prod']}
+    """
     values = get_map(config, "vars")
     if read_secret_reference(values) is None:
         return config
@@ -138,12 +142,13 @@ class TerraformConfig(BaseModel):
         return *files, *(f"-var={name}={value}" for name, value in self.vars.items())
 
     def list_variables(self, environment: str) -> list[VariableConfig]:
-        """Return the entries of `env` that count in an environment."""
-        entries = (
-            VariableConfig(name=item) if isinstance(item, str) else item for item in self.env
-        )
-        own = (x for x in entries if x.environments is None or environment in x.environments)
-        return list({entry.name: entry for entry in own}.values())
+        """Return the entries of `env` for an environment. Of those with one name, the last wins."""
+        entries = {}
+        for listed in self.env:
+            entry = VariableConfig(name=listed) if isinstance(listed, str) else listed
+            if entry.environments is None or environment in entry.environments:
+                entries[entry.name] = entry
+        return list(entries.values())
 
     def list_written_variables(self, environment: str) -> dict[str, str]:
         """Return the environment variables whose values are in the inventory."""
