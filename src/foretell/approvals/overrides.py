@@ -13,7 +13,6 @@ The caller must delete outdated offers before it publishes the report. Otherwise
 react to the offer for one change while the report shows another.
 """
 
-import os
 import textwrap
 from collections import defaultdict
 from collections.abc import Sequence
@@ -39,8 +38,6 @@ from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.report.markdown.escape import TEXT_LIMIT, escape_inline, format_code
 from foretell.report.markdown.findings import format_text
 from foretell.report.risk import assess_risk
-from foretell.system.reads import Changes
-from foretell.terraform.stack import digest_entry
 from foretell.text.wording import format_count
 
 _TOKEN_HINT: Final = "On Gitea, give the job the `token` of an administrator of the repository"
@@ -75,27 +72,6 @@ class OverrideDecision:
     next_steps: Sequence[str] = ()
     new_offer: str = ""
     outdated_offers: Sequence[int] = ()
-
-
-def digest_change(changes: Changes, head: str) -> str:
-    """Return a digest of the names and contents of the changed files, for `change_digest`.
-
-    Args:
-        head: The commit's hash. It's used as the content of a submodule, which has no files here.
-    """
-    root = changes.head.resolve()
-    entries = []
-    for name in sorted(changes.files):
-        path = root / name
-        is_behind_link = os.path.realpath(path.parent) != str(path.parent)
-        if not os.path.lexists(path) or is_behind_link:
-            content = "deleted"
-        elif not path.is_symlink() and path.is_dir():  # a submodule
-            content = head
-        else:
-            content = digest_entry(path)
-        entries.append(os.fsencode(f"{name}\0{content}").hex())  # a name needn't be UTF-8
-    return digest("change1", entries)
 
 
 async def read_overrides(report: CommitReport, conversation: Conversation) -> OverrideDecision:

@@ -583,7 +583,9 @@ def plan(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
         monkeypatch.chdir(branches.directory)
         job = CiJob(CommitRef("acme", "shop", branches.head, 7), "refs/remotes/origin/main", "")
         options = LocalPlanOptions(case.file, "", "HEAD")
-        report = await plan_job(job, options, lambda *_: None, read_settings(), ThreadIsolation())
+        report = await plan_job(
+            job, options, lambda *_: None, read_settings(), sandbox=ThreadIsolation()
+        )
         comment = format_commit_comment(report).replace("\\", "")
         assert [text for text in case.texts if text not in comment] == [], comment
         case.assert_codes(report)
@@ -694,7 +696,7 @@ async def test_a_tag_cannot_pose_as_the_target_branch(tmp_path, monkeypatch) -> 
     job = CiJob(CommitRef("acme", "shop", branches.head, 7), ref, "")
     options = LocalPlanOptions(None, "", "HEAD")
     with pytest.raises(ForetellError, match="doesn't contain the base"):
-        await plan_job(job, options, print, read_settings(), ThreadIsolation())
+        await plan_job(job, options, print, read_settings(), sandbox=ThreadIsolation())
 
 
 async def test_a_conflict_with_the_target_branch_is_an_error(tmp_path, monkeypatch) -> None:
@@ -706,7 +708,9 @@ async def test_a_conflict_with_the_target_branch_is_an_error(tmp_path, monkeypat
     ref = CommitRef("acme", "shop", branches.git("rev-parse", "HEAD"), 7)
     options = LocalPlanOptions(None, "", "HEAD")
     with pytest.raises(ForetellError, match=r"conflicts in app/web/pod\.yaml"):
-        await plan_job(CiJob(ref, "", ""), options, print, read_settings(), ThreadIsolation())
+        await plan_job(
+            CiJob(ref, "", ""), options, print, read_settings(), sandbox=ThreadIsolation()
+        )
 
 
 async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
