@@ -15,7 +15,16 @@ from functools import cached_property
 
 from foretell.model.approvers import ApproverRule
 from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code, needs_comment
+from foretell.model.conclusion import (
+    EXIT_BLOCKED,
+    EXIT_CHANGES,
+    EXIT_ERROR,
+    EXIT_OK,
+    Conclusion,
+    choose_conclusion,
+    choose_exit_code,
+    needs_comment,
+)
 from foretell.model.plan import CommitRef, PlanStatus, ResultId
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
@@ -23,11 +32,7 @@ from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import format_summary_line
 from foretell.text.wording import pluralize
 
-_EXIT_OK = 0
-_EXIT_ERROR = 1
-_EXIT_CHANGES = 2
-_EXIT_BLOCKED = 3
-_EXIT_CODES_WORST_FIRST = (_EXIT_ERROR, _EXIT_BLOCKED, _EXIT_CHANGES, _EXIT_OK)
+_EXIT_CODES_WORST_FIRST = (EXIT_ERROR, EXIT_BLOCKED, EXIT_CHANGES, EXIT_OK)
 
 
 class Risk(StrEnum):
@@ -192,10 +197,10 @@ class CommitReport:
             for plan in self.plans
         }
         if self.blocking_files:
-            codes.add(_EXIT_BLOCKED)
+            codes.add(EXIT_BLOCKED)
         if self.has_unplanned_changes and detailed:
-            codes.add(_EXIT_CHANGES)
-        return min(codes, key=_EXIT_CODES_WORST_FIRST.index, default=_EXIT_OK)
+            codes.add(EXIT_CHANGES)
+        return min(codes, key=_EXIT_CODES_WORST_FIRST.index, default=EXIT_OK)
 
     def format_summary_line(self) -> str:
         """Summarize the targets in one line, and count the files that aren't covered."""

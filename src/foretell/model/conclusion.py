@@ -9,10 +9,10 @@ from enum import StrEnum
 from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.summary import Summary
 
-_EXIT_OK = 0
-_EXIT_ERROR = 1
-_EXIT_CHANGES = 2
-_EXIT_BLOCKED = 3
+EXIT_OK = 0
+EXIT_ERROR = 1
+EXIT_CHANGES = 2
+EXIT_BLOCKED = 3
 
 
 class Conclusion(StrEnum):
@@ -84,14 +84,14 @@ def choose_exit_code(
         allow_empty: Don't treat a plan without targets as an error.
     """
     if status is not PlanStatus.COMPLETED or summary is None:
-        return _EXIT_ERROR
+        return EXIT_ERROR
     if summary.errored or summary.validation_errors or summary.computing:
-        return _EXIT_ERROR
+        return EXIT_ERROR
     if not summary.total and not allow_empty:
-        return _EXIT_ERROR
+        return EXIT_ERROR
 
     if summary.blocking:
-        return _EXIT_BLOCKED
+        return EXIT_BLOCKED
     if detailed and (summary.changed or summary.unknown):
-        return _EXIT_CHANGES
-    return _EXIT_OK
+        return EXIT_CHANGES
+    return EXIT_OK

@@ -345,13 +345,13 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 
 def _plan_in_job(options: "LocalPlanOptions", show: "Callable[[CommitReport], int]") -> int:
     """Plan and publish the pull request of a CI job, and return the exit code."""
-    from foretell.cli.plan import comment, publish
+    from foretell.cli.plan import comment
 
     if directory := comment.find_directory_for_terraform_plans():
         typer.echo(run_with_progress(partial(comment.save_terraform_plans, options, directory)))
         return 0
     report = run_with_progress(partial(comment.plan_pull_request, options))
-    return asyncio.run(publish.publish_pull_request(report, options, show))
+    return asyncio.run(comment.publish_pull_request(report, options, show))
 
 
 def _print_show_command(report: "PlanReport", workspace: str, deployment: str) -> None:

@@ -1,21 +1,26 @@
-"""`foretell plan --local --comment`: plan the pull request of a CI job. See `publish.py` too."""
+"""`foretell plan --local --comment`: plan the pull request of a CI job, and comment on it."""
 
 import os
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import structlog
+import typer
 
+from foretell.approvals.publish import Publisher, ShowReport
 from foretell.bugs import BUG_NOTICE, format_stack, name_type, unwrap
 from foretell.cli.log import print_note, show_warnings
 from foretell.cli.plan.local import LocalPlanOptions, plan_change
 from foretell.cli.progress import ProgressCallback
+from foretell.cli.repository import describe_scope
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.forges.pipeline import CiJob
 from foretell.forges.registry import open_pull_request, read_job
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.plan import PlanReason
 from foretell.planning.job import complete_job_report, make_failed_plan, read_job_change
+from foretell.planning.local import locate_inventory
 from foretell.system.isolation.sandbox import FunctionSandbox, Isolation
 from foretell.system.settings import Settings, make_agent_settings, read_settings
 from foretell.terraform.local.settings import TerraformSettings
@@ -42,6 +47,22 @@ async def plan_pull_request(options: LocalPlanOptions, progress: ProgressCallbac
         message = f"internal error ({name_type(error)}). {BUG_NOTICE}"
         failed = make_failed_plan(job, message, PlanReason.INTERNAL)
         return CommitReport(failed.tag, (failed,), risk=Risk.BLOCKED)
+
+
+async def publish_pull_request(
+    report: CommitReport, options: LocalPlanOptions, show: ShowReport
+) -> int:
+    """Show and publish the report, and return the exit code. Raises ForetellError."""
+    settings = read_settings()
+    agent_settings = make_agent_settings(settings, trusted=False)
+    async with open_pull_request(settings, os.environ) as client:
+        scope = describe_scope(options.inventory, options.deployment)
+        publisher = Publisher(client, scope, show, log=partial(typer.echo, err=True))
+        if not agent_settings.get(TerraformSettings).plan_key:
+            return await publisher.publish_unsigned(report)
+
+        clone, _ = locate_inventory(options.inventory)
+        return await publisher.publish_signed(report, agent_settings, clone)
 
 
 def find_directory_for_terraform_plans() -> Path | None:
