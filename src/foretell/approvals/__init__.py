@@ -14,7 +14,8 @@ To audit this, read these modules in order:
     stacks        Pass the permit to `terraform.execution.approved`, which compares the plans.
 
 The plan job reads the open pull request with `conversation`, signs its plans with `plan_record`,
-and lifts blocks with `overrides`. `publish` runs these steps.
+and lifts blocks with `overrides`. `publish` runs these steps, and `merged` those of the apply job.
+`by_hash/` is the alternative without a pull request: it applies the plan that has a given hash.
 
 `contributors`, `protection` and `requirements` determine whose approvals count, and `resume` which
 job may continue a failed apply. `schedule` orders the stacks, `reporter` posts the results, and

@@ -1,0 +1,132 @@
+"""The apply job: find the merged pull requests with stacks left, and apply those stacks."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from functools import partial
+
+from foretell.approvals.finder import Merge, MergeFinder
+from foretell.approvals.records import RecordSigner
+from foretell.approvals.resume import identify_job
+from foretell.approvals.run import ApplyRun
+from foretell.approvals.schedule import StackProgress, choose_apply_exit_code
+from foretell.approvals.stacks import MergedRepository, StackApplier
+from foretell.forges.history import BranchTip
+from foretell.forges.pipeline import JobTrigger, RepositoryClient, retry_request
+from foretell.system.git.changes import list_ancestors
+from foretell.terraform.execution.operations import RunControl
+from foretell.terraform.local.settings import TerraformSettings
+
+
+@dataclass(frozen=True, slots=True)
+class PendingMerges:
+    """The unfinished pull requests, newest first, and the branch whose tip is applied."""
+
+    tip: BranchTip
+    merges: Sequence[Merge]
+
+
+@dataclass(frozen=True, slots=True)
+class AppliedMerges:
+    """The result of an apply job.
+
+    Attributes:
+        outcomes: By pull request number, the outcome of each stack.
+        own_number: The pull request whose merge or comment has started the job, if any.
+    """
+
+    outcomes: Mapping[int, Mapping[str, StackProgress]]
+    own_number: int | None
+
+    def list_unfinished_others(self) -> list[int]:
+        """Return the pull requests that still have stacks left, except the job's own."""
+        return [
+            number
+            for number, stacks in self.outcomes.items()
+            if number != self.own_number and not all(stack.is_finished for stack in stacks.values())
+        ]
+
+    def choose_exit_code(self) -> int:
+        """Return the job's exit code, which mostly depends on its own pull request."""
+        own: list[StackProgress] = []
+        others: list[StackProgress] = []
+        for number, stacks in self.outcomes.items():
+            if number == self.own_number:
+                own += stacks.values()
+            else:
+                others += stacks.values()
+        return choose_apply_exit_code(own, others)
+
+
+@dataclass(frozen=True, slots=True)
+class ApplyPipeline:
+    """Connects the forge and the clone of an apply job. Its methods raise ForetellError."""
+
+    client: RepositoryClient
+    repository: MergedRepository
+    settings: TerraformSettings
+    log: Callable[[str], None]
+
+    async def find_pending(
+        self, key: bytes, *, branch: str, scope: str, deployment: str
+    ) -> PendingMerges:
+        """Read the merged pull requests and their approvals. This changes nothing.
+
+        Args:
+            key: The plan key, which verifies Foretell's comments.
+            branch: The branch to apply, or "" for the default branch.
+            scope: The same as in the plan job, because signatures cover it.
+            deployment: The only deployment to apply, or "" for all.
+        """
+        history = self.client.history
+        tip = await retry_request(partial(history.get_tip, branch))
+        finder = MergeFinder(
+            history=history,
+            repository=self.repository,
+            tip=tip,
+            make_signer=partial(RecordSigner, key, tip.repository, scope=scope),
+            cutoff=self.repository.runner.clock.now() - self.settings.approval_ttl,
+            log=self.log,
+            deployment=deployment,
+        )
+        return PendingMerges(tip, await finder.find())
+
+    async def apply(
+        self,
+        pending: PendingMerges,
+        control: RunControl,
+        *,
+        lock_timeout: timedelta,
+        allows_provisioners: bool,
+    ) -> AppliedMerges:
+        """Apply the approved stacks, under the policies at the branch's tip."""
+        applier = StackApplier(
+            self.repository,
+            await self.repository.read_policies(pending.tip.commit),
+            control,
+            lock_timeout=lock_timeout,
+            allows_provisioners=allows_provisioners,
+        )
+
+        trigger = self.client.trigger
+        if not trigger.commit:
+            checked_out = (await list_ancestors(self.repository.root, "HEAD", 1))[0]
+            trigger = replace(trigger, commit=checked_out)
+
+        run = ApplyRun(
+            self.client,
+            pending.merges,
+            apply_stack=applier.apply,
+            log=self.log,
+            stopping=control.stopping,
+            job=await identify_job(trigger, self.client.history, self.log),
+            concurrency=self.settings.apply_concurrency,
+        )
+        return AppliedMerges(await run.execute(), _find_own_pull_request(trigger, pending.merges))
+
+
+def _find_own_pull_request(trigger: JobTrigger, merges: Sequence[Merge]) -> int | None:
+    if trigger.number is not None:
+        return trigger.number
+    pulls = (merge.discussion.pull for merge in merges)
+    return next((pull.number for pull in pulls if pull.commit == trigger.commit), None)
