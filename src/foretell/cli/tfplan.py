@@ -6,7 +6,6 @@ import os
 import re
 import sys
 from collections.abc import Iterator, Sequence
-from datetime import timedelta
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Final
@@ -20,10 +19,6 @@ from foretell.model.digest import MIN_KEY_BYTES
 from foretell.model.finding import Finding
 from foretell.report.sections.findings import describe_findings
 from foretell.report.terminal import make_console
-from foretell.system.isolation.process import search_path
-from foretell.system.output import tail
-from foretell.terraform.cli import EXECUTABLE_NAMES
-from foretell.terraform.driver import CommandFailed, Terraform, make_read_only_limits
 from foretell.terraform.fingerprints import save_fingerprint
 from foretell.terraform.plan.compare import compare
 from foretell.terraform.plan.findings import list_findings
@@ -36,16 +31,9 @@ from foretell.terraform.plan.redaction import MaskingRules, redact_and_list_secr
 from foretell.terraform.plan.report import format_markdown, make_summary
 from foretell.terraform.plan.values import Line
 from foretell.terraform.plan.verdict import PlanCategory, PlanVerdict, classify_plan
+from foretell.terraform.plan_file import convert_plan_file
 from foretell.terraform.plan_key import check_key, read_key_file
 from foretell.text.exact_json import loads
-
-_SHOW_TIMEOUT: Final = timedelta(minutes=5)
-_INHERITED_ENV_VARS: Final = (
-    *("HOME", "TMPDIR", "TF_DATA_DIR", "TF_CLI_CONFIG_FILE", "TF_PLUGIN_CACHE_DIR"),
-    *("TF_WORKSPACE", "TF_ENCRYPTION"),
-)
-_MAX_STDERR_CHARS: Final = 1000
-
 
 _COLORS: Final = {
     **dict.fromkeys(("+", "+/.", "./+"), 32),  # green
@@ -143,7 +131,7 @@ def read_plan(source: str, executable: str = "") -> ParsedPlan:
         raise InvalidRequest(
             "a binary plan can't come from standard input: pass the name of its file"
         )
-    return parse(_read_binary_plan(Path(source), executable))
+    return parse(asyncio.run(convert_plan_file(Path(source), executable)))
 
 
 def _parse_json_plan(content: bytes, source: str) -> ParsedPlan:
@@ -159,41 +147,6 @@ def read_file(path: Path, description: str) -> bytes:
         return path.read_bytes()
     except OSError as error:
         raise InvalidRequest(f"the {description} {path} can't be read: {error.strerror}") from None
-
-
-def _read_binary_plan(path: Path, executable: str) -> bytes:
-    """Convert a plan to JSON with `show -json`. If `executable` is "", try terraform and tofu."""
-    executables = (
-        [executable] if executable else [name for name in EXECUTABLE_NAMES if search_path(name)]
-    )
-    if not executables:
-        raise InvalidRequest(
-            f"{path} is a binary plan file, but neither terraform nor tofu is on PATH: set "
-            "--bin, or pass the output of `show -json`"
-        )
-    failures = []
-    for name in executables:
-        try:
-            return asyncio.run(_make_driver(path, name).show(path.absolute()))
-        except CommandFailed as failure:
-            failures.append(f"{name} show -json failed: {tail(failure.output, _MAX_STDERR_CHARS)}")
-    raise InvalidRequest(f"{path} can't be read; " + "; ".join(failures))
-
-
-def _make_driver(plan: Path, executable: str) -> Terraform:
-    env = {name: os.environ[name] for name in _INHERITED_ENV_VARS if name in os.environ}
-    if Path(executable).name != executable:  # a relative path would break in another directory
-        executable = str(Path(executable).absolute())
-    limits = make_read_only_limits(_SHOW_TIMEOUT)
-    return Terraform((executable,), _find_initialized_directory(plan), env, limits)
-
-
-def _find_initialized_directory(plan: Path) -> Path:
-    """Return the directory where `terraform init` ran: the current one, or the plan file's."""
-    current, plan_directory = Path.cwd(), plan.absolute().parent
-    if (plan_directory / ".terraform").exists() and not (current / ".terraform").exists():
-        return plan_directory
-    return current
 
 
 class CompareOutput(StrEnum):
