@@ -50,7 +50,7 @@ class Downloader:
         """Return a file. Raises AgentUnavailable if a retry may help, else AgentRejected."""
         response = await self.request(url)
         if response.status != 200:
-            raise AgentRejected(f"cannot download {url}: status {response.status}")
+            raise AgentRejected(f"cannot download {_omit_query(url)}: status {response.status}")
         return response.body
 
     async def request(self, url: Url, accept: str = "*/*") -> Response:
@@ -62,7 +62,7 @@ class Downloader:
             AgentUnavailable: A later retry may help: no response, or status 408, 429 or 5xx.
             AgentRejected: A retry won't help, for example because the host isn't allowed.
         """
-        shown_url = str(url).partition("?")[0]  # the query may have a signature
+        shown_url = _omit_query(url)
         try:
             async with asyncio.timeout(self.timeout.total_seconds()):
                 response = await self._follow_redirects(url, accept)
@@ -111,6 +111,11 @@ class Downloader:
         )
         async with HttpClient(url.origin, options) as http:
             return await http.request("GET", url.path, headers=headers)
+
+
+def _omit_query(url: Url) -> str:
+    """Return the URL for an error message. The query may have a signature."""
+    return str(url).partition("?")[0]
 
 
 @lru_cache(maxsize=16)

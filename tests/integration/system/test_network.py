@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 
 from foretell.errors import AgentRejected, InvalidRequest, Unavailable
+from foretell.system.download import Downloader
 from foretell.system.git import Checkouts
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.isolation.process import Limits
 from foretell.system.network import UNRESTRICTED, Network
-from foretell.text.urls import parse_url_or_path
+from foretell.text.urls import parse_url, parse_url_or_path
 
 PUBLIC_ONLY = Network(())
 LIMITS = Limits(timedelta(seconds=30), 1024**3, 65_536, network=True)
@@ -129,6 +130,13 @@ async def test_an_http_client_connects_to_the_address_that_was_checked(
     async with HttpClient(address, HttpOptions(network=network, retry_policy=retry_policy)) as http:
         assert (await http.request("GET", "x")).body == b"ok"
     assert f"Host: {rebinding_host}:{server.port}".encode() in server.requests[0]
+
+
+async def test_the_error_of_a_download_omits_the_query(server: FakeServer) -> None:
+    server.response = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n"
+    url = parse_url(f"http://127.0.0.1:{server.port}/crds.yaml?sig=canary")
+    with pytest.raises(AgentRejected, match=r"/crds\.yaml: status 403$"):
+        await Downloader(Network(("127.0.0.1",)), max_bytes=100).read(url)
 
 
 async def test_a_tool_reaches_only_allowed_servers(server: FakeServer, tmp_path: Path) -> None:
