@@ -31,6 +31,7 @@ async def _close_clients(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[None]
         return clients[-1]
 
     monkeypatch.setattr("foretell.terraform.cloud.client.HttpClient", make_client)
+    monkeypatch.setattr("foretell.terraform.cloud.signed_urls.HttpClient", make_client)
     yield
     for client in clients:
         await client.close()

@@ -18,12 +18,7 @@ from foretell.model.result import Done, Outcome, Unsupported
 from foretell.system.network import Network
 from foretell.system.quiet import get_log
 from foretell.terraform.cloud.archive import ArchiveCache, digest_run_files
-from foretell.terraform.cloud.client import (
-    CloudClient,
-    RateLimit,
-    SignedUrlClient,
-    make_http_client,
-)
+from foretell.terraform.cloud.client import CloudClient, make_http_client
 from foretell.terraform.cloud.config import CONFIG, ORGANIZATION_CONFIG, OrganizationConfig
 from foretell.terraform.cloud.create_run import create_run, find_lost_run_id, find_workspace
 from foretell.terraform.cloud.follow_run import cancel_run, follow_run
@@ -34,8 +29,10 @@ from foretell.terraform.cloud.invocation import (
     RunQueue,
     read_progress,
 )
+from foretell.terraform.cloud.rate_limit import RateLimit
 from foretell.terraform.cloud.run import MESSAGE_MARKER, Run, parse_invocation_id
 from foretell.terraform.cloud.settings import TerraformCloudSettings
+from foretell.terraform.cloud.signed_urls import SignedUrlClient
 from foretell.terraform.plan.hash import choose_plan_key
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.text.urls import parse_url
@@ -244,7 +241,7 @@ class TerraformCloudAgent(Agent):
         self._check_host(host)
         token_id = _shorten_digest(digest_with_key("token", self._tools.secret_key, token))
         rate_limit = RateLimit(self._tools.rate_limiter, host, token_id)
-        http = make_http_client(url, token, rate_limit, self._network, self._transport)
+        http = make_http_client(url, token, rate_limit, self._network, transport=self._transport)
         return CloudClient(http, rate_limit, self._signed_urls, url)
 
     def _check_host(self, host: str) -> None:

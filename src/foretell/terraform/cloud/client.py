@@ -1,20 +1,22 @@
 """Call the API of HCP Terraform and Terraform Enterprise.
 
-Foretell creates configuration versions and plan-only runs. It never changes a workspace.
+Foretell creates configuration versions (uploads of Terraform files) and plan-only runs. It never
+changes a workspace.
+
+`operation` describes a request in error messages, as in "creating a run". `AgentUnavailable` means
+that a later attempt may succeed, and `AgentRejected` means that it won't.
 """
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
-from functools import lru_cache
 from typing import Any, Final
 from urllib.parse import quote
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.system.http import HttpClient, HttpOptions, Response, RetryPolicy
 from foretell.system.network import Network
-from foretell.system.rate_limit import RateLimiter
 from foretell.terraform.cloud.json_api import (
     CANNOT_QUEUE_HINT,
     NOT_FOUND_HINT,
@@ -26,26 +28,11 @@ from foretell.terraform.cloud.json_api import (
     parse_document,
     read_error,
 )
+from foretell.terraform.cloud.rate_limit import TOO_MANY_REQUESTS, RateLimit
 from foretell.terraform.cloud.run import ACTIVE_STATUSES, Run, RunPlan, parse_plan, parse_run
+from foretell.terraform.cloud.signed_urls import SignedUrlClient
 from foretell.text.urls import parse_url
 
-DEFAULT_RATE: Final = 30.0
-"""HCP Terraform's documented limit, in requests per second. Response headers override it."""
-_RATE_LIMIT_SHARE: Final = 0.97
-"""The share of the rate limit to use. The margin allows for drift of the server's clock."""
-_MAX_RATE: Final = 200.0
-"""Requests per second if the server has no rate limit. Terraform Enterprise can turn it off."""
-_LIST_RUNS_PER_SECOND: Final = 0.5
-"""HCP Terraform allows 30 requests per minute to list runs."""
-_MAX_WAIT: Final = timedelta(minutes=5)
-_MIN_WAIT: Final = timedelta(milliseconds=50)
-_MAX_LIMITER_PAUSE: Final = timedelta(seconds=30)
-"""The longest pause of the rate limiter. It's short, because a paused job still takes a slot in
-the worker, which runs only a few jobs at once."""
-TOO_MANY_REQUESTS: Final = 429
-REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
-_MAX_REDIRECTS: Final = 3
-_MAX_HOSTS: Final = 16
 API: Final = "api/v2"
 _JSON_API: Final = "application/vnd.api+json"
 _MAX_ATTEMPTS: Final = 5
@@ -56,145 +43,15 @@ _MAX_PAGES: Final = 5
 _PAGE_SIZE: Final = "100"
 
 
-class RateLimit:
-    """The rate limit of one host and token, shared by all workers.
-
-    HCP Terraform counts requests per user. `token_id` identifies the token in the stored
-    rate-limit key without revealing it.
-    """
-
-    def __init__(self, rate_limiter: RateLimiter, host: str, token_id: str) -> None:
-        name = f"{host}:{token_id}"
-        self._rate_limiter = rate_limiter
-        self.name = f"tfc:{name}"
-        self._list_runs_key = f"tfc-lists:{name}"
-        self.per_second = DEFAULT_RATE * _RATE_LIMIT_SHARE
-
-    async def acquire(self, method: str, path: str) -> None:
-        """Wait until the rate limit allows this request."""
-        if method == "GET" and path.endswith("/runs"):
-            await self._rate_limiter.acquire(
-                self._list_runs_key, per_second=_LIST_RUNS_PER_SECOND, burst=5
-            )
-        await self._rate_limiter.acquire(self.name, per_second=self.per_second)
-
-    async def apply_headers(self, response: Response) -> timedelta:
-        """Adjust the rate to the response's headers, and return the delay before the next call.
-
-        A delay also pauses all other calls with this token. `X-RateLimit-Limit: 0` means no limit.
-        `X-RateLimit-Reset` is in fractional seconds. `Retry-After` may be missing.
-        """
-        limit = _read_numeric_header(response, "x-ratelimit-limit")
-        if limit is not None:
-            self.per_second = max(limit, 1.0) * _RATE_LIMIT_SHARE if limit > 0 else _MAX_RATE
-        delay = _compute_delay(response)
-        if delay:
-            await self._rate_limiter.pause(self.name, min(delay, _MAX_LIMITER_PAUSE))
-        return delay
-
-
-def _compute_delay(response: Response) -> timedelta:
-    """Return how long the response's rate limit headers ask to wait before the next call."""
-    reset = _read_numeric_header(response, "x-ratelimit-reset")
-    if response.status == TOO_MANY_REQUESTS:
-        retry_after = _read_numeric_header(response, "retry-after")
-        seconds = max((value for value in (retry_after, reset) if value is not None), default=1.0)
-        return min(max(timedelta(seconds=seconds), _MIN_WAIT), _MAX_WAIT)
-    limit = _read_numeric_header(response, "x-ratelimit-limit")
-    if limit and _read_numeric_header(response, "x-ratelimit-remaining") == 0:
-        return min(timedelta(seconds=reset or 0.0), _MAX_WAIT)
-    return timedelta(0)
-
-
-def _read_numeric_header(response: Response, header: str) -> float | None:
-    try:
-        value = float(response.headers[header])
-    except (KeyError, ValueError):
-        return None
-    return value if 0 <= value < 1e6 else None
-
-
-class SignedUrlClient:
-    """Downloads from and uploads to signed URLs, without the API token.
-
-    The server returns such URLs for uploads, logs and plans. Anyone who has one can use it, so they
-    are neither stored nor logged.
-    """
-
-    def __init__(self, network: Network, transport: Any = None) -> None:
-        options = HttpOptions(
-            retry_policy=RetryPolicy(attempts=3), network=network, transport=transport
-        )
-        self._get_client = lru_cache(_MAX_HOSTS)(lambda origin: HttpClient(origin, options))
-
-    async def get(
-        self,
-        url: str,
-        operation: str,
-        *,
-        require_https: bool,
-        params: Mapping[str, str] | None = None,
-    ) -> Response:
-        """Download `url`, following redirects. With `require_https`, every URL must use https."""
-        for _ in range(_MAX_REDIRECTS):
-            response = await self._send(
-                "GET", url, operation, require_https=require_https, params=params
-            )
-            if response.status not in REDIRECTS:
-                return response
-            url = response.headers.get("location", "")
-        raise AgentRejected(f"{operation}: stopped after {_MAX_REDIRECTS} redirects")
-
-    async def put(
-        self, url: str, content: bytes, operation: str, *, require_https: bool
-    ) -> Response:
-        """Upload `content`."""
-        return await self._send("PUT", url, operation, require_https=require_https, content=content)
-
-    async def _send(
-        self,
-        method: str,
-        url: str,
-        operation: str,
-        *,
-        require_https: bool,
-        params: Mapping[str, str] | None = None,
-        content: bytes | None = None,
-    ) -> Response:
-        origin, path = _split_url(url, operation, require_https)
-        headers = {"Content-Type": "application/octet-stream"} if content is not None else None
-        try:
-            return await self._get_client(origin).request(
-                method, _append_params(path, params), body=content, headers=headers
-            )
-        except Unavailable as error:
-            # Don't reuse the error's message: it has the URL's path, which may be secret.
-            raise AgentUnavailable(f"{operation}: {origin} did not respond") from error
-
-
-def _split_url(url: str, operation: str, require_https: bool) -> tuple[str, str]:
-    """Return a URL's origin and path. With `require_https`, only https is accepted."""
-    with suppress(InvalidRequest):
-        parsed = parse_url(url)
-        if not parsed.user and (parsed.scheme == "https" or not require_https):
-            return str(replace(parsed, path="")), parsed.path.lstrip("/")
-    raise AgentRejected(
-        f"{operation}: the server returned a URL that is malformed, has a user name or "
-        "doesn't use https. Check the server's object storage and proxy settings"
-    )
-
-
-def _append_params(path: str, params: Mapping[str, str] | None) -> str:
-    """Append `params` without re-encoding the existing query, which may be signed."""
-    if not params:
-        return path
-    query = "&".join(f"{name}={value}" for name, value in params.items())
-    return f"{path}{'&' if '?' in path else '?'}{query}"
-
-
 @dataclass(frozen=True, slots=True)
 class CloudWorkspace:
-    """A workspace. `can_queue_run` is None if the server doesn't say."""
+    """A workspace of HCP Terraform.
+
+    Attributes:
+        execution_mode: Where Terraform runs. "local" means that the server only stores the state.
+        working_directory: The root module's directory within the upload, or "" for its root.
+        can_queue_run: Whether the token may start runs, or None if the server doesn't report it.
+    """
 
     id: str
     name: str
@@ -213,12 +70,20 @@ class ConfigurationVersion:
     error: str = ""
 
 
+@dataclass(frozen=True, slots=True)
+class Capacity:
+    """How many of an organization's runs are queued (pending), and how many are running."""
+
+    pending: int
+    running: int
+
+
 class TooManyRequests(AgentUnavailable):
     """The server rejected the call because of its rate limit. The call had no effect."""
 
 
 def make_http_client(
-    url: str, token: str, rate_limit: RateLimit, network: Network, transport: Any = None
+    url: str, token: str, rate_limit: RateLimit, network: Network, *, transport: Any = None
 ) -> HttpClient:
     """Return an HTTP client that respects the rate limit and masks the token in errors."""
     options = HttpOptions(
@@ -235,7 +100,9 @@ def make_http_client(
 class CloudClient:
     """The API of one server, with one token. Raises only AgentErrors.
 
-    `name` is unique for the host and token, and doesn't reveal the token.
+    Attributes:
+        name: Unique for the host and token. It doesn't reveal the token.
+        require_https: Whether signed URLs must use https. They must if the API itself does.
     """
 
     def __init__(
@@ -272,6 +139,7 @@ class CloudClient:
                 )
             except Unavailable as error:
                 raise AgentUnavailable(error.message) from error
+
             delay = await self._rate_limit.apply_headers(response)
             if response.status != TOO_MANY_REQUESTS:
                 return response
@@ -293,22 +161,27 @@ class CloudClient:
             can_queue_run=workspace.attributes.get_object("permissions").get_bool("can-queue-run"),
         )
 
-    async def read_capacity(self, organization: str) -> tuple[int, int] | None:
+    async def read_capacity(self, organization: str) -> Capacity | None:
         """Return how many runs of the organization are pending and running, or None if unknown."""
         response = await self.request(
             "GET", f"organizations/{quote(organization, safe='')}/capacity"
         )
         if response.status != 200:
             return None
+
         attributes = _read_document(response, "the capacity").first.attributes
-        pending, running = attributes.get_int("pending"), attributes.get_int("running")
-        return None if pending is None or running is None else (pending, running)
+        pending = attributes.get_int("pending")
+        running = attributes.get_int("running")
+        if pending is None or running is None:
+            return None
+        return Capacity(pending, running)
 
     async def list_variables(self, workspace_id: str) -> Mapping[str, ApiFields] | None:
         """Return the Terraform variables by name, including variable sets; None if unreadable."""
         response = await self.request("GET", f"workspaces/{workspace_id}/all-vars")
         if response.status != 200:
             return None
+
         variables = [
             variable.attributes for variable in _read_document(response, "the variables").data
         ]
@@ -324,6 +197,7 @@ class CloudClient:
         body = {"data": {"type": "configuration-versions", "attributes": attributes}}
         path = f"workspaces/{workspace_id}/configuration-versions"
         response = await self.request("POST", path, body=body)
+
         operation = "creating a configuration version"
         created = _read_configuration_version(
             _require_status(response, operation, 201, hint=CANNOT_QUEUE_HINT), operation
@@ -389,9 +263,12 @@ class CloudClient:
         return True
 
     async def list_runs(self, path: str, search: str, *, only_active: bool) -> AsyncIterator[Run]:
-        """Yield the plan-only runs of a workspace or an organization (`path`), newest first.
+        """Yield plan-only runs, newest first. Stop after `_MAX_PAGES` pages.
 
-        `search` filters the runs by message, on servers that support it.
+        Args:
+            path: `workspaces/ID` or `organizations/NAME`.
+            search: Text that a run's message must contain, or "" for all runs. Some servers ignore
+                it, so callers must check the message themselves.
         """
         params = {
             "filter[operation]": "plan_only",
@@ -400,6 +277,7 @@ class CloudClient:
         }
         if only_active:
             params["filter[status]"] = ",".join(ACTIVE_STATUSES)
+
         for page in range(1, _MAX_PAGES + 1):
             response = await self.request(
                 "GET", f"{path}/runs", params={**params, "page[number]": str(page)}
@@ -415,6 +293,7 @@ class CloudClient:
 def _require_status(
     response: Response, operation: str, *statuses: int, hint: str = NOT_FOUND_HINT
 ) -> Response:
+    """Return `response`, or raise an AgentError for another status. `hint` explains a 404."""
     if response.status not in statuses:
         raise make_api_error(response, operation, hint)
     return response

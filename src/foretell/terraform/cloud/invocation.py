@@ -118,7 +118,7 @@ async def _read_capacity(client: CloudClient, organization: str) -> _Capacity:
         capacity = await client.read_capacity(organization)
     except AgentError:
         return _Capacity()
-    return _Capacity(*capacity) if capacity else _Capacity()
+    return _Capacity(capacity.pending, capacity.running) if capacity else _Capacity()
 
 
 @dataclass(frozen=True, slots=True)
