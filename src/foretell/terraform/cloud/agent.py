@@ -22,19 +22,15 @@ from foretell.terraform.cloud.client import CloudClient, make_http_client
 from foretell.terraform.cloud.config import CONFIG, ORGANIZATION_CONFIG, OrganizationConfig
 from foretell.terraform.cloud.create_run import create_run, find_lost_run_id, find_workspace
 from foretell.terraform.cloud.follow_run import cancel_run, follow_run
-from foretell.terraform.cloud.invocation import (
-    CloudInvocation,
-    CreatedRuns,
-    InvocationSecrets,
-    RunQueue,
-    read_progress,
-)
+from foretell.terraform.cloud.invocation import CloudInvocation, InvocationSecrets
+from foretell.terraform.cloud.progress import CreatedRuns, read_progress
 from foretell.terraform.cloud.rate_limit import RateLimit
 from foretell.terraform.cloud.run import MESSAGE_MARKER, Run, parse_invocation_id
+from foretell.terraform.cloud.run_queue import RunQueue
 from foretell.terraform.cloud.settings import TerraformCloudSettings
 from foretell.terraform.cloud.signed_urls import SignedUrlClient
 from foretell.terraform.plan.hash import choose_plan_key
-from foretell.terraform.repositories import Repositories, RepositoryLocation
+from foretell.terraform.repositories import Repositories
 from foretell.text.urls import parse_url
 
 SWEEP_INTERVAL: Final = timedelta(minutes=1)
@@ -158,11 +154,11 @@ class TerraformCloudAgent(Agent):
         return EQUAL_INPUTS if base_files == head_files else None
 
     async def _digest_files(self, invocation: CloudInvocation, working_directory: str) -> str:
-        repository = invocation.config.repository
-        location = RepositoryLocation(repository.url, repository.token or "")
-        files = await self._repositories.check_out(location, invocation.side, invocation.context)
+        files = await self._repositories.check_out(
+            invocation.repository_location, invocation.side, invocation.context
+        )
         return await self._tools.isolation.run(
-            digest_run_files, files.root, repository.path, working_directory
+            digest_run_files, files.root, invocation.config.repository.path, working_directory
         )
 
     async def abandon(self, context: DispatchContext, state: JsonObject | None) -> None:

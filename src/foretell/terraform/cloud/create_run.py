@@ -10,16 +10,11 @@ from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.model.result import Pending
 from foretell.terraform.cloud.client import CloudWorkspace, TooManyRequests
 from foretell.terraform.cloud.follow_run import cancel_run, describe_cancellation
-from foretell.terraform.cloud.invocation import (
-    CloudInvocation,
-    Progress,
-    choose_poll_delay,
-    compute_time_since,
-)
+from foretell.terraform.cloud.invocation import CloudInvocation
 from foretell.terraform.cloud.json_api import CANNOT_QUEUE_HINT
+from foretell.terraform.cloud.progress import Progress, choose_poll_delay, compute_time_since
 from foretell.terraform.cloud.run import Run, Stage, make_message_prefix
 from foretell.terraform.hcl import format_literal
-from foretell.terraform.repositories import RepositoryLocation
 from foretell.text.durations import format_duration
 
 _VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,255}")
@@ -67,12 +62,13 @@ async def upload_configuration(
     invocation: CloudInvocation, progress: Progress, workspace: CloudWorkspace
 ) -> Progress:
     """Pack the commit's files, and upload them as a configuration version."""
-    repository, context = invocation.config.repository, invocation.context
-    location = RepositoryLocation(repository.url, repository.token or "")
-    files = await invocation.repositories.check_out(location, invocation.side, context)
-    archive = await invocation.archives.pack(
-        files.root, repository.path, workspace.working_directory
+    files = await invocation.repositories.check_out(
+        invocation.repository_location, invocation.side, invocation.context
     )
+    archive = await invocation.archives.pack(
+        files.root, invocation.config.repository.path, workspace.working_directory
+    )
+
     version = await invocation.client.create_configuration_version(workspace.id)
     await invocation.client.upload(version.upload_url, archive.content)
     return replace(
@@ -103,9 +99,10 @@ async def create_run(invocation: CloudInvocation, progress: Progress) -> Pending
     if progress.configuration_version:
         return await _create_run_from_upload(invocation, progress)
     progress = replace(progress, queued_at=progress.queued_at or invocation.clock.now().isoformat())
-    queue, organization = invocation.run_queue, invocation.config.organization
-    if runs_ahead := await queue.reserve_slot(invocation.client, organization, invocation.id):
-        reason = f"waiting: {runs_ahead} runs are queued in the organization {organization}"
+    organization = invocation.config.organization
+    full = await invocation.run_queue.reserve_slot(invocation.client, organization, invocation.id)
+    if full is not None:
+        reason = f"waiting: {full.runs_ahead} runs are queued in the organization {organization}"
         return _postpone_run(invocation, progress, reason)
     workspace = await find_workspace(invocation)
     if invocation.context.attempt == 0:
@@ -117,20 +114,23 @@ async def create_run(invocation: CloudInvocation, progress: Progress) -> Pending
     return invocation.make_pending(progress, timedelta(0), "the configuration is uploaded")
 
 
-async def find_lost_run_id(invocation: CloudInvocation, progress: Progress) -> str:
-    """Return the id of a run that was created but is missing from `progress`, or "".
+async def find_lost_run_id(invocation: CloudInvocation, progress: Progress) -> str | None:
+    """Return the id of a run that was created but is missing from `progress`, or None.
 
     That happens if the API's response was lost, or the call was interrupted before it saved its
     state. Avoid needless searches, because the API allows only 30 of them per minute.
     """
-    created_runs = invocation.created_runs
-    if not progress.configuration_version or created_runs.get_run_id(invocation.id):
-        return created_runs.get_run_id(invocation.id)
+    if run_id := invocation.created_runs.get_run_id(invocation.id):
+        return run_id
+    if not progress.configuration_version:
+        return None  # A run is only created after the id of its upload is saved.
+
     may_have_lost_run = progress.may_have_lost_run(invocation.context.attempt)
-    if not may_have_lost_run and not created_runs.was_attempted(invocation.id):
-        return ""
+    if not may_have_lost_run and not invocation.created_runs.was_attempted(invocation.id):
+        return None
+
     run = await _find_run(invocation, progress.workspace, progress.configuration_version)
-    return run.id if run is not None else ""
+    return run.id if run is not None else None
 
 
 async def _create_run_from_upload(invocation: CloudInvocation, progress: Progress) -> Pending:

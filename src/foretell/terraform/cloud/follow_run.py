@@ -7,9 +7,9 @@ from typing import Final, assert_never
 from foretell.errors import AgentRejected
 from foretell.model.result import Done, Outcome, Pending
 from foretell.terraform.cloud.client import CloudClient
-from foretell.terraform.cloud.invocation import (
+from foretell.terraform.cloud.invocation import CloudInvocation
+from foretell.terraform.cloud.progress import (
     POLLS_AT_MAX_DELAY,
-    CloudInvocation,
     Progress,
     choose_poll_delay,
     compute_time_since,

@@ -23,14 +23,10 @@ from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.system.http import Response
 from foretell.system.output import tail
 from foretell.terraform.cloud.client import CloudClient, TooManyRequests
-from foretell.terraform.cloud.invocation import (
-    CloudInvocation,
-    InvocationSecrets,
-    Progress,
-    compute_time_since,
-)
+from foretell.terraform.cloud.invocation import CloudInvocation, InvocationSecrets
 from foretell.terraform.cloud.json_api import ApiFields, make_api_error
 from foretell.terraform.cloud.policy_evaluation import read_evaluations
+from foretell.terraform.cloud.progress import Progress, compute_time_since
 from foretell.terraform.cloud.run import Run, RunPlan, Stage
 from foretell.terraform.cloud.signed_urls import REDIRECTS, SignedUrlClient
 from foretell.terraform.diagnostics import read_diagnostics

@@ -11,7 +11,7 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.model.result import Outcome, Pending
 from foretell.terraform.cloud.agent import TerraformCloudAgent
-from foretell.terraform.cloud.invocation import (
+from foretell.terraform.cloud.run_queue import (
     CAPACITY_TTL,
     GUARANTEED_QUEUE_SLOTS,
     MAX_PENDING,

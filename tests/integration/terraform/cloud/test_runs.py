@@ -23,7 +23,7 @@ from foretell.model.result import Done, Pending, Unsupported
 from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.terraform.cloud.agent import TerraformCloudAgent
 from foretell.terraform.cloud.archive import pack
-from foretell.terraform.cloud.invocation import CreatedRuns
+from foretell.terraform.cloud.progress import CreatedRuns
 from foretell.terraform.cloud.run import make_message_prefix
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result

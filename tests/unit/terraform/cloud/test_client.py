@@ -10,12 +10,6 @@ from hypothesis import strategies as st
 
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.system.http import Response
-from foretell.terraform.cloud.invocation import (
-    Progress,
-    choose_poll_delay,
-    compute_time_since,
-    read_progress,
-)
 from foretell.terraform.cloud.json_api import (
     ApiResource,
     make_api_error,
@@ -23,6 +17,12 @@ from foretell.terraform.cloud.json_api import (
     read_error,
 )
 from foretell.terraform.cloud.policy_evaluation import Evaluation, read_evaluations
+from foretell.terraform.cloud.progress import (
+    Progress,
+    choose_poll_delay,
+    compute_time_since,
+    read_progress,
+)
 from foretell.terraform.cloud.rate_limit import RateLimit
 from foretell.terraform.cloud.run import (
     TERMINAL_STAGES,
