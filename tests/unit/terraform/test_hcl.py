@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.terraform.cloud.create_run import make_run_variables
+from foretell.terraform.cloud.variables import make_run_variables
 from foretell.terraform.hcl import format_backend_config, format_literal
 
 

@@ -1,7 +1,5 @@
 """Create a plan-only run: wait for a queue slot, upload the configuration, start the run."""
 
-import re
-from collections.abc import Mapping
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Final
@@ -14,32 +12,12 @@ from foretell.terraform.cloud.invocation import CloudInvocation
 from foretell.terraform.cloud.json_api import CANNOT_QUEUE_HINT
 from foretell.terraform.cloud.progress import Progress, choose_poll_delay, compute_time_since
 from foretell.terraform.cloud.run import Run, Stage, make_message_prefix
-from foretell.terraform.hcl import format_literal
+from foretell.terraform.cloud.variables import make_run_variables
 from foretell.text.durations import format_duration
-
-_VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,255}")
-
 
 _RETRY_DELAY: Final = timedelta(seconds=5)
 _FIRST_POLL_DELAY: Final = timedelta(seconds=1)
 _MAX_TITLE_LENGTH: Final = 200
-
-
-def make_run_variables(values: Mapping[str, Any]) -> list[dict[str, str]]:
-    """Return the variables of a run, sorted by name. Each value is an HCL expression.
-
-    Raises AgentRejected for an invalid name or value.
-    """
-    for key in values:
-        if not _VARIABLE_NAME.fullmatch(key):
-            raise AgentRejected(
-                f"variable {key[:80]!r} can't be a Terraform variable: expected letters, digits, _ "
-                "and -, starting with a letter or _"
-            )
-    return [
-        {"key": key, "value": format_literal(values[key], f"variable {key}")}
-        for key in sorted(values)
-    ]
 
 
 async def find_workspace(invocation: CloudInvocation) -> CloudWorkspace:

@@ -92,7 +92,7 @@ async def _read_run(invocation: CloudInvocation, run_id: str) -> Run:
 
 async def _load_plan(invocation: CloudInvocation, run: Run) -> Run:
     """Return the run with its plan. Fetch the plan if the run's response didn't include it."""
-    if run.plan is None or run.plan.status:
+    if run.plan is None or run.plan.is_loaded:
         return run
     return replace(run, plan=await invocation.client.get_plan(run.plan.id))
 

@@ -70,9 +70,12 @@ ACTIVE_STATUSES: Final = tuple(sorted(set(_STAGE_BY_STATUS) - TERMINAL_STATUSES)
 
 @dataclass(frozen=True, slots=True)
 class RunPlan:
-    """The plan of a run. `status` is "" if only the id is known.
+    """The server's summary of a run's plan.
 
-    `counts` has the number of resources per action, such as ("create", 2), if the API reported it.
+    Attributes:
+        log_url: The signed URL of the plan's log, or "" if there is none.
+        has_changes: None if the server doesn't report it.
+        counts: The number of resources per action, such as ("create", 2), if the API reported it.
     """
 
     id: str
@@ -80,6 +83,11 @@ class RunPlan:
     log_url: str = ""
     has_changes: bool | None = None
     counts: tuple[tuple[str, int], ...] = ()
+
+    @property
+    def is_loaded(self) -> bool:
+        """False if only `id` is set, because the response for the run didn't include its plan."""
+        return bool(self.status)
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from foretell.model.change import Action
 from foretell.model.digest import Key
 from foretell.secrets.names import SecretNames
 from foretell.terraform.cloud.invocation import InvocationSecrets
-from foretell.terraform.cloud.read_plan import make_log_result, parse_plan_log
+from foretell.terraform.cloud.plan_log import make_log_result, parse_plan_log
 from foretell.terraform.cloud.run import RunPlan
 
 SECRETS = InvocationSecrets(frozenset({"S3cr3t-Value-42"}), Key(b"k" * 32))
