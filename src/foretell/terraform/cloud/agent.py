@@ -1,4 +1,17 @@
-"""Plan in HCP Terraform or Terraform Enterprise, with plan-only runs."""
+"""The agent that plans in HCP Terraform or Terraform Enterprise, with plan-only runs.
+
+The engine calls `plan` for each target (here, one workspace) until it stops returning `Pending`.
+Those calls together are an invocation. Each call does one short step, and returns the state for
+the next one:
+
+    no run yet   create_run   upload the files, then create the run
+    has a run    follow_run   poll it, and read its plan once it has ended
+
+If a plan is no longer needed, `abandon` cancels its run. `sweep` cancels the runs of dead workers.
+
+A Foretell server sends the API token only to the hosts in its settings. Every API client comes from
+`_make_client`, which checks that.
+"""
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
@@ -16,7 +29,6 @@ from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import Done, Outcome, Unsupported
 from foretell.system.network import Network
-from foretell.system.quiet import get_log
 from foretell.terraform.cloud.archive import ArchiveCache, digest_run_files
 from foretell.terraform.cloud.client import CloudClient, make_http_client
 from foretell.terraform.cloud.config import CONFIG, ORGANIZATION_CONFIG, OrganizationConfig
@@ -25,10 +37,10 @@ from foretell.terraform.cloud.follow_run import cancel_run, follow_run
 from foretell.terraform.cloud.invocation import CloudInvocation, InvocationSecrets
 from foretell.terraform.cloud.progress import CreatedRuns, read_progress
 from foretell.terraform.cloud.rate_limit import RateLimit
-from foretell.terraform.cloud.run import MESSAGE_MARKER, Run, parse_invocation_id
 from foretell.terraform.cloud.run_queue import RunQueue
 from foretell.terraform.cloud.settings import TerraformCloudSettings
 from foretell.terraform.cloud.signed_urls import SignedUrlClient
+from foretell.terraform.cloud.sweep import sweep_organization
 from foretell.terraform.plan.hash import choose_plan_key
 from foretell.terraform.repositories import Repositories
 from foretell.text.urls import parse_url
@@ -38,54 +50,6 @@ _MAX_CLIENTS: Final = 64
 _REMOVAL_UNSUPPORTED: Final = (
     "the target is being removed, and Foretell can't plan what happens to its Terraform state"
 )
-
-
-async def sweep_organization(
-    client: CloudClient,
-    org_config: OrganizationConfig,
-    installation_id: str,
-    *,
-    created_before: datetime,
-    running_ids: frozenset[InvocationId],
-) -> Leftovers:
-    """Cancel the active runs that this Foretell installation started and no longer needs.
-
-    Skips the runs of the invocations in `running_ids`, and runs created after `created_before`.
-    """
-    path = f"organizations/{org_config.organization}"
-    orphans = [
-        run
-        async for run in client.list_runs(path, MESSAGE_MARKER, only_active=True)
-        if _is_orphaned(run, installation_id, running_ids)
-        and _was_created_before(run, created_before)
-    ]
-    uncanceled_ids = [
-        run.id
-        for run in orphans
-        if not await cancel_run(client, run.id, force=org_config.force_cancel)
-    ]
-    for run_id in uncanceled_ids:
-        get_log().warning(
-            "terraform_cloud.not_canceled",
-            run=run_id,
-            hint="force-cancel it, or set forceCancel in the agent's config",
-        )
-    return Leftovers(len(orphans) - len(uncanceled_ids), tuple(uncanceled_ids))
-
-
-def _is_orphaned(run: Run, installation_id: str, running_ids: frozenset[InvocationId]) -> bool:
-    """Return whether this installation started the run, no longer needs it, and can cancel it."""
-    invocation_id = parse_invocation_id(run.message, installation_id)
-    if invocation_id is None or InvocationId(invocation_id) in running_ids or run.has_ended:
-        return False
-    return run.force_cancelable or not run.is_canceling
-
-
-def _was_created_before(run: Run, cutoff: datetime) -> bool:
-    try:
-        return datetime.fromisoformat(run.created_at) <= cutoff
-    except (ValueError, TypeError):  # the timestamp is missing or has no time zone
-        return False
 
 
 class TerraformCloudAgent(Agent):
@@ -100,6 +64,7 @@ class TerraformCloudAgent(Agent):
     def __init__(self, tools: AgentTools, transport: Any = None) -> None:
         self._tools = tools
         self._transport = transport
+
         self._allowed_hosts = [
             host.lower()
             for host in tools.settings.get(TerraformCloudSettings).terraform_cloud_hosts
@@ -107,13 +72,16 @@ class TerraformCloudAgent(Agent):
         hostnames = (parse_url(f"https://{host}").host for host in self._allowed_hosts)
         self._network = Network.from_settings(tools.settings, *hostnames)
         self._signed_urls = SignedUrlClient(self._network, transport)
-        self._created_runs = CreatedRuns()
-        self._run_queue = RunQueue(tools.clock)
-        installation_digest = digest_with_key("installation", tools.secret_key)
-        self._installation_id = _shorten_digest(installation_digest)[:8]
-        self._swept_at: dict[str, datetime] = {}
         # Cached, because a client keeps its connections and its rate limit.
         self._get_client = lru_cache(_MAX_CLIENTS)(self._make_client)
+
+        # All workers have the same secret key, so they recognize each other's runs.
+        installation_digest = digest_with_key("installation", tools.secret_key)
+        self._installation_id = _shorten_digest(installation_digest)[:8]
+
+        self._created_runs = CreatedRuns()
+        self._run_queue = RunQueue(tools.clock)
+        self._swept_at: dict[str, datetime] = {}
         self._repositories = Repositories.from_tools(tools)
         self._archives = ArchiveCache(tools.isolation)
 
@@ -126,18 +94,24 @@ class TerraformCloudAgent(Agent):
         side = context.proposed
         if side is None:
             return Unsupported(_REMOVAL_UNSUPPORTED)
+
         resolved = await self._resolve_config(context, side)
         with mask_errors(resolved.secrets):
             invocation = self._make_invocation(context, side, resolved)
             progress = read_progress(state)
-            step = follow_run if progress.run else create_run
+            if progress.run:
+                return await follow_run(invocation, progress)
+
             # A local plan fails at once on an unreachable host, because the URL is probably wrong.
-            # But if a run exists, the URL has worked before, so the error is retried.
-            with reject_unreachable_hosts(self._tools.settings.is_local and not progress.run):
-                return await step(invocation, progress)
+            # Once a run exists, the URL has worked before, so the error is retried instead.
+            with reject_unreachable_hosts(self._tools.settings.is_local):
+                return await create_run(invocation, progress)
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
-        """Compare the run's settings and files, without creating another run."""
+        """Return `EQUAL_INPUTS` if the pull request changes neither the template nor the files.
+
+        Otherwise return None: only another run could show the difference, and runs cost money.
+        """
         if context.current is None:
             return None
 
@@ -165,12 +139,16 @@ class TerraformCloudAgent(Agent):
         """Cancel the run. If its id wasn't saved, look it up first."""
         progress = read_progress(state)
         side = context.proposed
-        if side is None or not (state or self._created_runs.was_attempted(context.invocation_id)):
+        if side is None:
             return
+        if not state and not self._created_runs.was_attempted(context.invocation_id):
+            return  # The invocation never started.
+
         resolved = await self._resolve_config(context, side)
         with mask_errors(resolved.secrets):
             invocation = self._make_invocation(context, side, resolved)
-            if run_id := progress.run or await find_lost_run_id(invocation, progress):
+            run_id = progress.run or await find_lost_run_id(invocation, progress)
+            if run_id:
                 await cancel_run(invocation.client, run_id)
 
     async def sweep(
@@ -182,6 +160,7 @@ class TerraformCloudAgent(Agent):
             org_config = ORGANIZATION_CONFIG.read(resolved)
         except AgentRejected:
             return Leftovers()  # The organization is set per target, so it isn't known here.
+
         if not self._try_start_sweep(org_config):
             return Leftovers()
         with mask_errors([org_config.token]):
@@ -235,6 +214,7 @@ class TerraformCloudAgent(Agent):
     def _make_client(self, url: str, token: str) -> CloudClient:
         host = parse_url(url).server
         self._check_host(host)
+
         token_id = _shorten_digest(digest_with_key("token", self._tools.secret_key, token))
         rate_limit = RateLimit(self._tools.rate_limiter, host, token_id)
         http = make_http_client(url, token, rate_limit, self._network, transport=self._transport)
