@@ -1,13 +1,23 @@
 """Pack a Terraform configuration for upload, without the files that `.terraformignore` excludes.
 
-The same files always produce the same archive, byte for byte.
+The files come from a pull request, so they are untrusted. They are read in a child process, and
+nothing outside the packed directory may get into the archive: a symlink is stored as a link, never
+followed, and is rejected if it points outside. The same files always produce the same archive,
+byte for byte.
+
+The functions share these names for directories:
+
+    tree                the checkout on disk
+    path                `repository.path` in the config, relative to `tree`
+    root                the directory that is packed, relative to `tree` ("" for all of it)
+    working_directory   the workspace's setting: where Terraform runs, relative to `root`
 """
 
 import gzip
 import io
 import os
 import tarfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -17,66 +27,13 @@ from foretell.model.digest import digest
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.tree import safe_join
+from foretell.terraform.cloud.terraformignore import IGNORE_FILE, TerraformIgnore, read_ignore_file
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.missing_content import require_content
 from foretell.terraform.stack import digest_entry, read_stack
-from foretell.text.globs import compile_gitignore_pattern
 
-DEFAULT_RULES: Final = (".git/", ".terraform/", "!.terraform/modules/")
-"""Rules that apply by default (HCP Terraform, "Excluding files from upload")."""
-ALWAYS_EXCLUDED: Final = ("*.tfstate", "*.tfstate.*", ".terraformrc", "terraform.rc")
-"""State files and credentials. A `!` rule can't include them."""
-_MAX_RULES: Final = 1000
-_MAX_RULE_LENGTH: Final = 512
-IGNORE_FILE: Final = ".terraformignore"
 MAX_BYTES: Final = 100 * 1024**2
 """Limit of the packed archive, which is kept in memory for all targets of a plan."""
-_MAX_IGNORE_FILE_BYTES: Final = 256 * 1024
-
-
-@dataclass(frozen=True, slots=True)
-class _Rule:
-    """One line of `.terraformignore`. `matches` is true for a path and for all paths below it."""
-
-    matches: Callable[[str], bool]
-    is_negated: bool
-
-
-class TerraformIgnore:
-    """The rules of a `.terraformignore`. The last one that matches a path wins.
-
-    Unlike in `.gitignore`, a pattern without a leading "/" matches in every directory, and "!" can
-    include files of an excluded directory.
-    """
-
-    def __init__(self, lines: Iterable[str]) -> None:
-        stripped = [line.strip() for line in lines]
-        patterns = [line for line in stripped if line.strip("!/") and not line.startswith("#")]
-        if len(patterns) > _MAX_RULES or any(len(line) > _MAX_RULE_LENGTH for line in patterns):
-            raise AgentRejected(
-                f".terraformignore: at most {_MAX_RULES} rules of {_MAX_RULE_LENGTH} "
-                "characters are supported"
-            )
-        self._rules = [_parse_rule(line) for line in (*DEFAULT_RULES, *patterns)]
-        self._always_excluded = [_parse_rule(line) for line in ALWAYS_EXCLUDED]
-
-    def is_excluded(self, path: str) -> bool:
-        """Return whether the file is excluded. `path` starts at the archive's root."""
-        if any(rule.matches(path) for rule in self._always_excluded):
-            return True
-        last_match = next((rule for rule in reversed(self._rules) if rule.matches(path)), None)
-        return last_match is not None and not last_match.is_negated
-
-
-def _parse_rule(line: str) -> _Rule:
-    pattern = line.removeprefix("!")
-    if not pattern.startswith("/"):
-        pattern = f"**/{pattern}"  # git would anchor a pattern that contains a slash
-
-    try:
-        return _Rule(compile_gitignore_pattern(pattern), is_negated=line.startswith("!"))
-    except ValueError as error:
-        raise AgentRejected(f".terraformignore: {line!r}: {error}") from error
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +49,9 @@ class Archive:
         Planning an empty configuration would show every resource as destroyed.
         """
         name = os.path.normpath(directory.strip("/"))
-        if ("" if name == os.curdir else name) not in self.modules:
+        if name == os.curdir:
+            name = ""
+        if name not in self.modules:
             raise AgentRejected(
                 f"no Terraform files in {directory or 'the archive'}: check repository.path, the "
                 "workspace's working directory and .terraformignore"
@@ -113,6 +72,7 @@ class ArchiveCache:
         archive = await self._cache.get_or_create(
             key, lambda: self._isolation.run(pack, tree, root)
         )
+
         archive.check_module(working_directory)
         module = os.path.join(root, working_directory.strip("/"))
         await self._isolation.run(_require_module_content, tree, module)
@@ -127,14 +87,15 @@ def digest_run_files(tree: Path, path: str, working_directory: str) -> str:
     """Return a digest of the files that a run may read.
 
     That is the whole archive: a workspace's variables can name any file in it, as in
-    `TF_CLI_ARGS_plan=-var-file=../prod.tfvars`. Only Markdown outside of the stack is left out.
+    `TF_CLI_ARGS_plan=-var-file=../prod.tfvars`. Only Markdown files are left out, unless they
+    belong to the stack (the root module and the local files that it uses).
     """
     root = choose_archive_root(tree, path, working_directory)
     stack = read_stack(tree, os.path.join(root, working_directory.strip("/")))
     require_content(stack)
 
     directory = safe_join(tree, root)
-    names = _list_files(directory, TerraformIgnore(_read_ignore_lines(directory)))
+    names = _list_files(directory, read_ignore_file(directory))
     uploaded = {name: digest_entry(directory / name) for name in names if not name.endswith(".md")}
     return digest("run-files", stack.files, uploaded)
 
@@ -142,19 +103,28 @@ def digest_run_files(tree: Path, path: str, working_directory: str) -> str:
 def choose_archive_root(tree: Path, path: str, working_directory: str) -> str:
     """Return the directory of the repository that becomes the archive's root.
 
-    Normally that is `path`. But HCP Terraform looks for the workspace's working directory inside
-    the archive. So if `path` is the working directory, return "" to pack the whole repository.
+    HCP Terraform looks for the workspace's working directory inside the archive:
+
+        path    working directory   root
+        iam     (none)              iam
+        iam     iam                 "" (the whole repository)
+        (none)  iam                 "" (the whole repository)
+        infra   iam                 infra
+
     Raises AgentRejected if the archive wouldn't contain the working directory.
     """
-    path, workdir = path.strip("/"), working_directory.strip("/")
+    path = path.strip("/")
+    workdir = working_directory.strip("/")
     if not workdir:
         return path
+
     if not path or os.path.normpath(path) == os.path.normpath(workdir):
         if safe_join(tree, workdir).is_dir():
             return ""
         raise AgentRejected(
             f"the workspace's working directory {workdir!r} is not in the repository at this commit"
         )
+
     if safe_join(tree, f"{path}/{workdir}").is_dir():
         return path
     raise AgentRejected(
@@ -172,8 +142,10 @@ def pack(tree: Path, root: str) -> Archive:
     directory = safe_join(tree, root)
     if not directory.is_dir():
         raise AgentRejected(f"there is no directory {root!r} in the repository at this commit")
-    ignore = TerraformIgnore(_read_ignore_lines(directory))
+
+    ignore = read_ignore_file(directory)
     names = sorted(_list_files(directory, ignore), key=os.fsencode)
+
     buffer = io.BytesIO()
     with (
         gzip.GzipFile(filename="", fileobj=buffer, mode="wb", compresslevel=6, mtime=0) as packed,
@@ -182,7 +154,8 @@ def pack(tree: Path, root: str) -> Archive:
         for name in names:
             _add_entry(tar, directory, name)
             _check_size(buffer, root)
-    _check_size(buffer, root)
+    _check_size(buffer, root)  # Closing the archive wrote its last bytes.
+
     modules = (os.path.dirname(name) for name in names if name.endswith(CONFIGURATION_SUFFIXES))
     return Archive(buffer.getvalue(), frozenset(modules))
 
@@ -195,20 +168,10 @@ def _check_size(buffer: io.BytesIO, root: str) -> None:
         )
 
 
-def _read_ignore_lines(directory: Path) -> list[str]:
-    path = directory / IGNORE_FILE
-    if path.is_symlink() or not path.is_file():
-        return []
-    with path.open("rb") as file:
-        content = file.read(_MAX_IGNORE_FILE_BYTES + 1)
-    if len(content) > _MAX_IGNORE_FILE_BYTES:
-        raise AgentRejected(f"{IGNORE_FILE} is over {_MAX_IGNORE_FILE_BYTES:,} bytes")
-    return content.decode("utf-8", "replace").splitlines()
-
-
 def _list_files(directory: Path, ignore: TerraformIgnore) -> Iterator[str]:
     """Yield the relative paths of the files and symbolic links that `ignore` doesn't exclude."""
     for parent, directories, files in os.walk(directory):
+        # `os.walk` lists a link to a directory among the directories, and doesn't enter it.
         links = [name for name in directories if Path(parent, name).is_symlink()]
         if parent == str(directory) and ".git" in directories:
             directories.remove(".git")
@@ -219,12 +182,16 @@ def _list_files(directory: Path, ignore: TerraformIgnore) -> Iterator[str]:
 
 
 def _add_entry(tar: tarfile.TarFile, directory: Path, name: str) -> None:
+    """Add a file or symlink, without an owner or a time, so that the archive is reproducible."""
     path = directory / name
     entry = tarfile.TarInfo(name)
     if path.is_symlink():
-        entry.type, entry.linkname, entry.mode = tarfile.SYMTYPE, _read_link(directory, name), 0o777
+        entry.type = tarfile.SYMTYPE
+        entry.linkname = _read_link(directory, name)
+        entry.mode = 0o777
         tar.addfile(entry)
         return
+
     entry.mode = 0o755 if os.access(path, os.X_OK) else 0o644
     entry.size = path.stat().st_size
     with path.open("rb") as file:

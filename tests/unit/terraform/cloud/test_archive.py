@@ -10,7 +10,8 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.terraform.cloud import archive as archive_module
-from foretell.terraform.cloud.archive import TerraformIgnore, choose_archive_root, pack
+from foretell.terraform.cloud.archive import choose_archive_root, pack
+from foretell.terraform.cloud.terraformignore import TerraformIgnore
 
 
 def write_files(directory: Path, *names: str, mode: int = 0o644) -> Path:
