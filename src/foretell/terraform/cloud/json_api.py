@@ -2,6 +2,11 @@
 
 Servers differ in vendor and version, so a field that is missing or has an unexpected type reads as
 empty. Source: jsonapi.org 1.1, section 7.
+
+>>> plan = {"data": {"type": "plans", "id": "plan-1"}}
+>>> run = parse_document({"data": {"id": "run-1", "relationships": {"plan": plan}}}).first
+>>> run.get_related_id("plan"), run.attributes.get_string("status")
+('plan-1', '')
 """
 
 import re
@@ -68,11 +73,12 @@ class ApiFields:
     def list_objects(self, name: str) -> Iterator["ApiFields"]:
         """Return the objects in a nested list."""
         value = self.get(name)
-        return (ApiFields(item) for item in (value if isinstance(value, list) else ()))
+        elements = value if isinstance(value, list) else []
+        return (ApiFields(element) for element in elements)
 
 
 class ApiResource:
-    """An API object, such as a run or a workspace. `Resource()` is empty and has the id ""."""
+    """An API object, such as a run or a workspace. `ApiResource()` is empty, with the id ""."""
 
     def __init__(self, value: Any = None) -> None:
         fields = ApiFields(value)
@@ -105,7 +111,7 @@ class ApiDocument:
 
     @property
     def first(self) -> ApiResource:
-        """The first resource of `data`."""
+        """The first resource of `data`, or an empty resource if there is none."""
         return self.data[0] if self.data else ApiResource()
 
 
@@ -123,6 +129,7 @@ def parse_document(value: Any) -> ApiDocument:
 
 
 def _read_resources(value: Any) -> tuple[ApiResource, ...]:
+    """Read one resource or a list of them: JSON:API uses both forms for `data`."""
     items = value if isinstance(value, list) else [value]
     return tuple(ApiResource(item) for item in items if isinstance(item, Mapping))
 
@@ -141,8 +148,10 @@ def read_error(response: Response) -> str:
 def _format_error(error: Any) -> str:
     if not isinstance(error, dict):
         return str(error)
-    title, detail, source = error.get("title"), error.get("detail"), error.get("source")
-    message = ": ".join(str(part) for part in (title, detail) if part) or "no reason given"
+
+    parts = (error.get("title"), error.get("detail"))
+    message = ": ".join(str(part) for part in parts if part) or "no reason given"
+    source = error.get("source")
     if isinstance(source, dict) and source.get("pointer"):
         return f"{message} ({source['pointer']})"
     return message

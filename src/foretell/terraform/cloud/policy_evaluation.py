@@ -1,6 +1,12 @@
 """Read the results of a run's policies, run tasks and cost estimate.
 
-Only finished checks are reported.
+HCP Terraform has an endpoint and a format for each kind of check. They all become an `Evaluation`,
+whose text is a note in the report, for example:
+
+    organization policies soft_failed (1 soft failed: require-tags)
+
+These notes don't decide whether the target fails: the run's status does. So a check that can't be
+fetched is reported as "unreadable" instead of raising an error.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -27,10 +33,11 @@ class Evaluation:
     status: str
     detail: str = ""
     id: str = ""
-    """The id of a policy evaluation, to look up the names of its policies."""
+    """Set only for an OPA policy evaluation, whose policy names need another request."""
 
     @property
     def failed(self) -> bool:
+        """Whether the check failed. An unknown or unreadable status counts as a failure."""
         return self.status not in _PASSED_STATUSES and self.status not in _UNFINISHED_STATUSES
 
     def __str__(self) -> str:
@@ -39,30 +46,32 @@ class Evaluation:
 
 
 _Parser = Callable[[ApiResource, ApiDocument], Iterator[Evaluation]]
+"""Reads one resource of a response. The document provides its included resources."""
 
 
 async def read_evaluations(client: CloudClient, run: Run) -> tuple[Evaluation, ...]:
-    """Return the run's finished policy checks, run tasks and cost estimate, in the API's order.
-
-    If a check can't be fetched, it's returned with the status "unreadable".
-    """
+    """Return the run's finished policy checks, run tasks and cost estimate, in the API's order."""
     evaluations: list[Evaluation] = []
     if run.has_policy_checks:
         evaluations += await _fetch_evaluations(
             client, f"runs/{run.id}/policy-checks", _read_policy_checks, "policy check"
         )
+
     if run.has_task_stages:
         path = f"runs/{run.id}/task-stages?include=task_results,policy_evaluations"
         evaluations += await _fetch_evaluations(client, path, _read_task_stage, "task stage")
+
     if run.has_policy_evaluations:
         path = f"runs/{run.id}/tf-policy-evaluations"
         evaluations += await _fetch_evaluations(
             client, path, _read_policy_evaluation, "policy evaluation"
         )
+
     if run.cost_estimate_id:
         evaluations += await _fetch_evaluations(
             client, f"cost-estimates/{run.cost_estimate_id}", _read_cost_estimate, "cost estimate"
         )
+
     finished = [
         evaluation for evaluation in evaluations if evaluation.status not in _UNFINISHED_STATUSES
     ]
@@ -73,7 +82,9 @@ async def _add_policy_names(client: CloudClient, evaluation: Evaluation) -> Eval
     """Add the names of the failed policies, if the token may read them."""
     if not evaluation.failed or not evaluation.id:
         return evaluation
+
     path = f"policy-evaluations/{evaluation.id}/policy-set-outcomes"
+    # If the request fails, its "unreadable" evaluation has no name, so the next line drops it.
     outcomes = await _fetch_evaluations(client, path, _read_failed_policies, name="")
     names = [outcome.name for outcome in outcomes if outcome.name]
     return replace(
@@ -106,7 +117,8 @@ def _read_policy_checks(check: ApiResource, _: ApiDocument) -> Iterator[Evaluati
     """Read a Sentinel check: counts and the names of failed policies."""
     result = check.attributes.get_object("result")
     counts = _format_counts(result, ("hard-failed", "soft-failed", "advisory-failed"))
-    names = ", ".join(list(_find_failed_policies(result.get("sentinel")))[:_MAX_POLICY_NAMES])
+    failed_policies = list(_find_failed_policies(result.get("sentinel")))
+    names = ", ".join(failed_policies[:_MAX_POLICY_NAMES])
     scope = check.attributes.get_string("scope") or "policy"
     yield Evaluation(
         f"{scope} policies", _get_status(check.attributes), _join_details(counts, names)
@@ -116,8 +128,10 @@ def _read_policy_checks(check: ApiResource, _: ApiDocument) -> Iterator[Evaluati
 def _find_failed_policies(sentinel: Any) -> Iterator[str]:
     """Yield the names of failed policies at any depth: the structure isn't documented."""
     match sentinel:
-        case {"policy": str() | {"name": _} as policy, "result": False}:
-            yield policy if isinstance(policy, str) else str(policy["name"])
+        case {"policy": str() as name, "result": False}:
+            yield name
+        case {"policy": {"name": name}, "result": False}:
+            yield str(name)
         case Mapping():
             for part in sentinel.values():
                 yield from _find_failed_policies(part)
@@ -141,6 +155,7 @@ def _read_task_stage(stage: ApiResource, document: ApiDocument) -> Iterator[Eval
     name = (stage.attributes.get_string("stage") or "task stage").replace("_", " ")
     identifiers = (*stage.list_related("task-results"), *stage.list_related("policy-evaluations"))
     results = [document.included[result] for result in identifiers if result in document.included]
+
     for result in results:
         if result.type == "policy-evaluations":
             yield from _read_policy_evaluation(result, document)
@@ -158,6 +173,7 @@ def _read_task(result: ApiFields, stage: str) -> Evaluation:
 
 
 def _read_policy_evaluation(evaluation: ApiResource, _: ApiDocument) -> Iterator[Evaluation]:
+    """Read an OPA evaluation of a task stage, or an entry of `tf-policy-evaluations`."""
     attributes = evaluation.attributes
     counts = attributes.get_object("result-count")
     failures = _format_counts(counts, ("mandatory-failed", "advisory-failed", "errored"))
@@ -171,6 +187,7 @@ def _get_status(attributes: ApiFields) -> str:
 
 
 def _format_counts(counts: ApiFields, names: tuple[str, ...]) -> str:
+    """Format the counts in `names` that aren't zero, as in "1 hard failed, 2 soft failed"."""
     return ", ".join(
         f"{counts.get_string(name)} {name.replace('-', ' ')}" for name in names if counts.get(name)
     )

@@ -27,9 +27,11 @@ class Stage(Enum):
     AWAITING_DECISION = auto()
     FINISHED = auto()
     SOFT_FAILED = auto()
+    """The plan finished, but a policy failed that a person could override."""
     ERRORED = auto()
     CANCELED = auto()
     NOT_PLAN_ONLY = auto()
+    """A status that only a run that can be applied has. Foretell cancels such a run."""
 
 
 _STAGES: Final[Mapping[Stage, tuple[str, ...]]] = {
@@ -94,9 +96,14 @@ class RunPlan:
 class Run:
     """A run, as the API returned it.
 
-    `is_canceling` is true if the run was canceled but is still running. Such a run becomes
-    `force_cancelable` after a waiting period. `queue_position` is 0 if the run isn't queued or the
-    server doesn't report a position.
+    Attributes:
+        plan_only: False only if the server reports that the run can be applied.
+        is_canceling: The run was canceled, but may still be running. It becomes
+            `force_cancelable` after a waiting period.
+        queue_position: 0 if the run isn't queued, or the server doesn't report a position.
+        workspace: The workspace's id.
+        configuration_version: The id of the uploaded files.
+        cost_estimate_id: "" if the run has no cost estimate.
     """
 
     id: str
@@ -138,7 +145,11 @@ def make_message_prefix(installation_id: str, invocation_id: str) -> str:
 
 
 def parse_invocation_id(message: str, installation_id: str) -> str | None:
-    """Return the invocation id in a run's message, or None if it isn't from this installation."""
+    """Return the invocation id in a run's message, or None if it isn't from this installation.
+
+    >>> parse_invocation_id("foretell 1a2b3c4d/i-77: iam v2 at 0123abcd", "1a2b3c4d")
+    'i-77'
+    """
     prefix = f"{MESSAGE_MARKER} {installation_id}/"
     invocation_id, colon, _ = message.removeprefix(prefix).partition(":")
     return invocation_id if colon and message.startswith(prefix) else None
@@ -148,7 +159,11 @@ def parse_run(run: ApiResource, included: Mapping[Identifier, ApiResource]) -> R
     """Read a run, and its plan if `included` has it."""
     attributes = run.attributes
     actions = attributes.get_object("actions")
-    plan_id = run.get_related_id("plan")
+
+    plan = None
+    if plan_id := run.get_related_id("plan"):
+        plan = parse_plan(plan_id, included.get(("plans", plan_id), ApiResource()))
+
     return Run(
         id=run.id,
         status=attributes.get_string("status"),
@@ -159,9 +174,7 @@ def parse_run(run: ApiResource, included: Mapping[Identifier, ApiResource]) -> R
         force_cancelable=actions.get_bool("is-force-cancelable") is True,
         is_canceling=bool(attributes.get_string("force-cancel-available-at")),
         queue_position=attributes.get_int("position-in-queue") or 0,
-        plan=parse_plan(plan_id, included.get(("plans", plan_id), ApiResource()))
-        if plan_id
-        else None,
+        plan=plan,
         workspace=run.get_related_id("workspace"),
         configuration_version=run.get_related_id("configuration-version"),
         created_at=attributes.get_string("created-at"),
