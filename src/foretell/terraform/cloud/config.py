@@ -25,6 +25,7 @@ Name = Annotated[
 
 
 def _check_server_url(value: str) -> str:
+    """Return the normalized URL. It receives the token, so http is only for this machine."""
     with suppress(InvalidRequest):
         url = parse_base_url(value)
         if not url.path and (url.scheme == "https" or url.host in _LOOPBACK):
