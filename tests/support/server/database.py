@@ -5,7 +5,7 @@ from typing import Any
 import psycopg
 from psycopg.types.string import TextLoader
 
-from foretell.server.store.session import make_adapters
+from foretell.server.store.adapters import make_adapters
 
 
 def dump_database(dsn: str) -> str:

@@ -23,10 +23,11 @@ from foretell.model.inventory import (
     Resource,
 )
 from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
+from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, decode_all, dump
 from foretell.server.store.rows import decode_plan, decode_token, select_columns
 from foretell.server.store.schema import find_schema_problem
-from foretell.server.store.session import Json, Row, Session
+from foretell.server.store.session import Row, Session
 
 
 @dataclass(frozen=True, slots=True)

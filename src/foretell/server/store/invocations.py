@@ -20,6 +20,7 @@ from foretell.model.result import Done, KindResult, Pending
 from foretell.model.state import TargetState, strip_before_after
 from foretell.model.verdict import Verdict
 from foretell.server.metrics import record_invocation
+from foretell.server.store.adapters import Json
 from foretell.server.store.codec import dump
 from foretell.server.store.rows import (
     decode_context,
@@ -27,7 +28,7 @@ from foretell.server.store.rows import (
     decode_invocation_with_results,
     decode_result,
 )
-from foretell.server.store.session import Json, Session
+from foretell.server.store.session import Session
 from foretell.system.ids import new_id
 
 

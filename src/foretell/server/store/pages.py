@@ -9,10 +9,11 @@ from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId, make_su
 from foretell.model.summary import Summary
 from foretell.report.document.decoding import read_summary
 from foretell.report.sections.headline.model import Headline
+from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, dump, load
 from foretell.server.store.plans import HISTORY_RETENTION
 from foretell.server.store.rows import decode_plan
-from foretell.server.store.session import Json, Row, Session
+from foretell.server.store.session import Row, Session
 
 
 class Pages(Session):

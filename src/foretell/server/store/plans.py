@@ -27,10 +27,11 @@ from foretell.model.rollup import aggregate_target, aggregate_targets, arrange_t
 from foretell.model.state import TargetState, add_overrides
 from foretell.report.sections.headline.model import Headline
 from foretell.server.metrics import record_plan
+from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, decode_all, dump, dump_jsonb, load
 from foretell.server.store.inventory import decode_plan_inputs
 from foretell.server.store.rows import decode_plan, decode_report, decode_targets
-from foretell.server.store.session import Json, Row, Session
+from foretell.server.store.session import Row, Session
 
 
 class Overrides(Session):
@@ -118,7 +119,7 @@ class Plans(Overrides):
 
     async def enqueue(self, jobs: Sequence[Job]) -> None:
         """Insert the jobs at the end of the transaction, together with its COMMIT."""
-        self.jobs.extend(jobs)
+        self.pending_jobs.extend(jobs)
 
     async def count_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, since: datetime

@@ -13,6 +13,7 @@ from psycopg_pool import AsyncConnectionPool
 from foretell.engine.store.interface import Store, Tx
 from foretell.errors import Unavailable
 from foretell.model.plan import PlanId
+from foretell.server.store.adapters import make_adapters
 from foretell.server.store.clock import DatabaseClock
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.inventory import Installation, Inventories, Tokens
@@ -22,7 +23,7 @@ from foretell.server.store.migrate import migrate_async
 from foretell.server.store.pages import Pages
 from foretell.server.store.plans import Plans
 from foretell.server.store.pull_requests import PullRequests, Reports
-from foretell.server.store.session import Connection, Pool, Session, make_adapters, translate_errors
+from foretell.server.store.session import Connection, Pool, Session, translate_errors
 from foretell.system.settings import Settings
 
 

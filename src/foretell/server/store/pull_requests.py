@@ -16,9 +16,10 @@ from foretell.model.pull_request import (
     PlanComment,
     PullRequestEvent,
 )
+from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, dump
 from foretell.server.store.rows import decode_plan
-from foretell.server.store.session import Json, Row, Session
+from foretell.server.store.session import Row, Session
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,117 +1,35 @@
-"""Run the named statements of `sql/*.sql` on one pooled connection."""
+"""Run the named statements of `sql/*.sql` on one pooled connection.
+
+`PostgresStore.begin` creates a `Session` for each transaction, and ends it in this order:
+
+1. `commit` inserts the `pending_jobs` and sends COMMIT.
+2. The `after_commit` callbacks run.
+3. The connection is closed if `has_large_buffers` is set.
+
+If the caller raises, these steps are skipped, and the pool rolls the transaction back.
+"""
 
 import asyncio
-import re
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
-from functools import cache
-from importlib.resources import files
 from typing import Any, TypeAlias
 
 import psycopg
-from psycopg import AsyncCursor, errors, postgres
-from psycopg.adapt import AdaptersMap, Buffer, Dumper, Loader
+from psycopg import AsyncCursor, errors
 from psycopg.rows import dict_row
 from psycopg_pool import AsyncConnectionPool
 
 from foretell.engine.store.queue import Job
 from foretell.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
-from foretell.server.store.codec import escape_text, unescape_text
 from foretell.server.store.queue import enqueue
+from foretell.server.store.statements import load_statements
 
 LARGE_JOB_BATCH = 2000
 """A connection that sends more jobs than this at once (about 100 KB) is closed to free memory."""
-_NAME = re.compile(r"^-- name: (\w+)( autocommit)?\n", re.MULTILINE)
-_COLUMNS = re.compile(r"^-- columns: (\w+)\n(.+?)\n\n", re.MULTILINE | re.DOTALL)
-_WRITE_KEYWORDS = re.compile(r"\b(INSERT|UPDATE|DELETE|COPY|pg_advisory_xact_lock)\b")
-
-
-@dataclass(frozen=True, slots=True)
-class Statement:
-    """A statement and whether it needs a transaction."""
-
-    text: bytes
-    needs_transaction: bool
-
-
-@cache
-def load_statements() -> dict[str, Statement]:
-    """Return the statements by name. Raises ValueError for a duplicate name.
-
-    `-- name: NAME` starts a statement. It needs a transaction if it writes or locks, unless
-    `autocommit` follows the name. `-- columns: NAME` defines a list of columns that statements can
-    use as `@NAME`. The text of a statement is constant, so that connections prepare it once.
-    """
-    statements: dict[str, Statement] = {}
-    directory = files("foretell.server.store").joinpath("sql")
-    sql_files = {file.name: file.read_text("utf-8") for file in directory.iterdir()}
-    columns = {
-        f"@{name}": text for sql in sql_files.values() for name, text in _COLUMNS.findall(sql)
-    }
-    for file, content in sorted(sql_files.items()):
-        _, *parts = _NAME.split(_COLUMNS.sub("", _expand_column_lists(columns, content)))
-        for name, autocommit, text in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
-            if name in statements:
-                raise ValueError(f"{file}: there are two statements with the name {name}")
-            writes = _WRITE_KEYWORDS.search(text) is not None
-            statements[name] = Statement(text.strip().encode(), writes and not autocommit)
-    return statements
-
-
-def _expand_column_lists(columns: dict[str, str], text: str) -> str:
-    for name, column_list in columns.items():
-        text = text.replace(name, column_list)
-    return text
-
 
 Connection: TypeAlias = psycopg.AsyncConnection[tuple[Any, ...]]
 Pool: TypeAlias = AsyncConnectionPool[Connection]
 Row: TypeAlias = dict[str, Any]
-
-
-@dataclass(frozen=True, slots=True)
-class Json:
-    """A parameter that contains JSON text."""
-
-    text: bytes
-
-
-class _JsonDumper(Dumper):
-    oid = postgres.types["json"].oid
-
-    def dump(self, obj: Json) -> Buffer:
-        return obj.text
-
-
-class _TextDumper(Dumper):
-    # Without an oid, the server chooses the type: text, uuid or an enum.
-    def dump(self, obj: str) -> Buffer:
-        return escape_text(obj).encode()
-
-
-class _TextLoader(Loader):
-    def load(self, data: Buffer) -> str:
-        return unescape_text(str(data, "utf-8"))
-
-
-class _RawLoader(Loader):
-    def load(self, data: Buffer) -> str:
-        return str(data, "utf-8")
-
-
-def make_adapters() -> AdaptersMap:
-    """Return adapters that escape text in parameters, and reverse that in results.
-
-    Ids and JSON are loaded as strings.
-    """
-    adapters = AdaptersMap(postgres.adapters)
-    adapters.register_dumper(Json, _JsonDumper)
-    adapters.register_dumper(str, _TextDumper)
-    adapters.register_loader("text", _TextLoader)
-    for name in ("json", "jsonb", "uuid"):
-        adapters.register_loader(name, _RawLoader)
-    return adapters
 
 
 class Session:
@@ -120,19 +38,24 @@ class Session:
     BEGIN is only sent when a statement needs a transaction, so that a single SELECT takes one round
     trip instead of three. Earlier reads lose nothing by running outside the transaction: at the
     isolation level READ COMMITTED, each statement gets its own snapshot anyway.
+
+    Attributes:
+        pending_jobs: Jobs that were enqueued, but not yet sent to the database.
+        after_commit: Callbacks for metrics and logs. They only run after a commit, so that a step
+            that fails and is retried counts once.
+        has_large_buffers: Whether a lot of data was transferred. libpq's buffers grow and never
+            shrink, so only closing the connection frees that memory.
     """
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self.in_transaction = False
-        self.jobs: list[Job] = []
+        self.pending_jobs: list[Job] = []
         self.after_commit: list[Callable[[], None]] = []
-        """Calls that count and log what was saved, so that a step that runs twice counts once."""
         self.has_large_buffers = False
-        """Whether the connection should be closed: libpq's buffers grow, and never shrink."""
 
     async def execute(self, statement_name: str, params: Mapping[str, Any]) -> AsyncCursor[Row]:
-        """Run a statement."""
+        """Run a statement, after beginning the transaction if the statement needs one."""
         statement = load_statements()[statement_name]
         if statement.needs_transaction:
             await self.begin_transaction()
@@ -146,8 +69,9 @@ class Session:
         return self._connection
 
     async def flush_jobs(self) -> None:
-        """Insert the enqueued jobs in one statement."""
-        jobs, self.jobs = self.jobs, []
+        """Insert the pending jobs in one statement."""
+        jobs = self.pending_jobs
+        self.pending_jobs = []
         self.has_large_buffers |= len(jobs) > LARGE_JOB_BATCH
         if jobs:
             await enqueue(await self.begin_transaction(), jobs)
@@ -160,8 +84,9 @@ class Session:
 
         Raises OutcomeUnknown if the connection breaks before the database has responded.
         """
-        if not self.jobs and not self.in_transaction:
+        if not self.pending_jobs and not self.in_transaction:
             return
+
         connection = await self.begin_transaction()
         try:
             async with connection.pipeline():
@@ -211,6 +136,7 @@ async def translate_errors() -> AsyncIterator[None]:
     except errors.ForeignKeyViolation as error:
         raise NotFound(f"references a missing row: {error.diag.message_detail}") from error
     except errors.InvalidTextRepresentation as error:
+        # For example, an id that isn't a UUID.
         raise NotFound(f"not found: {error.diag.message_primary}") from error
     except (psycopg.OperationalError, psycopg.InterfaceError) as error:
         # Deadlocks also end up here. As with an outage, the caller can try again.
