@@ -1,18 +1,27 @@
-"""Database operations on plans and on overrides of their denials."""
+"""Store plans, and build their reports from the stored results.
 
-from collections.abc import Sequence
+Implements `PlanTx` of `engine/store/plans.py`, which documents each method and defines the terms.
+Most statements are in `sql/plan.sql`. Some columns of `deployment_plan` have other names in Python:
+
+    document    the JSON report          findings      the `RepositoryRecord`
+    result      the report's summary     is_retired    whether a newer plan has superseded this one
+
+A plan's targets are rendered in *rounds*. The first round has the targets that were selected at the
+start. The plan of a whole repository can add later rounds, for example to render a changed file
+that no target has read. Their targets can replace targets of the first round.
+"""
+
+from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 
 import msgspec
 
-from foretell.engine.store.overrides import OverriddenDenial, OverrideRecord
 from foretell.engine.store.planned import PlanInputs
 from foretell.engine.store.plans import RepositoryRecord
-from foretell.engine.store.queue import Job, QueueState, Step
+from foretell.engine.store.queue import Job, Step
 from foretell.errors import IllegalTransition
 from foretell.model.limits import PlanUsage
-from foretell.model.override import Override, PlanOverride
 from foretell.model.plan import (
     DeploymentId,
     Plan,
@@ -23,90 +32,17 @@ from foretell.model.plan import (
 )
 from foretell.model.plan_report import PlanReport
 from foretell.model.push import PlannedCommit, PushChanges
-from foretell.model.rollup import aggregate_target, aggregate_targets, arrange_targets
+from foretell.model.rollup import TargetRollup, aggregate_target, aggregate_targets, arrange_targets
 from foretell.model.state import TargetState, add_overrides
 from foretell.report.sections.headline.model import Headline
 from foretell.server.metrics import record_plan
 from foretell.server.store.adapters import Json
-from foretell.server.store.codec import decode, decode_all, dump, dump_jsonb, load
+from foretell.server.store.codec import decode, decode_all, dump, dump_jsonb
 from foretell.server.store.inventory import decode_plan_inputs
+from foretell.server.store.jobs import Jobs
+from foretell.server.store.overrides import Overrides
 from foretell.server.store.rows import decode_plan, decode_report, decode_targets
-from foretell.server.store.session import Row, Session
-
-
-class Overrides(Session):
-    """Database operations on overrides. A saved override is never updated."""
-
-    async def insert_override(self, record: OverrideRecord) -> None:
-        plan_override = record.plan_override
-        await self.execute(
-            "insert_override",
-            {
-                "id": record.id,
-                "workspace_id": record.workspace_id,
-                "deployment_id": record.deployment_id,
-                "plan_id": record.plan_id,
-                "target_id": plan_override.target_id,
-                "policy": plan_override.policy,
-                "rule": plan_override.rule,
-                "person": plan_override.override.by,
-                "token_id": record.token_id,
-                "reason": plan_override.override.reason,
-                "subject": Json(dump(record.subject)),
-                "at": plan_override.override.at,
-            },
-        )
-
-    async def list_overrides(self, plan_id: PlanId) -> Sequence[PlanOverride]:
-        rows = await self.fetch_rows("overrides", {"plan_id": plan_id})
-        return [_decode_plan_override(row) for row in rows]
-
-    async def insert_overridden_denials(
-        self, plan: Plan, denials: Sequence[OverriddenDenial]
-    ) -> None:
-        params = {"plan_id": plan.id, "expires_at": plan.expires_at, "denials": Json(dump(denials))}
-        await self.execute("insert_overridden_denials", params)
-
-    async def list_overridden_denials(
-        self, deployment_id: DeploymentId, pull_request_keys: Sequence[str]
-    ) -> Sequence[OverriddenDenial]:
-        params = {"deployment_id": deployment_id, "keys": list(pull_request_keys)}
-        rows = await self.fetch_rows("overridden_denials", params)
-        return [OverriddenDenial(**row) for row in rows]
-
-    async def save_overridden_plan(self, plan: Plan, report_json: bytes) -> bool:
-        summary = msgspec.json.decode(report_json).get("summary")
-        params = {
-            "plan_id": plan.id,
-            "document": report_json,
-            "result": Json(dump_jsonb(summary)),
-        }
-        return await self.returns_row("save_overridden_plan", params)
-
-    async def list_override_log(
-        self, workspace_id: WorkspaceId, before: str, limit: int
-    ) -> Sequence[OverrideRecord]:
-        params = {"workspace_id": workspace_id, "before": before or None, "limit": limit}
-        rows = await self.fetch_rows("override_log", params)
-        return [_decode_override_record(workspace_id, row) for row in rows]
-
-
-def _decode_plan_override(row: Row) -> PlanOverride:
-    override = Override(row["person"], row["reason"], row["created_at"])
-    return PlanOverride(override, row["policy"], row["rule"], row["target_id"])
-
-
-def _decode_override_record(workspace_id: WorkspaceId, row: Row) -> OverrideRecord:
-    return OverrideRecord(
-        id=row["id"],
-        workspace_id=workspace_id,
-        deployment_id=row["deployment_id"],
-        plan_id=row["plan_id"],
-        token_id=row["token_id"],
-        plan_override=_decode_plan_override(row),
-        subject=load(row["subject"]),
-    )
-
+from foretell.server.store.session import Row
 
 LARGE_DOCUMENT_BYTES = 1_000_000
 """After a connection transfers a JSON report above this size, it's closed to free its buffers."""
@@ -114,12 +50,10 @@ HISTORY_RETENTION = timedelta(days=90)
 """How long a pull request's last planned commits and the "Reviewed" marks are kept."""
 
 
-class Plans(Overrides):
-    """Database operations on plans."""
+class Plans(Overrides, Jobs):
+    """Database operations on plans. Reports need `Overrides`, and failing a plan needs `Jobs`."""
 
-    async def enqueue(self, jobs: Sequence[Job]) -> None:
-        """Insert the jobs at the end of the transaction, together with its COMMIT."""
-        self.pending_jobs.extend(jobs)
+    # Submitting a plan
 
     async def count_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, since: datetime
@@ -165,10 +99,6 @@ class Plans(Overrides):
             },
         )
 
-    async def get_plan(self, plan_id: PlanId, *, lock: bool = False) -> Plan | None:
-        row = await self.fetch_first("plan_locked" if lock else "plan", {"plan_id": plan_id})
-        return decode_plan(row) if row else None
-
     async def list_plans_to_supersede(self, supersede_key: str) -> Sequence[Plan]:
         # If two plans start at once, the second must see the first. The lock needs its own
         # statement, because a statement only sees rows that were committed before it began.
@@ -176,23 +106,14 @@ class Plans(Overrides):
         rows = await self.fetch_rows("plans_to_supersede", {"key": supersede_key})
         return [decode_plan(row) for row in rows]
 
-    async def save_failed_plan(self, plan: Plan) -> None:
-        """Save a failed plan. Raises IllegalTransition if it is no longer computing."""
-        params = {
-            "plan_id": plan.id,
-            "status": plan.status,
-            "reason": plan.reason,
-            "completed_at": plan.completed_at,
-            "message": plan.message,
-        }
-        if not await self.returns_row("save_failed_plan", params):
-            raise IllegalTransition(f"plan {plan.id} is no longer computing and cannot be stopped")
-        self.after_commit.append(partial(record_plan, plan, None))
-        await self.enqueue_unsettled_invocations(plan.id)
-        await self.enqueue([Job(Step.REPORT, plan.id)])
-
     async def mark_superseded(self, plan_id: PlanId, expires_at: datetime) -> None:
         await self.execute("expire_plan_at", {"plan_id": plan_id, "expires_at": expires_at})
+
+    # Running and ending it
+
+    async def get_plan(self, plan_id: PlanId, *, lock: bool = False) -> Plan | None:
+        row = await self.fetch_first("plan_locked" if lock else "plan", {"plan_id": plan_id})
+        return decode_plan(row) if row else None
 
     async def get_plan_inputs(self, plan: Plan) -> PlanInputs:
         """Return the deployment and inventory. Raises NotFound if the deployment was deleted."""
@@ -212,9 +133,11 @@ class Plans(Overrides):
         self, plan: Plan, report_json: bytes, push_changes: PushChanges | None = None
     ) -> bool:
         self._track_buffer_size(report_json)
+
         # Parse only the summary: the parsed targets would need many times the report's memory.
         fields = msgspec.json.decode(report_json, type=dict[str, msgspec.Raw])
         summary = msgspec.json.decode(fields.get("summary", b"null"))
+
         is_saved = await self.returns_row(
             "complete_plan",
             {
@@ -225,74 +148,83 @@ class Plans(Overrides):
                 "message": plan.message,
                 "document": report_json,
                 "result": Json(dump_jsonb(summary)),
-                "push": push_changes and Json(dump(push_changes)),
+                "push": Json(dump(push_changes)) if push_changes else None,
             },
         )
         if is_saved:
             self.after_commit.append(partial(record_plan, plan, summary))
         return is_saved
 
-    async def list_planned_commits(self, supersede_key: str) -> Sequence[PlannedCommit]:
-        return decode_all(
-            PlannedCommit, await self.fetch_value("planned_commits", {"key": supersede_key})
-        )
-
-    async def save_planned_commits(
-        self, supersede_key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
-    ) -> None:
-        await self.execute("delete_old_planned_commits", {"retention": HISTORY_RETENTION})
-        params = {
-            "key": supersede_key,
-            "deployment_id": deployment_id,
-            "commits": Json(dump(commits)),
-        }
-        await self.execute("save_planned_commits", params)
-
-    async def list_overdue_plans(self, now: datetime) -> Sequence[Plan]:
-        return [decode_plan(row) for row in await self.fetch_rows("overdue", {"now": now})]
-
-    async def enqueue_unsettled_invocations(self, plan_id: PlanId) -> None:
-        await self.enqueue(
-            await self._fetch_jobs("unsettled_invocation_jobs", {"plan_id": plan_id})
-        )
-
-    async def enqueue_missing_jobs(self) -> int:
-        # Insert this transaction's jobs first, or `stalled_jobs` would report them as missing.
-        await self.flush_jobs()
-        jobs = await self._fetch_jobs("stalled_jobs", {})
-        await self.enqueue(jobs)
-        return len(jobs)
-
-    async def _fetch_jobs(self, statement_name: str, params: dict[str, str]) -> list[Job]:
-        rows = await self.fetch_rows(statement_name, params)
-        return [Job(Step(row["step"]), row["id"]) for row in rows]
-
-    async def delete_expired(self, now: datetime) -> int:
-        return int(await self.fetch_value("delete_expired", {"now": now}))
-
-    async def list_plans(
-        self, workspace_id: WorkspaceId, deployment_id: DeploymentId, before: str, limit: int
-    ) -> Sequence[Plan]:
-        params = {
-            "workspace_id": workspace_id,
-            "deployment_id": deployment_id,
-            "before": before or None,
-            "limit": limit,
-        }
-        return [decode_plan(row) for row in await self.fetch_rows("list_plans", params)]
-
     async def save_overview(self, plan_id: PlanId, headline: Headline, brief_json: bytes) -> None:
         self._track_buffer_size(brief_json)
         params = {
             "plan_id": plan_id,
+            # A JSON array. The search in `plan_history` reads the text as `headline ->> 0`.
             "headline": Json(dump((headline.text, headline.status))),
             "brief_document": brief_json,
         }
         await self.execute("save_overview", params)
 
-    async def get_queue_state(self) -> QueueState:
-        (row,) = await self.fetch_rows("queue_state", {})
-        return QueueState(**row)
+    async def save_failed_plan(self, plan: Plan) -> None:
+        """Save a failed plan. Raises IllegalTransition if it is no longer computing."""
+        params = {
+            "plan_id": plan.id,
+            "status": plan.status,
+            "reason": plan.reason,
+            "completed_at": plan.completed_at,
+            "message": plan.message,
+        }
+        if not await self.returns_row("save_failed_plan", params):
+            raise IllegalTransition(f"plan {plan.id} is no longer computing and cannot be stopped")
+        self.after_commit.append(partial(record_plan, plan, summary=None))
+
+        # An invocation of a failed plan runs once more, to stop its agent.
+        await self.enqueue_unsettled_invocations(plan.id)
+        await self.enqueue([Job(Step.REPORT, plan.id)])
+
+    # Rounds and reports. The two methods for the first round belong to `InvocationTx`.
+
+    async def end_first_round(self, plan_id: PlanId) -> bool:
+        return await self.returns_row("end_first_round", {"plan_id": plan_id})
+
+    async def get_first_round(self, plan_id: PlanId) -> Sequence[TargetState]:
+        rows = await self.fetch_rows("targets", {"plan_id": plan_id})
+        return await self._load_targets(plan_id, (row for row in rows if row["is_first_round"]))
+
+    async def get_report(
+        self, plan_id: PlanId, *, omits_running_targets: bool = False
+    ) -> PlanReport | None:
+        # Read the plan before its targets. Otherwise it could complete between the two reads, and
+        # the report would show a completed plan with targets that are still computing.
+        plan_row = await self.fetch_first("report", {"plan_id": plan_id})
+        if plan_row is None:
+            return None
+        if omits_running_targets and plan_row["status"] == PlanStatus.COMPUTING:
+            return decode_report(plan_row, targets=())
+        return decode_report(plan_row, await self._read_report_targets(plan_id))
+
+    async def _read_report_targets(self, plan_id: PlanId) -> tuple[TargetRollup, ...]:
+        """Return the targets of all rounds, except those that a later round has replaced."""
+        rows = await self.fetch_rows("targets", {"plan_id": plan_id})
+        first_rows = (row for row in rows if row["is_first_round"])
+        later_rows = (row for row in rows if not row["is_first_round"])
+
+        # An application's name depends on the other targets of its round, so the first round is
+        # aggregated as a whole. The targets of later rounds were stored with their final names.
+        first_round = aggregate_targets(await self._load_targets(plan_id, first_rows))
+        later_rounds = map(aggregate_target, await self._load_targets(plan_id, later_rows))
+
+        replaced_ids = {row["target_id"] for row in rows if row["is_replaced"]}
+        kept = [rollup for rollup in first_round if rollup.target.id not in replaced_ids]
+        return arrange_targets([*kept, *later_rounds])
+
+    async def _load_targets(self, plan_id: PlanId, rows: Iterable[Row]) -> Sequence[TargetState]:
+        """Decode rows of the statement `targets`, and apply the plan's overrides."""
+        targets = decode_targets(rows)
+        # Overrides only affect the verdicts of policy rules. Without any, skip the query.
+        if not any(invocation.verdicts for target in targets for invocation in target.invocations):
+            return targets
+        return add_overrides(targets, await self.list_overrides(plan_id))
 
     async def get_report_json(self, plan_id: PlanId, *, is_brief: bool = False) -> bytes | None:
         document = await self.fetch_value("document", {"plan_id": plan_id, "is_brief": is_brief})
@@ -305,36 +237,38 @@ class Plans(Overrides):
         """Mark the connection for closing if `document` is large. libpq's buffers never shrink."""
         self.has_large_buffers |= len(document) > LARGE_DOCUMENT_BYTES
 
-    async def end_first_round(self, plan_id: PlanId) -> bool:
-        return await self.returns_row("end_first_round", {"plan_id": plan_id})
+    # History
 
-    async def get_first_round(self, plan_id: PlanId) -> Sequence[TargetState]:
-        rows = await self.fetch_rows("targets", {"plan_id": plan_id})
-        return await self._decode_round(plan_id, rows, is_first=True)
+    async def list_plans(
+        self, workspace_id: WorkspaceId, deployment_id: DeploymentId, before: str, limit: int
+    ) -> Sequence[Plan]:
+        params = {
+            "workspace_id": workspace_id,
+            "deployment_id": deployment_id,
+            "before": before or None,
+            "limit": limit,
+        }
+        return [decode_plan(row) for row in await self.fetch_rows("list_plans", params)]
 
-    async def _decode_round(
-        self, plan_id: PlanId, rows: Sequence[Row], *, is_first: bool
-    ) -> Sequence[TargetState]:
-        targets = decode_targets(row for row in rows if row["is_first_round"] is is_first)
-        if not any(invocation.verdicts for target in targets for invocation in target.invocations):
-            return targets
-        return add_overrides(targets, await self.list_overrides(plan_id))
+    async def list_planned_commits(self, supersede_key: str) -> Sequence[PlannedCommit]:
+        commits_json = await self.fetch_value("planned_commits", {"key": supersede_key})
+        return decode_all(PlannedCommit, commits_json)
 
-    async def get_report(
-        self, plan_id: PlanId, *, omits_running_targets: bool = False
-    ) -> PlanReport | None:
-        # Read the plan first. Otherwise it could complete between the two reads, and the report
-        # would show a completed plan with targets that are still computing.
-        row = await self.fetch_first("report", {"plan_id": plan_id})
-        if row is None:
-            return None
-        if omits_running_targets and row["status"] == PlanStatus.COMPUTING:
-            return decode_report(row, ())
-        rows = await self.fetch_rows("targets", {"plan_id": plan_id})
-        # The name of an application depends on the other targets of its round. Those of later
-        # rounds are stored with that name.
-        first = aggregate_targets(await self._decode_round(plan_id, rows, is_first=True))
-        later = map(aggregate_target, await self._decode_round(plan_id, rows, is_first=False))
-        replaced = {item["target_id"] for item in rows if item["is_replaced"]}
-        kept = [rollup for rollup in first if rollup.target.id not in replaced]
-        return decode_report(row, arrange_targets([*kept, *later]))
+    async def save_planned_commits(
+        self, supersede_key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
+    ) -> None:
+        await self.execute("delete_old_planned_commits", {"retention": HISTORY_RETENTION})
+        params = {
+            "key": supersede_key,
+            "deployment_id": deployment_id,
+            "commits": Json(dump(commits)),
+        }
+        await self.execute("save_planned_commits", params)
+
+    # Periodic cleanup
+
+    async def list_overdue_plans(self, now: datetime) -> Sequence[Plan]:
+        return [decode_plan(row) for row in await self.fetch_rows("overdue", {"now": now})]
+
+    async def delete_expired(self, now: datetime) -> int:
+        return int(await self.fetch_value("delete_expired", {"now": now}))

@@ -1,0 +1,38 @@
+"""Enqueue jobs as part of a transaction.
+
+Implements `QueueTx` of `engine/store/queue.py`, which documents each method. Jobs are collected in
+memory until `Session.commit` passes them to the `queue` package.
+"""
+
+from collections.abc import Sequence
+
+from foretell.engine.store.queue import Job, QueueState, Step
+from foretell.model.plan import PlanId
+from foretell.server.store.session import Session
+
+
+class Jobs(Session):
+    """Database operations on the job queue."""
+
+    async def enqueue(self, jobs: Sequence[Job]) -> None:
+        """Insert the jobs at the end of the transaction, together with its COMMIT."""
+        self.pending_jobs.extend(jobs)
+
+    async def enqueue_unsettled_invocations(self, plan_id: PlanId) -> None:
+        jobs = await self._fetch_jobs("unsettled_invocation_jobs", {"plan_id": plan_id})
+        await self.enqueue(jobs)
+
+    async def enqueue_missing_jobs(self) -> int:
+        # Insert this transaction's jobs first, or `stalled_jobs` would report them as missing.
+        await self.flush_jobs()
+        jobs = await self._fetch_jobs("stalled_jobs", {})
+        await self.enqueue(jobs)
+        return len(jobs)
+
+    async def get_queue_state(self) -> QueueState:
+        (row,) = await self.fetch_rows("queue_state", {})
+        return QueueState(**row)
+
+    async def _fetch_jobs(self, statement_name: str, params: dict[str, str]) -> list[Job]:
+        rows = await self.fetch_rows(statement_name, params)
+        return [Job(Step(row["step"]), row["id"]) for row in rows]
