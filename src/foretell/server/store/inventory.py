@@ -1,4 +1,11 @@
-"""Database operations on inventories, tokens and the installation's key."""
+"""Store workspaces, their inventories, and the versions that are deployed.
+
+A *workspace* is a tenant of the server. Its *inventory* consists of items of five kinds:
+deployments, environments, resources, agents and policies. Each kind has a table, whose `body`
+column holds the whole item as JSON. An item's `ref` is its unique name among those of its kind.
+
+Implements `InventoryTx` of `engine/store/inventory.py`, with `sql/inventory.sql`.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -8,7 +15,6 @@ from typing import Any
 
 from foretell.engine.store.inventory import ObservedTarget, RecordedVersion, Workspace
 from foretell.engine.store.planned import PlanInputs
-from foretell.engine.store.tokens import RequestContext, Token, UserIdentity
 from foretell.errors import Conflict, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.model.context import Deployed
@@ -25,8 +31,6 @@ from foretell.model.inventory import (
 from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
 from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, decode_all, dump
-from foretell.server.store.rows import decode_plan, decode_token, select_columns
-from foretell.server.store.schema import find_schema_problem
 from foretell.server.store.session import Row, Session
 
 
@@ -63,7 +67,7 @@ class Inventories(Session):
         await self.execute("put_workspace", asdict(workspace))
 
     async def get_inventory(self, workspace_id: WorkspaceId) -> Inventory:
-        return decode_inventory(await self.fetch_rows("inventory", {"workspace_id": workspace_id}))
+        return _decode_inventory(await self.fetch_rows("inventory", {"workspace_id": workspace_id}))
 
     async def find_deployment(self, workspace_id: WorkspaceId, ref: str) -> Deployment | None:
         body = await self.fetch_value(
@@ -106,9 +110,7 @@ class Inventories(Session):
         # The statement skips an id that another workspace has, and returns the saved ids.
         conflicting_ids = {item.id for item in items} - {row["id"] for row in rows}
         if conflicting_ids:
-            raise Conflict(
-                f"{table.kind}: another workspace has the id {sorted(conflicting_ids)[0]}"
-            )
+            raise Conflict(f"{table.kind}: another workspace has the id {min(conflicting_ids)}")
 
     async def delete_items(
         self, workspace_id: WorkspaceId, kind: InventoryKind, ids: Sequence[str]
@@ -161,8 +163,8 @@ class Inventories(Session):
         )
 
 
-def decode_inventory(rows: Iterable[Row]) -> Inventory:
-    """Build an inventory from rows with an item's kind and JSON. Keeps their order."""
+def _decode_inventory(rows: Iterable[Row]) -> Inventory:
+    """Build an inventory from rows with a `kind` and a `body`. Ignores rows of other kinds."""
     bodies: dict[str, list[str]] = defaultdict(list)
     for row in rows:
         bodies[row["kind"]].append(row["body"])
@@ -180,11 +182,15 @@ def decode_inventory(rows: Iterable[Row]) -> Inventory:
 
 
 def decode_plan_inputs(rows: Sequence[Row], deployment_id: DeploymentId) -> PlanInputs:
-    """Return the inventory and deployed versions. Raises NotFound if the deployment is gone."""
-    inventory = decode_inventory(rows)
+    """Decode the statement `plan_inputs`. Raises NotFound if the deployment was deleted.
+
+    Its rows are the inventory's items, plus one of the kind "deployed" for each deployed version.
+    """
+    inventory = _decode_inventory(rows)
     deployments = {deployment.id: deployment for deployment in inventory.deployments}
     if deployment_id not in deployments:
         raise NotFound(f"the deployment {deployment_id} was deleted")
+
     return PlanInputs(
         deployment=deployments[deployment_id],
         inventory=inventory,
@@ -194,71 +200,3 @@ def decode_plan_inputs(rows: Sequence[Row], deployment_id: DeploymentId) -> Plan
             if row["kind"] == "deployed"
         },
     )
-
-
-class Tokens(Session):
-    """Database operations on tokens."""
-
-    async def insert_token(self, token: Token) -> None:
-        """Insert the token. Raises Conflict if another token has the same digest."""
-        await self.execute("insert_token", asdict(token))
-
-    async def find_token(self, digest: str) -> Token | None:
-        row = await self.fetch_first("token", {"digest": digest})
-        return decode_token(row) if row else None
-
-    async def get_request_context(
-        self,
-        digest: str,
-        workspace: str,
-        deployment: str = "",
-        plan: str = "",
-        *,
-        is_session: bool = False,
-    ) -> RequestContext:
-        row = await self.fetch_first(
-            "request_context",
-            {
-                "digest": None if is_session else digest,
-                "session": digest if is_session else None,
-                "workspace": workspace,
-                "workspace_id": parse_uuid(workspace),
-                "deployment": deployment,
-                "deployment_id": parse_uuid(deployment),
-                "plan_id": parse_uuid(plan),
-            },
-        )
-        assert row is not None, "the statement always returns one row"
-        token, workspace_row = select_columns(row, "token"), select_columns(row, "workspace")
-        return RequestContext(
-            token=decode_token(token) if token["id"] else None,
-            workspace=Workspace(**workspace_row) if workspace_row["id"] else None,
-            deployment_slug=row["deployment_slug"],
-            plan=decode_plan(row) if row["id"] else None,
-            identity=decode(UserIdentity, row["identity"]) if row["identity"] else None,
-            identity_expires_at=row["identity_expires_at"],
-        )
-
-    async def list_tokens(self, workspace_id: WorkspaceId | None) -> Sequence[Token]:
-        rows = await self.fetch_rows("tokens", {"workspace_id": workspace_id})
-        return [decode_token(row) for row in rows]
-
-    async def revoke_token(self, token_id: str, at: datetime) -> bool:
-        return await self.returns_row("revoke_token", {"token_id": token_id, "at": at})
-
-
-class Installation(Session):
-    """Database operations on installation-wide values."""
-
-    async def find_schema_problem(self) -> str:
-        columns = {row["name"] for row in await self.fetch_rows("schema_columns", {})}
-        revision = ""
-        if "alembic_version.version_num" in columns:
-            revision = await self.fetch_value("schema_revision", {}) or ""
-        return find_schema_problem(revision, columns)
-
-    async def get_or_set_installation_key_id(self, key_id: str) -> str:
-        return str(await self.fetch_value("installation_key_id", {"key_id": key_id}))
-
-    async def replace_installation_key_id(self, key_id: str) -> None:
-        await self.execute("replace_installation_key_id", {"key_id": key_id})

@@ -23,7 +23,8 @@ from foretell.model.plan import PlanId
 from foretell.server.store.adapters import make_adapters
 from foretell.server.store.clock import DatabaseClock
 from foretell.server.store.embedded import EmbeddedPostgres
-from foretell.server.store.inventory import Installation, Inventories, Tokens
+from foretell.server.store.installation import Installation
+from foretell.server.store.inventory import Inventories
 from foretell.server.store.invocations import Invocations
 from foretell.server.store.keepalive import KEEPALIVE, enable_server_keepalive
 from foretell.server.store.listener import Listener
@@ -33,6 +34,7 @@ from foretell.server.store.plans import Plans
 from foretell.server.store.pull_requests import PullRequests, Reports
 from foretell.server.store.rate_limiter import PostgresRateLimiter
 from foretell.server.store.session import Connection, Pool, translate_errors
+from foretell.server.store.tokens import Tokens
 from foretell.system.settings import Settings
 
 CONNECT_TIMEOUT = timedelta(seconds=30)

@@ -6,7 +6,6 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Any
 
-from foretell.engine.store.tokens import Token
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef, DispatchContext, Side
 from foretell.model.evidence import Evidence
@@ -17,7 +16,6 @@ from foretell.model.plan import Plan, PlanReason, PlanRequest, PlanStatus
 from foretell.model.plan_report import PlanReport, make_report
 from foretell.model.push import PushChanges
 from foretell.model.result import Kind, KindResult, PolicySides
-from foretell.model.roles import Role
 from foretell.model.rollup import TargetRollup
 from foretell.model.state import InvocationState, ResultState, TargetState
 from foretell.model.verdict import Verdict
@@ -26,16 +24,6 @@ from foretell.server.store.session import Row
 from foretell.text.diff.fields import FieldChange
 
 _OLD_GUESS_KEYS = ("assumedAliases", "question", "questionIfNoState")
-
-
-def select_columns(row: Row, prefix: str) -> Row:
-    """Return the columns that are named `PREFIX.NAME`, by `NAME`."""
-    columns = {}
-    for key, value in row.items():
-        own_prefix, _, name = key.rpartition(".")
-        if own_prefix == prefix:
-            columns[name] = value
-    return columns
 
 
 def decode_plan(row: Row) -> Plan:
@@ -200,8 +188,3 @@ def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
 def _decode_result_state(row: Row) -> ResultState:
     # All kinds of an invocation complete together.
     return ResultState(id=row["id"], status=Status.COMPLETED, **_decode_changes(row))
-
-
-def decode_token(row: Row) -> Token:
-    """Decode an API token."""
-    return replace(Token(**row), role=Role(row["role"]))
