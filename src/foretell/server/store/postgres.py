@@ -31,8 +31,9 @@ from foretell.server.store.listener import Listener
 from foretell.server.store.migrate import migrate_async
 from foretell.server.store.pages import Pages
 from foretell.server.store.plans import Plans
-from foretell.server.store.pull_requests import PullRequests, Reports
+from foretell.server.store.pull_requests import PullRequests
 from foretell.server.store.rate_limiter import PostgresRateLimiter
+from foretell.server.store.reports import Reports
 from foretell.server.store.session import Connection, Pool, translate_errors
 from foretell.server.store.tokens import Tokens
 from foretell.system.settings import Settings
