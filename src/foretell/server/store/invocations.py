@@ -1,4 +1,23 @@
-"""Database operations on invocations. An invocation is never settled twice."""
+"""Store a plan's targets, invocations and results.
+
+A *target* is one deployment on one resource, such as `web` on `prod-eu`. An *invocation* is one
+agent, such as Helm, planning one target. It has one *result* for each kind of output, and a
+*verdict* for each policy rule that was evaluated.
+
+An invocation shares a row of `deployment_plan_target_result` with its first result. Each further
+result has its own row:
+
+    id    invocation_id    position
+    A     A                0           the invocation, and its first result once it has one
+    B     A                1           its second result
+
+An invocation is *settled* once it has a final status. Two workers can run the same invocation, so
+the statements only update one that is still computing. The slower worker's `save_*` call changes
+nothing and returns False.
+
+Implements `InvocationTx` of `engine/store/invocations.py`, which documents each method, except for
+the two methods on the first round in `plans.py`. The statements are in `sql/invocation.sql`.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, replace
@@ -17,7 +36,7 @@ from foretell.model.context import DispatchContext
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, Plan, PlanId, ResultId, TargetId
 from foretell.model.result import Done, KindResult, Pending
-from foretell.model.state import TargetState, strip_before_after
+from foretell.model.state import InvocationState, TargetState, strip_before_after
 from foretell.model.verdict import Verdict
 from foretell.server.metrics import record_invocation
 from foretell.server.store.adapters import Json
@@ -44,23 +63,34 @@ class Invocations(Session):
         """
         if not await self.returns_row("set_fanned_out", {"plan_id": plan.id, "at": at}):
             raise IllegalTransition(f"plan {plan.id} already has targets, or has ended")
+
         await self.copy("copy_targets", (_make_target_row(plan, target) for target in targets))
-        await self.copy(
-            "copy_invocations",
-            (
-                _make_invocation_row(plan, target.id, position, invocation, at)
-                for target in targets
-                for position, invocation in enumerate(target.invocations)
-            ),
+        invocation_rows = (
+            _make_invocation_row(invocation, plan.id, target.id, index=index, at=at)
+            for target in targets
+            for index, invocation in enumerate(target.invocations)
         )
+        await self.copy("copy_invocations", invocation_rows)
+
         for target in targets:
-            for invocation in target.invocations:
-                if invocation.status is Status.COMPUTING:
-                    continue
-                await self.insert_verdicts(invocation.id, invocation.verdicts, at)
-                final = FinalStatus(invocation.status, invocation.reason, invocation.message)
-                names = plan.id, "/".join(target.target.key), invocation.agent.type
-                self.after_commit.append(partial(record_invocation, *names, final))
+            await self._record_settled_invocations(plan.id, target, at)
+
+    async def _record_settled_invocations(
+        self, plan_id: PlanId, target: PlannedTarget, at: datetime
+    ) -> None:
+        """Save verdicts and metrics of invocations that start out settled, such as skipped ones."""
+        for invocation in target.invocations:
+            if invocation.status is Status.COMPUTING:
+                continue
+
+            await self.insert_verdicts(invocation.id, invocation.verdicts, at)
+            final_status = FinalStatus(invocation.status, invocation.reason, invocation.message)
+            target_name = "/".join(target.target.key)
+            self.after_commit.append(
+                partial(
+                    record_invocation, plan_id, target_name, invocation.agent.type, final_status
+                )
+            )
 
     async def mark_replaced(self, target_ids: Collection[TargetId]) -> None:
         await self.execute("mark_replaced", {"ids": list(target_ids)})
@@ -72,23 +102,32 @@ class Invocations(Session):
         invocations: Mapping[InvocationId, Invocation],
         at: datetime,
     ) -> None:
-        """Insert each invocation as the fan-out does, and settle it as `invoke` does."""
+        """Insert each invocation as computing, then settle it with the usual `save_*` method."""
         for target in targets:
             columns = asdict(replace(target, invocations=()))
             await self.execute("insert_later_target", {**columns, "plan_id": plan.id})
-            for position, state in enumerate(target.invocations):
+
+            for index, state in enumerate(target.invocations):
                 invocation = invocations.get(state.id)
                 context = invocation.context if invocation else None
-                planned = PlannedInvocation(state.id, state.agent, timedelta(0), context)
-                row = _make_invocation_row(plan, target.id, position, planned, at)
+                planned = PlannedInvocation(
+                    state.id, state.agent, timeout=timedelta(0), context=context
+                )
+                row = _make_invocation_row(planned, plan.id, target.id, index=index, at=at)
                 await self.copy("copy_invocations", [row])
-                if invocation:
-                    done = Done.from_evidence(invocation.results, state.evidence)
-                    await self.save_done(state.id, done, state.verdicts, at)
-                else:
-                    final_status = FinalStatus(state.status, state.reason, state.message)
-                    await self.save_final_status(state.id, final_status, at)
-                    await self.insert_verdicts(state.id, state.verdicts, at)
+                await self._settle_later_invocation(state, invocation, at)
+
+    async def _settle_later_invocation(
+        self, state: InvocationState, invocation: Invocation | None, at: datetime
+    ) -> None:
+        """Settle an invocation of a later round. `invocation` is None if it has no results."""
+        if invocation:
+            done = Done.from_evidence(invocation.results, state.evidence)
+            await self.save_done(state.id, done, state.verdicts, at)
+        else:
+            final_status = FinalStatus(state.status, state.reason, state.message)
+            await self.save_final_status(state.id, final_status, at)
+            await self.insert_verdicts(state.id, state.verdicts, at)
 
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
         row = await self.fetch_first("start_attempt", {"invocation_id": invocation_id, "at": at})
@@ -121,9 +160,12 @@ class Invocations(Session):
             **_make_result_params(first),
         }
         if others:
+            statement_name = "save_done_kinds"
             params |= _make_additional_results_params(others)
-        statement = "save_done_kinds" if others else "save_done"
-        is_saved = await self._settle(statement, params, FinalStatus.from_outcome(done))
+        else:
+            statement_name = "save_done"
+
+        is_saved = await self._settle(statement_name, params, FinalStatus.from_outcome(done))
         if is_saved:
             await self.insert_verdicts(invocation_id, verdicts, at)
         return is_saved
@@ -135,15 +177,20 @@ class Invocations(Session):
         applications: Sequence[PlannedApplication],
         at: datetime,
     ) -> None:
+        """Give each application of a cluster a target and a settled invocation of its own.
+
+        `target_id` and `invocation_id` are the cluster's. The new rows copy most columns from them.
+        """
         if not applications:
             return
-        ids = [InvocationId(new_id()) for _ in applications]
+
+        new_invocation_ids = [InvocationId(new_id()) for _ in applications]
         await self.execute(
             "insert_applications",
             {
                 "target_id": target_id,
                 "invocation_id": invocation_id,
-                "invocation_ids": ids,
+                "invocation_ids": new_invocation_ids,
                 "target_ids": [
                     application.make_target_id(target_id) for application in applications
                 ],
@@ -153,8 +200,9 @@ class Invocations(Session):
                 "clusters": [application.cluster for application in applications],
             },
         )
-        for id, application in zip(ids, applications, strict=True):
-            await self.save_done(id, application.done, application.verdicts, at)
+
+        for new_invocation_id, application in zip(new_invocation_ids, applications, strict=True):
+            await self.save_done(new_invocation_id, application.done, application.verdicts, at)
 
     async def insert_verdicts(
         self, invocation_id: InvocationId, verdicts: Sequence[Verdict], at: datetime
@@ -179,12 +227,20 @@ class Invocations(Session):
         params = {"invocation_id": invocation_id, "at": at}
         return await self._settle("save_final_status", params, final_status)
 
-    async def _settle(self, statement: str, params: dict[str, Any], final: FinalStatus) -> bool:
-        row = await self.fetch_first(statement, params | asdict(final))
-        if row:
-            names = row["plan_id"], row["target"], row["agent_type"]
-            self.after_commit.append(partial(record_invocation, *names, final))
-        return row is not None
+    async def _settle(
+        self, statement_name: str, params: dict[str, Any], final_status: FinalStatus
+    ) -> bool:
+        """Run a statement that sets the final status. Returns False if one was already set."""
+        row = await self.fetch_first(statement_name, params | asdict(final_status))
+        if row is None:
+            return False
+
+        self.after_commit.append(
+            partial(
+                record_invocation, row["plan_id"], row["target"], row["agent_type"], final_status
+            )
+        )
+        return True
 
     async def get_invocation_with_results(self, plan_id: PlanId, id: str) -> Invocation | None:
         return decode_invocation_with_results(
@@ -219,7 +275,9 @@ class Invocations(Session):
 
 
 def _make_target_row(plan: Plan, planned_target: PlannedTarget) -> tuple[Any, ...]:
-    environment, resource = planned_target.target.environment, planned_target.target.resource
+    """Return the values for the statement `copy_targets`, in the order of its columns."""
+    environment = planned_target.target.environment
+    resource = planned_target.target.resource
     return (
         planned_target.id,
         plan.id,
@@ -235,28 +293,35 @@ def _make_target_row(plan: Plan, planned_target: PlannedTarget) -> tuple[Any, ..
 
 
 def _make_invocation_row(
-    plan: Plan, target_id: TargetId, position: int, invocation: PlannedInvocation, at: datetime
+    invocation: PlannedInvocation, plan_id: PlanId, target_id: TargetId, *, index: int, at: datetime
 ) -> tuple[Any, ...]:
+    """Return the values for the statement `copy_invocations`, in the order of its columns.
+
+    `index` orders the invocations of a target. It's stored in the column `place`.
+    """
+    completed_at = None if invocation.status is Status.COMPUTING else at
     return (
         invocation.id,  # the row's id: an invocation shares its row with its first result
         invocation.id,
         target_id,
-        plan.id,
-        position,
+        plan_id,
+        index,
         invocation.agent.id,
         invocation.agent.name,
         invocation.agent.type,
-        invocation.context and Json(dump(invocation.context)),
+        Json(dump(invocation.context)) if invocation.context else None,
         invocation.timeout,
         invocation.status,
         invocation.reason,
         invocation.message,
-        None if invocation.status is Status.COMPUTING else at,
+        completed_at,
     )
 
 
 def _make_result_params(result: KindResult) -> dict[str, Any]:
-    before_after = [(change.before, change.after) for change in result.resources]
+    """Return the columns of a result. `rows.decode_result` reverses this."""
+    # The full text of each resource has its own column, so that reports needn't load it.
+    resource_texts = [(change.before, change.after) for change in result.resources]
     return {
         "kind": result.kind,
         "has_changes": result.has_changes,
@@ -272,12 +337,18 @@ def _make_result_params(result: KindResult) -> dict[str, Any]:
         "resources": Json(dump(strip_before_after(result.resources))),
         "fields": Json(dump(result.fields)),
         "findings": Json(dump(result.findings)),
-        "resource_texts": Json(dump(before_after)),
-        "policy_sides": result.policy and Json(dump(result.policy)),
+        "resource_texts": Json(dump(resource_texts)),
+        "policy_sides": Json(dump(result.policy)) if result.policy else None,
     }
 
 
 def _make_additional_results_params(results: Sequence[KindResult]) -> dict[str, list[Any]]:
-    """Return the parameters for an invocation's second and later results: one array per column."""
-    rows = [_make_result_params(result) for result in results]
-    return {f"other_{name}": [row[name] for row in rows] for name in rows[0]}
+    """Return an invocation's second and later results as one array per column.
+
+    For example, `other_kind` lists the `kind` of each result.
+    """
+    columns: dict[str, list[Any]] = {}
+    for result in results:
+        for name, value in _make_result_params(result).items():
+            columns.setdefault(f"other_{name}", []).append(value)
+    return columns

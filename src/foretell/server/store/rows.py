@@ -1,4 +1,8 @@
-"""Convert database rows to the types of the model and the engine."""
+"""Convert the rows of plans, targets, invocations and results to the model's types.
+
+`invocations.py` defines these terms, and shows how an invocation shares a row with its first
+result. Names such as `plan_columns` refer to the `-- columns:` lists in `sql/`.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -24,6 +28,7 @@ from foretell.server.store.session import Row
 from foretell.text.diff.fields import FieldChange
 
 _OLD_GUESS_KEYS = ("assumedAliases", "question", "questionIfNoState")
+"""Keys of an agent's config in which earlier versions stored what is now `Side.guesses`."""
 
 
 def decode_plan(row: Row) -> Plan:
@@ -58,11 +63,12 @@ def decode_context(text: bytes | str) -> DispatchContext:
 
 
 def _upgrade_side(side: Side | None) -> Side | None:
-    """Convert the config keys in which discovery used to pass its guesses. Agents reject them."""
+    """Move the `_OLD_GUESS_KEYS` to `guesses`, because agents now reject them in their config."""
     if side is None or side.agent_config.keys().isdisjoint(_OLD_GUESS_KEYS):
         return side
 
-    # For Terraform, the agent's config had templates that copied these from the resource.
+    # For Terraform, the agent's config only had templates for the two questions. The texts are in
+    # the resource's config.
     resource_config = side.resource.get("config", {})
     guesses = Guesses(
         assumed_aliases=tuple(side.agent_config.get("assumedAliases", ())),
@@ -108,17 +114,22 @@ def decode_result(row: Row) -> KindResult:
     """Decode a result, including its current and proposed content."""
     policy = None if row["policy_sides"] is None else decode(PolicySides, row["policy_sides"])
     result = KindResult(
-        current=row["current"], proposed=row["proposed"], policy=policy, **_decode_changes(row)
+        current=row["current"],
+        proposed=row["proposed"],
+        policy=policy,
+        **_decode_result_fields(row),
     )
     if row["resource_texts"] is None:
         return result
+
+    # `resource_texts` has a [before, after] pair for each entry of `resources`, in the same order.
     resources = []
     for change, (before, after) in zip(result.resources, load(row["resource_texts"]), strict=True):
         resources.append(replace(change, before=before, after=after))
     return replace(result, resources=tuple(resources))
 
 
-def _decode_changes(row: Row) -> dict[str, Any]:
+def _decode_result_fields(row: Row) -> dict[str, Any]:
     """Return the fields that `KindResult` and `ResultState` share."""
     return {
         "kind": Kind(row["kind"]),
@@ -139,20 +150,31 @@ def _decode_changes(row: Row) -> dict[str, Any]:
 def decode_report(row: Row, targets: tuple[TargetRollup, ...]) -> PlanReport:
     """Decode a row of the statement `report`."""
     push_changes = None if row["push"] is None else decode(PushChanges, row["push"])
-    deployment = row["slug"], row["name"]
-    return make_report(decode_plan(row), row["workspace"], deployment, targets, push_changes)
+    return make_report(
+        decode_plan(row),
+        workspace=row["workspace"],
+        deployment=(row["slug"], row["name"]),
+        targets=targets,
+        push=push_changes,
+    )
 
 
 def decode_targets(rows: Iterable[Row]) -> tuple[TargetState, ...]:
-    """Group result rows into targets. The rows must be sorted by target and invocation."""
-    return tuple(_decode_target(list(own)) for _, own in groupby(rows, itemgetter("target_id")))
+    """Decode rows of the statement `targets`, which must stay sorted by target and invocation.
+
+    There is a row for each result, which repeats the columns of its target. An invocation without
+    results also has one row, and so does a target without invocations.
+    """
+    rows_by_target = groupby(rows, itemgetter("target_id"))
+    return tuple(_decode_target(list(target_rows)) for _, target_rows in rows_by_target)
 
 
 def _decode_target(rows: Sequence[Row]) -> TargetState:
     invocations = []
-    for id, own in groupby(rows, itemgetter("invocation_id")):
-        if id is not None:  # a target without invocations has one row too
-            invocations.append(_decode_invocation_state(list(own)))
+    for invocation_id, invocation_rows in groupby(rows, itemgetter("invocation_id")):
+        if invocation_id is not None:  # None in the only row of a target without invocations
+            invocations.append(_decode_invocation_state(list(invocation_rows)))
+
     row = rows[0]
     return TargetState(
         id=row["target_id"],
@@ -171,7 +193,7 @@ def _decode_target(rows: Sequence[Row]) -> TargetState:
 
 
 def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
-    row = rows[0]
+    row = rows[0]  # only the first result's row has the invocation's columns
     return InvocationState(
         id=row["invocation_id"],
         agent=AgentRef(row["agent_id"], row["agent_name"], row["agent_type"]),
@@ -186,5 +208,5 @@ def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
 
 
 def _decode_result_state(row: Row) -> ResultState:
-    # All kinds of an invocation complete together.
-    return ResultState(id=row["id"], status=Status.COMPLETED, **_decode_changes(row))
+    # All results of an invocation are saved together, so a stored result is always complete.
+    return ResultState(id=row["id"], status=Status.COMPLETED, **_decode_result_fields(row))

@@ -1,4 +1,9 @@
--- Invocations: rows of deployment_plan_target_result. Further kinds refer to the first row.
+-- Invocations: rows of deployment_plan_target_result. An invocation shares its row with its first
+-- result, and its further results refer to that row by `invocation_id`. Where statements join the
+-- two, `anchor` is the invocation's row, and `part` is the row of any of its results.
+--
+-- `position` orders an invocation's results, and `place` a target's invocations. `current` is NULL
+-- until a row has a result. `@NAME` and `-- name:` are explained in ../statements.py.
 --
 -- Invocations commit asynchronously. A database crash can lose their last writes, together with the
 -- jobs. The agent is then called with an earlier state, which its contract allows. The commit that
