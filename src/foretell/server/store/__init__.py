@@ -1,6 +1,12 @@
-"""Store everything in PostgreSQL: migrations, SQL statements, and conversion of rows.
+"""Store everything in PostgreSQL. This implements the interfaces in `foretell.engine.store`.
 
-This package implements the interface in `foretell.engine.store`. Start reading at `postgres.py`,
-which opens the transactions. The statements are in `sql/`. Each subject, such as `plans.py`, has a
-module that runs them.
+Start reading at `postgres.py`, which opens the store and its transactions, then `session.py`.
+
+- Each interface has a module, such as `plans.py` or `tokens.py`. Its methods run statements by
+  name. To find the SQL of `self.execute("insert_plan", ...)`, search `sql/` for
+  `-- name: insert_plan`. `statements.py` describes the format of those files.
+- `rows.py`, `codec.py` and `adapters.py` convert between rows and dataclasses. Read
+  `stored_names.py` before you rename a field of a stored dataclass.
+- `migrate.py` upgrades the schema, and `schema.py` checks it.
+- `queue/` is the job queue. `embedded/` runs PostgreSQL if no database is configured.
 """

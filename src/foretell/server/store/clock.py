@@ -30,15 +30,15 @@ class DatabaseClock:
 
     async def synchronize(self, connection: psycopg.AsyncConnection[Any]) -> None:
         """Synchronize this clock with the database's."""
-        before = _read_uptime()
+        sent_at = _read_uptime()
         database_time = await read_time(connection)
-        after = _read_uptime()
-        booted_at = database_time - (before + after) / 2
+        received_at = _read_uptime()
+        # Assume that the database read its clock halfway through the round trip.
+        booted_at = database_time - (sent_at + received_at) / 2
+
         # A small difference may just be latency, and correcting it could move the time backward.
-        if (
-            self._booted_at is None
-            or abs(booted_at - self._booted_at) > _MAX_DRIFT + after - before
-        ):
+        tolerance = _MAX_DRIFT + (received_at - sent_at)
+        if self._booted_at is None or abs(booted_at - self._booted_at) > tolerance:
             self._booted_at = booted_at
 
 

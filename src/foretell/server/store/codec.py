@@ -5,7 +5,10 @@ default, and an unknown key is ignored, so that older and newer versions of Fore
 other's rows. A renamed field keeps its key: see `stored_names.py`.
 
 PostgreSQL's text can't contain NUL and surrogates, but an agent's message or a file can. Each such
-character is stored as U+E000 and four hexadecimal digits, and so is U+E000 itself.
+character is stored as U+E000 and four hexadecimal digits, and so is U+E000 itself. A float that
+JSONB would alter is stored as a string: U+E000, the letter `n`, and the number.
+
+Write with `dump`, or `dump_jsonb` for a JSONB column. Read with `decode`, `decode_all` or `load`.
 """
 
 import json
@@ -24,10 +27,20 @@ from foretell.server.store.stored_names import from_stored_names, to_stored_name
 ESCAPE_CHAR: Final = "\ue000"
 _NEEDS_ESCAPE = re.compile("[\x00\ud800-\udfff\ue000]")
 _ESCAPE_SEQUENCE = re.compile("\ue000([0-9a-f]{4})")
+_ESCAPE_BYTES = ESCAPE_CHAR.encode()
+_FLOAT_PREFIX = f"{ESCAPE_CHAR}n"
+_MAX_PLAIN_FLOAT = 1e16
+"""Floats this large are written with an exponent (`1e+16`), which JSONB turns into an integer."""
+
+T = TypeVar("T")
 
 
 def escape_text(text: str) -> str:
-    """Return `text` in a form that PostgreSQL can store."""
+    r"""Return `text` in a form that PostgreSQL can store.
+
+    >>> escape_text("a\x00b") == "a" + ESCAPE_CHAR + "0000b"
+    True
+    """
     return _NEEDS_ESCAPE.sub(lambda match: f"{ESCAPE_CHAR}{ord(match[0]):04x}", text)
 
 
@@ -38,13 +51,6 @@ def unescape_text(text: str) -> str:
     return _ESCAPE_SEQUENCE.sub(lambda match: chr(int(match[1], 16)), text)
 
 
-T = TypeVar("T")
-_ESCAPE_BYTES = ESCAPE_CHAR.encode()
-_FLOAT_PREFIX = f"{ESCAPE_CHAR}n"
-_MAX_PLAIN_FLOAT = 1e16
-"""Floats this large are written with an exponent (`1e+16`), which JSONB turns into an integer."""
-
-
 def dump(value: Any) -> bytes:
     """Serialize a value for a JSON column. Such a column preserves large floats, unlike JSONB.
 
@@ -52,7 +58,8 @@ def dump(value: Any) -> bytes:
     """
     stored = to_stored_names(value)
     try:
-        # msgspec turns a key such as 80 into text, unless it has to sort the keys.
+        # This first call only validates. msgspec would silently turn the key 80 into "80", but
+        # raises TypeError if it has to sort such keys. `dump_jsonb` then reports the key.
         msgspec.json.encode(stored, enc_hook=_json_default, order="deterministic")
         dumped = msgspec.json.encode(stored, enc_hook=_json_default)
     except (TypeError, UnicodeEncodeError):
@@ -107,7 +114,7 @@ def _escape(value: Any) -> Any:
             return value.value
         case str():
             return escape_text(value)
-        case float() if not abs(value) < _MAX_PLAIN_FLOAT:  # includes NaN
+        case float() if not abs(value) < _MAX_PLAIN_FLOAT:  # unlike `>=`, this includes NaN
             return f"{_FLOAT_PREFIX}{value!r}"
         case Mapping():
             return {_escape_key(key): _escape(item) for key, item in value.items()}
@@ -136,10 +143,12 @@ def _escape_key(key: Any) -> str:
 
 
 def _unescape(value: Any) -> Any:
+    """Reverse the escapes of `_escape` in parsed JSON."""
     match value:
+        case str() if value.startswith(_FLOAT_PREFIX):
+            return float(value.removeprefix(_FLOAT_PREFIX))
         case str():
-            is_number = value.startswith(_FLOAT_PREFIX)
-            return float(value[len(_FLOAT_PREFIX) :]) if is_number else unescape_text(value)
+            return unescape_text(value)
         case dict():
             return {unescape_text(key): _unescape(item) for key, item in value.items()}
         case list():

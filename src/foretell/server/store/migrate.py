@@ -89,7 +89,8 @@ def check_dsn(dsn: str) -> None:
     """Raise InvalidRequest if `dsn` is neither a libpq URI nor a list of `key=value`.
 
     Also rejects an unescaped `@` or `/` in the password. For the password `ab@cd`, libpq would
-    treat `cd` as part of the host name, and print it in its errors.
+    treat `cd` as part of the host name, and print it in its errors. For `ab/cd`, it would treat
+    `cd@HOST/DATABASE` as the name of the database.
     """
     try:
         options = conninfo_to_dict(dsn)
@@ -97,8 +98,12 @@ def check_dsn(dsn: str) -> None:
     except psycopg.Error as error:
         message = str(error)
         advice = next((advice for phrase, advice in _ADVICE if phrase in message), "")
+        # `from None` keeps libpq's message, which can contain the password, out of tracebacks.
         raise _make_dsn_error(advice) from None
-    hosts, ports, database = (str(options.get(key) or "") for key in ("host", "port", "dbname"))
+
+    hosts = str(options.get("host") or "")
+    ports = str(options.get("port") or "")
+    database = str(options.get("dbname") or "")
     if "@" in hosts:
         raise _make_dsn_error("escape @ in the user and the password as %40")
     if "@" in database:

@@ -1,4 +1,8 @@
-"""Database operations for the web pages: browser sessions, review marks and lists of plans."""
+"""Store the data of the web pages: browser sessions, review marks and lists of plans.
+
+Implements `PageTx` of `engine/store/pages.py`, which documents each method and defines the terms.
+The statements are in `sql/page.sql`.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
@@ -20,8 +24,14 @@ class Pages(Session):
     """Database operations for the web pages."""
 
     async def insert_session(self, session: BrowserSession) -> None:
-        owner = session.owner
-        token_id, identity = (owner, None) if isinstance(owner, str) else (None, Json(dump(owner)))
+        # A session belongs either to an API token, by its id, or to a person who signed in.
+        if isinstance(session.owner, str):
+            token_id = session.owner
+            identity = None
+        else:
+            token_id = None
+            identity = Json(dump(session.owner))
+
         params = {**asdict(session), "token_id": token_id, "identity": identity}
         await self.execute("insert_session", params)
 
@@ -71,8 +81,12 @@ class Pages(Session):
 
     async def find_newer_plan(self, plan: Plan) -> PlanId | None:
         key = make_supersede_key(plan.deployment_id, plan.request)
+        if not key:  # the plan isn't for a pull request
+            return None
+
         params = {"deployment_id": plan.deployment_id, "created_at": plan.created_at, "key": key}
-        return await self.fetch_value("newer_plan", params) if key else None
+        plan_id: PlanId | None = await self.fetch_value("newer_plan", params)
+        return plan_id
 
     async def get_idempotency_key(self, plan_id: PlanId) -> str:
         return await self.fetch_value("idempotency_key", {"plan_id": plan_id}) or ""
@@ -87,4 +101,5 @@ class Pages(Session):
 
 
 def _decode_deployment_plan(row: Row) -> DeploymentPlan:
-    return DeploymentPlan(row["slug"], row["name"], decode_plan(row) if row["id"] else None)
+    plan = decode_plan(row) if row["id"] else None  # NULL if the deployment has no plans
+    return DeploymentPlan(row["slug"], row["name"], plan)

@@ -4,7 +4,9 @@ A dataclass is stored with its field names as keys, and a reader ignores unknown
 rename would silently drop that field from existing rows. A migration doesn't solve this, because
 old and new workers share the database during a rolling update.
 
-Instead, a renamed field keeps its original key in the database. Add it to `STORED_KEYS`.
+Instead, a renamed field keeps its original key in the database. Add it to `STORED_KEYS`. For
+example, `Finding.validator` was renamed, and its entry there keeps it stored under the old key.
+Likewise, add a `Reason` whose value changes to `STORED_REASONS`.
 """
 
 from collections.abc import Mapping
@@ -43,6 +45,7 @@ STORED_REASONS: Final[Mapping[Reason, str]] = {
     Reason.RENDERED_STANDALONE: "rendered-alone",
     Reason.MALFORMED_YAML: "odd-yaml",
 }
+"""Maps each `Reason` whose value has changed to its value in the database."""
 _REASONS_BY_STORED_VALUE: Final = {value: reason for reason, value in STORED_REASONS.items()}
 
 _inspect_type = cache(inspect.type_info)
@@ -73,6 +76,7 @@ def from_stored_names(data: Any, type_: type) -> Any:
 
 
 def _restore(data: Any, schema: inspect.Type) -> Any:
+    """Walk JSON alongside its type, which determines the dataclass of each JSON object."""
     match data, schema:
         case str(), inspect.EnumType(cls=enum) if enum is Reason:
             return _REASONS_BY_STORED_VALUE.get(data, data)
