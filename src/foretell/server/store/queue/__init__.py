@@ -1,7 +1,12 @@
-"""Enqueue jobs on the caller's own connection and transaction.
+"""The job queue, in the tables of the pgqueuer library.
 
-A job is therefore committed or rolled back together with the caller's other writes. The queue uses
-the tables of the pgqueuer library. Start reading at `enqueue.sql`.
+`enqueue` inserts jobs on the caller's own connection, so they are committed or rolled back together
+with the caller's other writes. Workers take jobs through `driver.py`. Each `.sql` file explains its
+statement: start reading at `enqueue.sql`.
+
+Jobs with the same `group` run on one worker. Only the group's first job, its *leader*, starts on
+time, and the others are delayed to hide them from other workers. The worker that picks the leader
+claims the rest at once, with `claim_group.sql`.
 """
 
 from collections.abc import Sequence
@@ -24,7 +29,7 @@ def read_statement(name: str) -> bytes:
 
 _ENQUEUE = read_statement("enqueue")
 _GROUP_DELAY = timedelta(minutes=5)
-"""Hides all jobs of a group but one. The worker that picks that one claims the others at once."""
+"""The delay of a group's jobs other than its leader."""
 
 
 async def enqueue(connection: psycopg.AsyncConnection[Any], jobs: Sequence[Job]) -> None:
@@ -35,18 +40,26 @@ async def enqueue(connection: psycopg.AsyncConnection[Any], jobs: Sequence[Job])
     """
     if not jobs:
         return
-    leader_ids = {job.group: job.id for job in reversed(jobs) if job.group}
+
     values = {
         "steps": [str(job.step) for job in jobs],
         "ids": [job.id for job in jobs],
-        "delays": [
-            job.after if leader_ids.get(job.group, job.id) == job.id else _GROUP_DELAY
-            for job in jobs
-        ],
+        "delays": _choose_delays(jobs),
+        # For most steps, the earlier a job is due, the higher its priority (`foretell_priority`).
         "due": [job.after + job.slack for job in jobs],
         "groups": [job.group for job in jobs],
     }
     await connection.execute(_ENQUEUE, values)
+
+
+def _choose_delays(jobs: Sequence[Job]) -> list[timedelta]:
+    """Return how long each job waits before a worker can pick it."""
+    leader_ids: dict[str, str] = {}
+    delays = []
+    for job in jobs:
+        leader_id = leader_ids.setdefault(job.group, job.id) if job.group else job.id
+        delays.append(job.after if job.id == leader_id else _GROUP_DELAY)
+    return delays
 
 
 def make_install_sql() -> str:

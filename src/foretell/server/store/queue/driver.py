@@ -1,7 +1,10 @@
-"""A worker's two connections to the queue.
+"""Connect a worker to the job queue: `PostgresQueue.open` yields a driver for pgqueuer.
 
-With a single connection, LISTEN would hold the lock that every query needs: 1,000 empty jobs took
-48 s instead of 0.5 s.
+The driver has one connection for queries and one for notifications. With a single connection,
+LISTEN would hold the lock that every query needs: 1,000 empty jobs took 48 s instead of 0.5 s.
+
+It also adds operations that pgqueuer lacks, such as `claim_group`. Each has an `.sql` file here.
+`Job` in this module is pgqueuer's row, not the engine's class of that name.
 """
 
 import asyncio
@@ -45,13 +48,45 @@ def _is_not_connection_error(record: logging.LogRecord) -> bool:
 logging.getLogger("pgqueuer").addFilter(_is_not_connection_error)
 
 
+class PostgresQueue:
+    """Connects to the queue's database. `local_clock` returns this machine's Unix time."""
+
+    def __init__(self, dsn: str, local_clock: Callable[[], float] = time.time) -> None:
+        self._dsn = dsn
+        self._local_clock = local_clock
+
+    @asynccontextmanager
+    async def open(self) -> AsyncIterator["PostgresQueueDriver"]:
+        """Yield a connected driver. Raises Unavailable if the server can't be reached."""
+        try:
+            async with (
+                await self._connect() as query_connection,
+                await self._connect() as listen_connection,
+            ):
+                await enable_server_keepalive(query_connection)
+                await enable_server_keepalive(listen_connection)
+                await listen_connection.execute(
+                    f'LISTEN "{make_queue_settings().channel}"'.encode()
+                )
+                yield PostgresQueueDriver(query_connection, listen_connection, self._local_clock)
+        except psycopg.OperationalError as error:
+            raise Unavailable(f"The queue's database is not available: {error}") from error
+
+    async def _connect(self) -> psycopg.AsyncConnection[Any]:
+        # pgqueuer only works with autocommit.
+        return await psycopg.AsyncConnection.connect(self._dsn, autocommit=True, **KEEPALIVE)
+
+
 class PostgresQueueDriver(PsycopgDriver):
     """A pgqueuer driver with one connection for queries and one for notifications.
 
-    The event `connection_lost` is set as soon as either is closed.
-
     `listen_connection` must already have run LISTEN. Otherwise it could miss pgqueuer's test
     notification, and pgqueuer would consider the connection broken.
+
+    Attributes:
+        connection_lost: Set as soon as either connection is closed.
+        is_notified: Whether pgqueuer was notified of a table change since it last looked for jobs.
+            `_listen` sets this, and `_Queries.dequeue` clears it.
     """
 
     def __init__(
@@ -66,7 +101,6 @@ class PostgresQueueDriver(PsycopgDriver):
         self._listen_tasks: list[asyncio.Task[None]] = []
         self.connection_lost = asyncio.Event()
         self.is_notified = False
-        """Whether pgqueuer was notified of a change since it last looked for jobs."""
 
     def queries(self) -> Queries:
         """Return pgqueuer's statements, with Foretell's table names."""
@@ -107,7 +141,10 @@ class PostgresQueueDriver(PsycopgDriver):
             )
 
     async def claim_group(self, worker_id: UUID, group: str, stale_after: timedelta) -> list[Job]:
-        """Pick and return the jobs of a group that no living worker has."""
+        """Pick and return the jobs of a group that are waiting, or whose worker is dead.
+
+        A worker counts as dead if the job's heartbeat is older than `stale_after`.
+        """
         rows = await self.fetch(_CLAIM_GROUP, worker_id, group, stale_after)
         return [Job.model_validate(row) for row in rows]
 
@@ -128,8 +165,12 @@ class PostgresQueueDriver(PsycopgDriver):
         sent_at = self._local_clock()
         with self._detect_lost_connection():
             database_time = (await read_time(self._connection)).timestamp()
-        max_skew, min_skew = self._local_clock() - database_time, sent_at - database_time
-        # The real skew is between these bounds. Return the value that is closest to zero.
+        received_at = self._local_clock()
+
+        # The database read its clock at some point during the round trip, so the real skew is
+        # between these bounds. Return the value between them that is closest to zero.
+        min_skew = sent_at - database_time
+        max_skew = received_at - database_time
         return timedelta(seconds=max(min_skew, min(max_skew, 0)))
 
     async def __aexit__(self, *exc_info: object) -> None:
@@ -169,32 +210,3 @@ class _Queries(Queries):
         assert isinstance(self.driver, PostgresQueueDriver)
         self.driver.is_notified = False
         return await super().dequeue(*args, **options)
-
-
-class PostgresQueue:
-    """Connects to the queue's database. `local_clock` returns this machine's Unix time."""
-
-    def __init__(self, dsn: str, local_clock: Callable[[], float] = time.time) -> None:
-        self._dsn = dsn
-        self._local_clock = local_clock
-
-    @asynccontextmanager
-    async def open(self) -> AsyncIterator[PostgresQueueDriver]:
-        """Yield a connected driver. Raises Unavailable if the server can't be reached."""
-        try:
-            async with (
-                await self._connect() as query_connection,
-                await self._connect() as listen_connection,
-            ):
-                await enable_server_keepalive(query_connection)
-                await enable_server_keepalive(listen_connection)
-                await listen_connection.execute(
-                    f'LISTEN "{make_queue_settings().channel}"'.encode()
-                )
-                yield PostgresQueueDriver(query_connection, listen_connection, self._local_clock)
-        except psycopg.OperationalError as error:
-            raise Unavailable(f"The queue's database is not available: {error}") from error
-
-    async def _connect(self) -> psycopg.AsyncConnection[Any]:
-        # pgqueuer only works with autocommit.
-        return await psycopg.AsyncConnection.connect(self._dsn, autocommit=True, **KEEPALIVE)
