@@ -15,7 +15,7 @@ from typing import Any
 
 import httpx
 
-from foretell.server.store.embedded.binaries import DATABASE, ROLE
+from foretell.server.store.embedded.accounts import DATABASE, ROLE
 from tests.support.waiting import TIMEOUT
 
 ATTEMPTS = 20

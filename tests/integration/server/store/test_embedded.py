@@ -16,7 +16,7 @@ import psycopg
 import pytest
 
 from foretell.errors import Unavailable
-from foretell.server.store.embedded import EmbeddedPostgres, binaries
+from foretell.server.store.embedded import EmbeddedPostgres, accounts, binaries
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow
@@ -285,7 +285,7 @@ def test_root_runs_initdb_as_nobody_or_the_first_other_user(
     ]
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(pwd, "getpwall", lambda: users)
-    account = binaries.choose_initdb_account()
+    account = accounts.choose_initdb_account()
     assert account is not None
     assert account.uid == expected_uid
 

@@ -1,105 +1,57 @@
-"""Start and stop one PostgreSQL cluster in one directory, which several processes share.
+"""Create, start and stop a PostgreSQL cluster: one server with its data directory.
 
-Two file locks coordinate the processes. The kernel releases both when their holder dies. Every
-process that uses the server holds a shared lock on `users.lock`. Hold `control.lock` when you call
-`create`, `ensure_running` or `stop`.
+Several processes share the cluster, so hold `locks.lock_server` when you call `create`,
+`ensure_running` or `stop`. All files are in one directory:
+
+    postgres_dir/
+    ├── data/                         the databases, the socket and `postmaster.pid`
+    ├── unfinished/                   becomes `data/` once `initdb` has succeeded
+    ├── pg_hba.conf, pg_ident.conf    who can connect; rewritten at each start
+    └── initdb.log, server.log, reaper.log
+
+The server's state is read from `postmaster.pid`. A killed server leaves that file behind, so its
+pid is always checked against the running processes.
 
 Sources: PostgreSQL 18, "Database File Layout", and `src/include/utils/pidfile.h` for the lines of
 `postmaster.pid`.
 """
 
 import asyncio
-import fcntl
 import os
 import shutil
 import signal
 import sys
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import Unavailable
 from foretell.server.store.embedded import reaper
-from foretell.server.store.embedded.binaries import (
+from foretell.server.store.embedded.accounts import (
     ROLE,
     choose_initdb_account,
     format_hba,
     format_ident,
-    suggest_fix,
 )
+from foretell.server.store.embedded.advice import suggest_fix
+from foretell.server.store.embedded.locks import POLL_SECONDS, open_usage_lock
 from foretell.server.store.embedded.reaper import is_server_process
 from foretell.system.isolation.daemon import Account, Daemon, spawn
-
-POLL_SECONDS = 0.01
-
-
-@asynccontextmanager
-async def lock_server(postgres_dir: Path) -> AsyncIterator[None]:
-    """Keep other processes from starting or stopping the server."""
-    fd = _open_lock_file(postgres_dir / "control.lock")
-    try:
-        while not _try_lock(fd, fcntl.LOCK_EX):
-            await asyncio.sleep(POLL_SECONDS)
-        yield
-    finally:
-        os.close(fd)
-
-
-class UsageLock:
-    """A shared lock that keeps the server running. Hold `lock_server` to acquire or release it."""
-
-    def __init__(self, fd: int) -> None:
-        self._fd = fd
-
-    @classmethod
-    async def acquire(cls, postgres_dir: Path) -> "UsageLock":
-        """Take the shared lock. Call this before checking whether PostgreSQL is running."""
-        fd = open_usage_lock(postgres_dir)
-        try:
-            while not _try_lock(fd, fcntl.LOCK_SH):
-                await asyncio.sleep(POLL_SECONDS)
-        except BaseException:
-            os.close(fd)
-            raise
-        return cls(fd)
-
-    def is_only_holder(self) -> bool:
-        """Try to make the lock exclusive, and return whether no other process uses the server."""
-        return _try_lock(self._fd, fcntl.LOCK_EX)
-
-    def release(self) -> None:
-        os.close(self._fd)
-
-
-def open_usage_lock(postgres_dir: Path) -> int:
-    """Open the lock file of `UsageLock`, without acquiring the lock."""
-    return _open_lock_file(postgres_dir / "users.lock")
-
-
-def _open_lock_file(path: Path) -> int:
-    return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
-
-
-def _try_lock(fd: int, operation: int) -> bool:
-    try:
-        fcntl.flock(fd, operation | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True
-
 
 # Long enough for PostgreSQL to replay its write-ahead log after a crash.
 START_SECONDS = 300.0
 STOP_SECONDS = 60.0
 SHARED_MEMORY_IN_USE = "pre-existing shared memory block"
+"""PostgreSQL logs this and exits if processes of a killed server are still running."""
 LOG_LIMIT_BYTES = 10_000_000
 
 PID_FILE_STATUS_LINE = 7
+"""The index of the line that has "starting" or "ready". The pid is at index 0."""
 SERVER_SETTINGS = (
-    "listen_addresses=",
+    "listen_addresses=",  # no TCP
     "log_checkpoints=off",
-    "unix_socket_directories=.",
+    "unix_socket_directories=.",  # the data directory
     "unix_socket_permissions=0700",
 )
 # The tests' cluster doesn't have to survive a power outage.
@@ -108,7 +60,12 @@ EPHEMERAL_SETTINGS = ("fsync=off", "full_page_writes=off")
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The PostgreSQL server for `postgres_dir/data`, with its log in `postgres_dir/server.log`."""
+    """The PostgreSQL server in `postgres_dir`.
+
+    Attributes:
+        ephemeral: Whether to turn off durability, for tests.
+        account: The OS account that the server runs as, or None for the current user.
+    """
 
     postgres_dir: Path
     bin_dir: Path
@@ -126,14 +83,17 @@ class Cluster:
         staging_dir.mkdir(mode=0o700)
         initdb_account = choose_initdb_account()
         _change_owner(staging_dir, initdb_account)
+
+        # "-A reject" only affects the `pg_hba.conf` that initdb writes. The server uses ours.
         argv: list[str | Path] = [self.bin_dir / "initdb", "-D", staging_dir, "-U", ROLE]
         argv += ["-A", "reject", "-E", "UTF8", "--locale-provider=builtin", "--locale=C.UTF-8"]
         if self.ephemeral:
             argv.append("--no-sync")
         child = self._spawn(argv, self.postgres_dir / "initdb.log", initdb_account)
-        await wait_until(lambda: child.read_exit_code() is not None, START_SECONDS)
+        await _wait_until(lambda: child.read_exit_code() is not None, START_SECONDS)
         if child.read_exit_code() != 0:
             raise self._make_error("create its files", child.read_log_tail())
+
         _change_owner(staging_dir, self.account)
         staging_dir.rename(self.pgdata)
 
@@ -155,8 +115,8 @@ class Cluster:
         if pid is None:
             return
         try:
-            os.kill(pid, signal.SIGINT)
-            await wait_until(lambda: self.read_server_pid() != pid, STOP_SECONDS)
+            os.kill(pid, signal.SIGINT)  # PostgreSQL's "fast shutdown"
+            await _wait_until(lambda: self.read_server_pid() != pid, STOP_SECONDS)
         except ProcessLookupError:
             return
         except TimeoutError as error:
@@ -167,14 +127,31 @@ class Cluster:
         """Return the pid of the running server, or None. Ignores a stale pid file."""
         return self._find_server_pid(self._read_pid_file())
 
-    def _find_server_pid(self, lines: list[str]) -> int | None:
-        pid = int(lines[0]) if lines and lines[0].isdecimal() else 0
+    def _find_server_pid(self, pid_file_lines: list[str]) -> int | None:
+        if not pid_file_lines or not pid_file_lines[0].isdecimal():
+            return None
+        pid = int(pid_file_lines[0])
         return pid if pid and is_server_process(pid, self.pgdata) else None
 
     async def _launch(self) -> None:
         """Try to start the server. Returns without an error if an old one is still exiting."""
         self._write_access_rules()
         self._replace_stale_pid()
+
+        child = self._spawn(self._make_server_command(), self._rotate_log(), self.account)
+        await _wait_until(
+            lambda: self._is_ready() or child.read_exit_code() is not None, START_SECONDS
+        )
+        if self._is_ready():
+            self._start_reaper(child.pid)
+            return
+
+        output = child.read_log_tail()
+        if SHARED_MEMORY_IN_USE in output:
+            return  # `ensure_running` tries again
+        raise self._make_error("start", output or f"it exited with code {child.read_exit_code()}")
+
+    def _make_server_command(self) -> list[str | Path]:
         settings = [
             *SERVER_SETTINGS,
             f"hba_file={self.postgres_dir / 'pg_hba.conf'}",
@@ -182,19 +159,11 @@ class Cluster:
         ]
         if self.ephemeral:
             settings += EPHEMERAL_SETTINGS
+
         argv: list[str | Path] = [self.bin_dir / "postgres", "-D", self.pgdata]
         for setting in settings:
             argv += ["-c", setting]
-        child = self._spawn(argv, self._rotate_log(), self.account)
-        await wait_until(
-            lambda: self._is_ready() or child.read_exit_code() is not None, START_SECONDS
-        )
-        if self._is_ready():
-            self._start_reaper(child.pid)
-        elif SHARED_MEMORY_IN_USE not in (output := child.read_log_tail()):
-            raise self._make_error(
-                "start", output or f"it exited with code {child.read_exit_code()}"
-            )
+        return argv
 
     def _start_reaper(self, pid: int) -> None:
         """Start the process that stops the server if all its clients are killed.
@@ -268,7 +237,7 @@ class Cluster:
         )
 
 
-async def wait_until(condition: Callable[[], bool], seconds: float) -> None:
+async def _wait_until(condition: Callable[[], bool], seconds: float) -> None:
     """Poll until `condition` is true. Raises TimeoutError after `seconds`."""
     async with asyncio.timeout(seconds):
         while not condition():

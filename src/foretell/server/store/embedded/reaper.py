@@ -1,6 +1,8 @@
-"""Stop the embedded server after all its clients were killed. Runs as a script:
+"""Stop the embedded server after all its clients were killed.
 
-    python reaper.py PID DATA < users.lock
+`Cluster` starts this file as a script, with the open lock file as its standard input:
+
+    python reaper.py SERVER_PID DATA_DIR < users.lock
 
 Each client holds a shared lock, which the kernel frees when it dies. The reaper waits for the
 exclusive lock. It only imports the standard library, to use little memory while it waits.
@@ -19,6 +21,7 @@ POLL_SECONDS = 0.02
 def is_server_process(pid: int, data_dir: Path) -> bool:
     """Return whether `pid` is the server in `data_dir`, not another process that reuses the pid."""
     try:
+        # PostgreSQL makes the data directory its working directory.
         return Path(f"/proc/{pid}/cwd").samefile(data_dir)
     except PermissionError:
         return False
@@ -31,7 +34,7 @@ def stop_when_unused(lock_fd: int, pid: int, data_dir: Path) -> None:
     """Wait until no client holds the lock, take it, then stop PostgreSQL and wait for its exit."""
     fcntl.flock(lock_fd, fcntl.LOCK_EX)
     if is_server_process(pid, data_dir):
-        os.kill(pid, signal.SIGINT)
+        os.kill(pid, signal.SIGINT)  # PostgreSQL's "fast shutdown"
     while is_server_process(pid, data_dir):
         time.sleep(POLL_SECONDS)
 

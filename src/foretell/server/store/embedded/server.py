@@ -1,4 +1,12 @@
-"""Run the embedded PostgreSQL of a data directory."""
+"""Run the embedded PostgreSQL of a data directory.
+
+    async with EmbeddedPostgres(data_dir) as dsn:
+        ...
+
+Other processes may be starting or stopping the same server, so each change happens under
+`lock_server`. A process takes its `UsageLock` before it checks whether the server is running.
+From then on, neither another process nor the reaper (see `reaper.py`) can stop the server.
+"""
 
 import asyncio
 import os
@@ -12,26 +20,17 @@ import structlog
 
 from foretell.errors import Unavailable
 from foretell.server.store.embedded import binaries
-from foretell.server.store.embedded.binaries import (
-    DATABASE,
-    ROLE,
-    USE_EXTERNAL_DATABASE,
-    choose_server_account,
-    suggest_fix,
-)
-from foretell.server.store.embedded.cluster import (
-    POLL_SECONDS,
-    START_SECONDS,
-    Cluster,
-    UsageLock,
-    lock_server,
-)
+from foretell.server.store.embedded.accounts import DATABASE, ROLE, choose_server_account
+from foretell.server.store.embedded.advice import USE_EXTERNAL_DATABASE, suggest_fix
+from foretell.server.store.embedded.cluster import START_SECONDS, Cluster
+from foretell.server.store.embedded.locks import POLL_SECONDS, UsageLock, lock_server
 
 # The size of `sun_path` in unix(7) on macOS, where it's smallest, minus the terminating NUL.
 SOCKET_PATH_BYTES = 103
 SOCKET_NAME = ".s.PGSQL.5432"
 WATCHDOG_SECONDS = 0.5
 TRANSIENT_ERROR = re.compile(r"starting up|shutting down|recovery|terminating connection")
+"""Matches the FATAL errors of a server that is starting or stopping, which are worth a retry."""
 
 _log = structlog.get_logger()
 
@@ -79,12 +78,14 @@ class EmbeddedPostgres:
 
     async def stop(self) -> None:
         """Release the server. If no other process uses it, stop it and wait. Idempotent."""
-        usage_lock, cluster = self._usage_lock, self._cluster
+        usage_lock = self._usage_lock
+        cluster = self._cluster
         if usage_lock is None or cluster is None:
             return
+
         try:
             async with lock_server(self._postgres_dir):
-                if usage_lock.is_only_holder():
+                if usage_lock.try_make_exclusive():
                     await cluster.stop()
                 usage_lock.release()
         finally:
@@ -97,9 +98,11 @@ class EmbeddedPostgres:
         bin_dir = binaries.find_bin_dir()
         _create_directories(self._data_dir, self._postgres_dir)
         account = choose_server_account()
+
         async with lock_server(self._postgres_dir):
             bin_dir = binaries.copy_if_inaccessible(bin_dir, self._postgres_dir, account)
             cluster = Cluster(self._postgres_dir, bin_dir, self._ephemeral, account)
+
             usage_lock = await UsageLock.acquire(self._postgres_dir)
             try:
                 if not cluster.pgdata.exists():
@@ -109,7 +112,8 @@ class EmbeddedPostgres:
             except BaseException:
                 usage_lock.release()
                 raise
-            self._usage_lock, self._cluster = usage_lock, cluster
+            self._usage_lock = usage_lock
+            self._cluster = cluster
 
     async def _restart_on_crash(self) -> None:
         """Start the server again if it was killed, for example by the OOM killer."""
@@ -117,6 +121,7 @@ class EmbeddedPostgres:
             await asyncio.sleep(WATCHDOG_SECONDS)
             if self._cluster.read_server_pid() is not None:
                 continue
+
             _log.warning("database.gone", directory=str(self._postgres_dir))
             try:
                 async with lock_server(self._postgres_dir):
@@ -134,18 +139,23 @@ class EmbeddedPostgres:
         async with asyncio.timeout(START_SECONDS):
             while True:
                 await cluster.ensure_running()
-                try:
-                    connection = await psycopg.AsyncConnection.connect(self._make_dsn())
-                except psycopg.OperationalError as error:
-                    if "FATAL" in str(error) and not TRANSIENT_ERROR.search(str(error)):
-                        raise Unavailable(
-                            f"The embedded database in {self._postgres_dir} refuses connections: "
-                            f"{error}"
-                        ) from error
-                    await asyncio.sleep(POLL_SECONDS)
-                else:
-                    await connection.close()
+                if await self._accepts_connections():
                     return
+                await asyncio.sleep(POLL_SECONDS)
+
+    async def _accepts_connections(self) -> bool:
+        """Try to connect. Raises Unavailable if the server refuses and a retry wouldn't help."""
+        try:
+            connection = await psycopg.AsyncConnection.connect(self._make_dsn())
+        except psycopg.OperationalError as error:
+            if "FATAL" in str(error) and not TRANSIENT_ERROR.search(str(error)):
+                raise Unavailable(
+                    f"The embedded database in {self._postgres_dir} refuses connections: {error}"
+                ) from error
+            return False
+
+        await connection.close()
+        return True
 
     def _make_dsn(self) -> str:
         directory = quote(str(self._choose_socket_directory()), safe="")
@@ -156,14 +166,16 @@ class EmbeddedPostgres:
 
         A socket path is limited to about 100 bytes, and libpq would split it at a comma.
         """
-        data = self._postgres_dir / "data"
-        if len(os.fsencode(data / SOCKET_NAME)) <= SOCKET_PATH_BYTES and "," not in str(data):
-            return data
+        pgdata = self._postgres_dir / "data"
+        is_short_enough = len(os.fsencode(pgdata / SOCKET_NAME)) <= SOCKET_PATH_BYTES
+        if is_short_enough and "," not in str(pgdata):
+            return pgdata
+
         if self._symlink_directory is None:
             self._symlink_directory = tempfile.TemporaryDirectory(
                 prefix="foretell-", ignore_cleanup_errors=True
             )
-            (Path(self._symlink_directory.name) / "s").symlink_to(data)
+            (Path(self._symlink_directory.name) / "s").symlink_to(pgdata)
         return Path(self._symlink_directory.name) / "s"
 
 
@@ -175,13 +187,13 @@ def _create_directories(data_dir: Path, postgres_dir: Path) -> None:
     account = choose_server_account()
     for directory in (data_dir, postgres_dir):
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        is_private = (
-            directory.stat().st_mode & 0o077 == 0 and directory.stat().st_uid == os.geteuid()
-        )
-        if account and is_private:
-            os.chown(directory, -1, account.gid)
+        if account and _is_private(directory):
+            os.chown(directory, uid=-1, gid=account.gid)  # -1 keeps the owner
             directory.chmod(0o710)
-    inaccessible_directory = account and binaries.find_inaccessible_directory(postgres_dir, account)
+    if account is None:
+        return
+
+    inaccessible_directory = binaries.find_inaccessible_directory(postgres_dir, account)
     if inaccessible_directory:
         raise Unavailable(
             "The embedded database runs as a separate user, because it can't run as root. "
@@ -189,6 +201,12 @@ def _create_directories(data_dir: Path, postgres_dir: Path) -> None:
             "Choose a data directory that other users can access, such as /var/lib/foretell; "
             f"or {USE_EXTERNAL_DATABASE}."
         )
+
+
+def _is_private(directory: Path) -> bool:
+    """Return whether we own `directory`, and its group and others have no permissions."""
+    status = directory.stat()
+    return status.st_mode & 0o077 == 0 and status.st_uid == os.geteuid()
 
 
 def _check_version(cluster: Cluster) -> None:
