@@ -1,4 +1,17 @@
-"""Read what was merged into a branch, and what people said about it."""
+"""The interface through which `foretell.approvals` reads pull requests, reviews and permissions.
+
+These results determine whether a Terraform plan is applied and whether a failed check is
+overridden. The pull request's author may be hostile, and anyone with write access can edit and
+delete comments (ADR 37). So an implementation must:
+
+- Return only the comments of Foretell's own account, and flag those that were edited.
+- Confirm a permission only on evidence from the forge.
+- Return all reviews and receipts, or raise. A missing review could be an objection, and a missing
+  receipt would allow a second apply.
+
+A *receipt* is a line that Foretell attaches to a merge commit to record that an approval is used
+up, such as `foretell / approval used (3f9a…)`.
+"""
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -33,7 +46,7 @@ class PullRequestInfo:
 
 
 class MergeHistory(Protocol):
-    """The pull requests of a repository. All methods raise the errors of `errors.py`."""
+    """The pull requests of a repository. All methods raise the errors of `foretell.errors`."""
 
     async def get_tip(self, branch: str) -> BranchTip:
         """Return the tip of a branch. "" stands for the default branch."""
@@ -54,13 +67,22 @@ class MergeHistory(Protocol):
         """Return the commits of a pull request, in any order. GitHub lists at most 250."""
 
     async def list_reviews(self, number: int, head: str) -> Sequence[PullRequestReview]:
-        """Return the reviews that approve or object, and the dismissed ones, oldest first."""
+        """Return the reviews that approve or object, and the dismissed ones, oldest first.
+
+        Args:
+            head: The commit to assume if the forge doesn't record which one was reviewed.
+        """
 
     async def can_write(self, login: str, number: int) -> bool:
-        """Return whether a participant of a pull request has write access to the repository."""
+        """Return whether the forge confirms that a user has write access to the repository.
+
+        Args:
+            number: The pull request that the user took part in. On Gitea, its reviews can be the
+                only available evidence.
+        """
 
     async def is_admin(self, login: str) -> bool | None:
-        """Return whether a person administers the repository, or None if the forge won't say."""
+        """Return whether a user administers the repository, or None if the token can't check."""
 
     async def list_team_members(self, team: str) -> Collection[str]:
         """Return the users in a team such as `acme/sre`.
@@ -70,7 +92,7 @@ class MergeHistory(Protocol):
         """
 
     async def add_receipt(self, commit: str, receipt: str) -> None:
-        """Attach a short line to a commit, in a place where writers can't change or delete it."""
+        """Attach a receipt to a commit, where write access isn't enough to change or delete it."""
 
     async def list_receipts(self, commit: str) -> Collection[str]:
-        """Return the receipts of a commit, among whatever else is kept in that place."""
+        """Return a commit's receipts, mixed with unrelated text such as other statuses' names."""

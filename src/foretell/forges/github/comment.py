@@ -43,7 +43,8 @@ class GithubComments:
 def was_edited(comment: Any) -> bool:
     """Return whether a comment has changed after the second in which it was posted.
 
-    That includes hiding it on GitHub, and attaching a file on Gitea.
+    An edit voids the signed plans in a comment (ADR 37). Hiding the comment on GitHub (`minimized`)
+    and attaching a file on Gitea (`assets`) count as edits, because they change what reviewers see.
     """
     is_updated = comment["updated_at"] != comment["created_at"]
     return bool(is_updated or comment.get("minimized") or comment.get("assets"))

@@ -1,4 +1,10 @@
-"""Read merged pull requests (REST docs, "Pull requests", "Pull request reviews", "Branches")."""
+"""Read pull requests, reviews and permissions from GitHub, for approval decisions.
+
+`forges/history.py` documents each method, and the rules that keep approvals safe. `GiteaHistory`
+inherits from this class, so the code here must also handle Gitea's responses.
+
+Source: GitHub REST docs, "Pull requests", "Pull request reviews" and "Branches".
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
@@ -21,7 +27,7 @@ from foretell.model.pull_request_history import (
     Vote,
 )
 
-_STATES: Final = {
+_REVIEW_STATES: Final = {
     "APPROVED": ReviewState.APPROVED,
     "CHANGES_REQUESTED": ReviewState.CHANGES_REQUESTED,
     "REQUEST_CHANGES": ReviewState.CHANGES_REQUESTED,  # Gitea's name
@@ -29,6 +35,8 @@ _STATES: Final = {
 }
 _ADMIN_PERMISSIONS: Final = ("admin", "owner")
 """Only Gitea has `owner`."""
+_WRITE_PERMISSIONS: Final = ("write", *_ADMIN_PERMISSIONS)
+"""GitHub reports the role `maintain` as `write`, and `triage` as `read`."""
 _VOTES: Final = {"rocket": Vote.APPROVE, "-1": Vote.SKIP}
 
 
@@ -43,44 +51,43 @@ class GithubHistory:
         repository = await self.github.get(self.repository, "")
         branch = branch or repository["default_branch"]
         commit = (await self.github.get(self.repository, f"branches/{quote(branch)}"))["commit"]
-        return BranchTip(repository["full_name"], branch, commit.get("sha") or commit["id"])
+        sha = commit.get("sha") or commit["id"]  # Gitea calls it `id`
+        return BranchTip(repository["full_name"], branch, sha)
 
     async def list_merged(self, branch: str) -> Sequence[MergedPullRequest]:
-        query = {"state": "closed", **self._make_query(branch)}
+        query = {"state": "closed", **self._make_recent_pulls_query(branch)}
         merged: dict[int, MergedPullRequest] = {}
-        # The list can't be limited to merged ones, and everybody can close their own.
+        # The API can't filter for merged pull requests. Count only those toward the limit, or
+        # anyone could push a merged one off the list by opening and closing many of their own.
         async for pull in self.github.paginate(self.repository, "pulls", query):
             if pull["merged_at"] and pull["base"]["ref"] == branch:
-                number, head = pull["number"], pull["head"]["sha"]
-                # API versions after 2022-11-28 don't have `merge_commit_sha`.
-                commit = pull["merge_commit_sha"]
-                merged[number] = MergedPullRequest(number, read_login(pull), head, commit)
+                merged[pull["number"]] = _parse_merged_pull_request(pull)
             if len(merged) == MAX_MERGED:
                 break
         return list(merged.values())
 
     async def list_comments(self, number: int) -> Sequence[PullRequestComment]:
-        own = await self.github.get_author()
+        foretell_account = await self.github.get_author()
         return [
             PullRequestComment(
-                comment["id"],
-                read_login(comment),
-                comment["body"] or "",
-                datetime.fromisoformat(comment["created_at"]),
-                was_edited(comment),
+                id=comment["id"],
+                author=read_login(comment),
+                body=comment["body"] or "",
+                created_at=datetime.fromisoformat(comment["created_at"]),
+                is_edited=was_edited(comment),
             )
             async for comment in self.github.paginate(self.repository, f"issues/{number}/comments")
-            if is_written_by(comment, own)
+            if is_written_by(comment, foretell_account)
         ]
 
     async def list_reactions(self, number: int, comment_id: int) -> Sequence[CommentReaction]:
         path = f"issues/comments/{comment_id}/reactions"
         return [
             CommentReaction(
-                comment_id,
-                read_login(reaction),
-                _VOTES[reaction["content"]],
-                datetime.fromisoformat(reaction["created_at"]),
+                comment_id=comment_id,
+                author=read_login(reaction),
+                vote=_VOTES[reaction["content"]],
+                created_at=datetime.fromisoformat(reaction["created_at"]),
             )
             async for reaction in self.github.paginate(self.repository, path)
             if reaction["content"] in _VOTES
@@ -91,31 +98,14 @@ class GithubHistory:
         return PullRequestInfo(read_login(pull), pull["base"]["ref"])
 
     async def list_commits(self, number: int) -> Sequence[PullRequestCommit]:
-        # Gitea would compute the files of each commit. GitHub ignores these parameters.
+        # These parameters spare Gitea from computing unused details. GitHub ignores them.
         query = {"files": "false", "verification": "false"}
         commits = self.github.paginate(self.repository, f"pulls/{number}/commits", query)
-        return [
-            PullRequestCommit(
-                sha=commit["sha"],
-                parents=tuple(parent["sha"] for parent in commit["parents"]),
-                author=(commit["author"] or {}).get("login"),
-                committer=(commit["committer"] or {}).get("login"),
-                authored_at=datetime.fromisoformat(commit["commit"]["author"]["date"]),
-            )
-            async for commit in commits
-        ]
+        return [_parse_commit(commit) async for commit in commits]
 
     async def list_reviews(self, number: int, head: str) -> Sequence[PullRequestReview]:
-        return [
-            PullRequestReview(
-                read_login(review),
-                ReviewState.DISMISSED if review.get("dismissed") else _STATES[review["state"]],
-                review["commit_id"] or "",
-                datetime.fromisoformat(review["submitted_at"]),
-            )
-            for review in await self._read_reviews(number)
-            if review["state"] in _STATES
-        ]
+        reviews = await self._read_reviews(number)
+        return [_parse_review(review) for review in reviews if review["state"] in _REVIEW_STATES]
 
     async def can_write(self, login: str, number: int) -> bool:
         return await has_write_access(self.github, self.repository, login)
@@ -130,7 +120,7 @@ class GithubHistory:
         )
         try:
             return [member["login"] async for member in members]
-        except (Forbidden, NotFound) as error:  # GitHub hides a team with 404
+        except (Forbidden, NotFound) as error:  # 404 can also mean that the team is hidden
             raise Forbidden(
                 'check the name, and use a token with the organization permission "Members: read" '
                 "or the scope read:org, which a workflow's own token never has"
@@ -142,19 +132,22 @@ class GithubHistory:
         await self.github.post(self.repository, f"statuses/{commit}", status)
 
     async def list_receipts(self, commit: str) -> Collection[str]:
-        # On Gitea, a branch or tag named like the commit would hide `commits/SHA/statuses`, and
-        # only an order by index is the same for each page. GitHub ignores `sort`.
+        # Both details keep Gitea from omitting a receipt:
+        # - The usual path, `commits/SHA/statuses`, would return the statuses of a branch or tag
+        #   that someone has named like the SHA.
+        # - Only sorting by index gives the same order for every page. GitHub ignores `sort`.
         statuses = self.github.paginate(
             self.repository, f"statuses/{commit}", {"sort": "leastindex"}
         )
         return {status["context"] async for status in statuses}
 
     def _split_team(self, team: str) -> tuple[str, str]:
-        """Return the organization, by default the repository's, and the team's own name."""
+        """Split `acme/sre` into organization and name. A plain `sre` is a team of the owner."""
         organization, _, name = team.rpartition("/")
         return organization or self.repository.owner, name
 
-    def _make_query(self, branch: str) -> Mapping[str, str]:
+    def _make_recent_pulls_query(self, branch: str) -> Mapping[str, str]:
+        """Return the parameters that list a branch's pull requests, the last updated first."""
         return {"base": branch, "sort": "updated", "direction": "desc"}
 
     async def _read_reviews(self, number: int) -> list[Any]:
@@ -164,8 +157,7 @@ class GithubHistory:
 
 async def has_write_access(github: Github, repository: GithubRepository, login: str) -> bool:
     """Return whether an account can push to the repository."""
-    # GitHub reports `maintain` as write and `triage` as read.
-    return await _read_permission(github, repository, login) in ("write", *_ADMIN_PERMISSIONS)
+    return await _read_permission(github, repository, login) in _WRITE_PERMISSIONS
 
 
 async def _read_permission(github: Github, repository: GithubRepository, login: str) -> str:
@@ -176,6 +168,37 @@ async def _read_permission(github: Github, repository: GithubRepository, login: 
     return str(collaborator["permission"])
 
 
-def read_login(item: Any) -> str:
-    """Return the author of an item such as a comment, or "" for a deleted account."""
-    return str((item.get("user") or {}).get("login", ""))
+def read_login(payload: Any) -> str:
+    """Return the author of a comment, review or similar object, or "" for a deleted account."""
+    return str((payload.get("user") or {}).get("login", ""))
+
+
+def _parse_merged_pull_request(pull: Any) -> MergedPullRequest:
+    return MergedPullRequest(
+        number=pull["number"],
+        author=read_login(pull),
+        head=pull["head"]["sha"],
+        # API versions after 2022-11-28, which `auth.py` pins, don't have this field.
+        commit=pull["merge_commit_sha"],
+    )
+
+
+def _parse_commit(commit: Any) -> PullRequestCommit:
+    return PullRequestCommit(
+        sha=commit["sha"],
+        parents=tuple(parent["sha"] for parent in commit["parents"]),
+        author=(commit["author"] or {}).get("login"),
+        committer=(commit["committer"] or {}).get("login"),
+        authored_at=datetime.fromisoformat(commit["commit"]["author"]["date"]),
+    )
+
+
+def _parse_review(review: Any) -> PullRequestReview:
+    # GitHub changes the state of a dismissed review. Gitea keeps the state and sets a flag.
+    state = ReviewState.DISMISSED if review.get("dismissed") else _REVIEW_STATES[review["state"]]
+    return PullRequestReview(
+        author=read_login(review),
+        state=state,
+        commit=review["commit_id"] or "",
+        submitted_at=datetime.fromisoformat(review["submitted_at"]),
+    )

@@ -1,4 +1,7 @@
-"""Read merged merge requests.
+"""Read merge requests, approvals and permissions from GitLab, for approval decisions.
+
+`forges/history.py` documents each method, and the rules that keep approvals safe. GitLab calls a
+comment a *note*. It also logs events, such as an approval, as *system notes*.
 
 Source: GitLab docs, "Merge requests API", "Merge request approvals API", "Project members API",
 "Emoji reactions API", "Commits API" and "GraphQL API resources".
@@ -23,10 +26,10 @@ from foretell.model.pull_request_history import (
     Vote,
 )
 
-_DEVELOPER: Final = 30
-_MAINTAINER: Final = 40
+_DEVELOPER_ACCESS_LEVEL: Final = 30
+_MAINTAINER_ACCESS_LEVEL: Final = 40
 _VOTES: Final = {"rocket": Vote.APPROVE, "thumbsdown": Vote.SKIP}
-_COMMIT_AUTHORS: Final = """
+_COMMIT_AUTHORS_QUERY: Final = """
 query($id: MergeRequestID!, $after: String) {
   mergeRequest(id: $id) {
     commits(after: $after) {
@@ -55,38 +58,46 @@ class GitlabHistory:
         query = {"target_branch": branch, "order_by": "updated_at", "per_page": str(MAX_MERGED)}
         return [
             MergedPullRequest(
-                request["iid"],
-                request["author"]["username"],
-                request["sha"],
+                number=request["iid"],
+                author=request["author"]["username"],
+                head=request["sha"],
                 # A fast-forward merge makes no commit.
-                request["merge_commit_sha"] or request["squash_commit_sha"] or request["sha"],
+                commit=request["merge_commit_sha"]
+                or request["squash_commit_sha"]
+                or request["sha"],
             )
             for request in await self._get("/merge_requests", state="merged", **query)
         ]
 
     async def list_comments(self, number: int) -> Sequence[PullRequestComment]:
-        own = (await self.gitlab.send("GET", "user")).json()
+        foretell_account = (await self.gitlab.send("GET", "user")).json()
         notes = Notes(self.gitlab, f"{self.path}/merge_requests/{number}/notes")
-        return [
-            PullRequestComment(
-                note["id"],
-                note["author"]["username"],
-                note["body"],
-                datetime.fromisoformat(note["created_at"]),
-                note["updated_at"] != note["created_at"] and await notes.is_edited(note["id"]),
+
+        comments = []
+        for note in await self._list_notes(number):
+            if note["system"] or note["author"]["id"] != foretell_account["id"]:
+                continue
+            # A reaction also changes `updated_at`, so it takes another request to confirm an edit.
+            may_be_edited = note["updated_at"] != note["created_at"]
+            comments.append(
+                PullRequestComment(
+                    id=note["id"],
+                    author=note["author"]["username"],
+                    body=note["body"],
+                    created_at=datetime.fromisoformat(note["created_at"]),
+                    is_edited=may_be_edited and await notes.is_edited(note["id"]),
+                )
             )
-            for note in await self._list_notes(number)
-            if not note["system"] and note["author"]["id"] == own["id"]
-        ]
+        return comments
 
     async def list_reactions(self, number: int, comment_id: int) -> Sequence[CommentReaction]:
         path = f"{self.path}/merge_requests/{number}/notes/{comment_id}/award_emoji"
         return [
             CommentReaction(
-                comment_id,
-                emoji["user"]["username"],
-                _VOTES[emoji["name"]],
-                datetime.fromisoformat(emoji["created_at"]),
+                comment_id=comment_id,
+                author=emoji["user"]["username"],
+                vote=_VOTES[emoji["name"]],
+                created_at=datetime.fromisoformat(emoji["created_at"]),
             )
             async for emoji in self.gitlab.paginate(path)
             if emoji["name"] in _VOTES
@@ -97,7 +108,7 @@ class GitlabHistory:
         return PullRequestInfo(request["author"]["username"], request["target_branch"])
 
     async def list_commits(self, number: int) -> Sequence[PullRequestCommit]:
-        """Return the commits. GitLab links only their authors to accounts."""
+        """Return the commits. GitLab links their authors to accounts, but not their committers."""
         commits = []
         for sha, author in (await self._read_commit_authors(number)).items():
             commit = await self._get(f"/repository/commits/{sha}", stats="false")
@@ -113,35 +124,49 @@ class GitlabHistory:
         return commits
 
     async def list_reviews(self, number: int, head: str) -> Sequence[PullRequestReview]:
-        """Return the reviews that stand.
+        """Return the approvals that weren't revoked, followed by the open requests for changes.
 
-        GitLab doesn't say which commit was approved, so each review names the head. An approval
-        counts only if it's newer than the plan of that head anyway. Its time is in a system note.
+        GitLab doesn't record which commit was approved, so each review gets `head`. The approval's
+        time protects against a later push: it counts only if it's newer than the plan.
         """
-        path = f"/merge_requests/{number}"
-        approvals = (await self._get(f"{path}/approvals"))["approved_by"]
-        approvers = {approval["user"]["username"] for approval in approvals}
-        events = [
-            (note["author"]["username"], ReviewState.APPROVED, note["created_at"])
-            for note in await self._list_notes(number)
-            if note["system"] and note["body"] == "approved this merge request"
-            if note["author"]["username"] in approvers
-        ]
-        events += [
-            (reviewer["user"]["username"], ReviewState.CHANGES_REQUESTED, reviewer["created_at"])
-            async for reviewer in self.gitlab.paginate(f"{self.path}{path}/reviewers")
-            if reviewer["state"] == "requested_changes"
-        ]
+        approvals = await self._list_approvals(number, head)
+        return approvals + await self._list_change_requests(number, head)
+
+    async def _list_approvals(self, number: int, head: str) -> list[PullRequestReview]:
+        """Combine the list of current approvers with the system notes, which have the times."""
+        approvals = (await self._get(f"/merge_requests/{number}/approvals"))["approved_by"]
+        current_approvers = {approval["user"]["username"] for approval in approvals}
         return [
-            PullRequestReview(author, state, head, datetime.fromisoformat(time))
-            for author, state, time in events
+            PullRequestReview(
+                author=note["author"]["username"],
+                state=ReviewState.APPROVED,
+                commit=head,
+                submitted_at=datetime.fromisoformat(note["created_at"]),
+            )
+            for note in await self._list_notes(number)
+            # Anyone can write an ordinary note with this text, so it must be a system note.
+            if note["system"] and note["body"] == "approved this merge request"
+            if note["author"]["username"] in current_approvers
+        ]
+
+    async def _list_change_requests(self, number: int, head: str) -> list[PullRequestReview]:
+        path = f"{self.path}/merge_requests/{number}/reviewers"
+        return [
+            PullRequestReview(
+                author=reviewer["user"]["username"],
+                state=ReviewState.CHANGES_REQUESTED,
+                commit=head,
+                submitted_at=datetime.fromisoformat(reviewer["created_at"]),
+            )
+            async for reviewer in self.gitlab.paginate(path)
+            if reviewer["state"] == "requested_changes"
         ]
 
     async def can_write(self, login: str, number: int) -> bool:
-        return await self._read_access_level(login) >= _DEVELOPER
+        return await self._read_access_level(login) >= _DEVELOPER_ACCESS_LEVEL
 
     async def is_admin(self, login: str) -> bool | None:
-        return await self._read_access_level(login) >= _MAINTAINER
+        return await self._read_access_level(login) >= _MAINTAINER_ACCESS_LEVEL
 
     async def list_team_members(self, team: str) -> Collection[str]:
         """Return the direct members. Inherited ones would include everyone in the parent group."""
@@ -174,7 +199,7 @@ class GitlabHistory:
         authors = {}
         cursor = None
         while True:
-            data = await self.gitlab.query(_COMMIT_AUTHORS, id=global_id, after=cursor)
+            data = await self.gitlab.query(_COMMIT_AUTHORS_QUERY, id=global_id, after=cursor)
             page = data["mergeRequest"]["commits"]
             for commit in page["nodes"]:
                 authors[commit["sha"]] = (commit["author"] or {}).get("username")
@@ -183,6 +208,8 @@ class GitlabHistory:
             cursor = page["pageInfo"]["endCursor"]
 
     async def _read_access_level(self, login: str) -> int:
+        """Return a user's highest access level, including inherited ones, or 0 for a non-member."""
+        # `query` is a search, which also finds other users with similar names.
         members = self.gitlab.paginate(f"{self.path}/members/all", query=login)
         levels = [member["access_level"] async for member in members if member["username"] == login]
         return int(max(levels, default=0))
