@@ -1,5 +1,18 @@
 """Authenticate to GitHub with a token or as a GitHub App.
 
+`TokenAuth` sends a configured token. `AppAuth` obtains short-lived tokens:
+
+    private key -> signed JWT -> the App's installation on the repository -> installation token
+
+Security rules:
+
+- An installation token is valid for one repository, and has only the permissions that Foretell
+  needs, even if the App has more.
+- No error message contains a private key.
+- `get_author` determines which comments are accepted as Foretell's own, including the plans that
+  people approve. All workflows of a repository share one account, so the author alone doesn't
+  prove that Foretell wrote a comment. That's why plans are also signed (ADR 35).
+
 Source: GitHub REST docs, "Generating a JSON Web Token for a GitHub App" and "Generating an
 installation access token".
 """
@@ -20,14 +33,15 @@ from foretell.system.http import HttpClient, Response
 
 DEFAULT_HEADERS = {"Accept": "application/vnd.github+json", "X-GitHub-Api-Version": "2022-11-28"}
 INSTALLATION_PERMISSIONS = {"checks": "write", "metadata": "read", "pull_requests": "write"}
-"""The permissions of an installation's token. The App itself can have more."""
-_CONTENTS_PERMISSION = {"contents": "read"}
-"""Added if the installation has it. The webhook needs it to find a pull request's merge base."""
+"""The permissions that every installation token needs. See also `_choose_permissions`."""
 
 _CLOCK_SKEW_ALLOWANCE = timedelta(seconds=60)
+"""A JWT is backdated by this much, in case GitHub's clock is behind ours."""
+_IGNORED_CLOCK_SKEW = timedelta(seconds=20)
 _JWT_LIFETIME = timedelta(minutes=9)  # GitHub accepts up to ten
 _MIN_TIME = datetime.min.replace(tzinfo=UTC)
 _RENEWAL_MARGIN = timedelta(minutes=5)
+"""A token is replaced this long before it expires."""
 _PEM_PRIVATE_KEY = re.compile(
     r"-----BEGIN [A-Z ]*PRIVATE KEY-----(?>(?!-----).)*+-----END [A-Z ]*PRIVATE KEY-----", re.S
 )
@@ -114,6 +128,8 @@ class TokenAuth:
 
 @dataclass(slots=True)
 class _Installation:
+    """The App's installation on a repository. It counts as expired until it has a token."""
+
     id: int
     permissions: Mapping[str, str]
     token: str = field(default="", repr=False)
@@ -150,7 +166,8 @@ class AppAuth:
             min_expiry = self._get_github_time() + _RENEWAL_MARGIN
             if installation is None or installation.expires_at <= min_expiry:
                 # Look up the installation again: it gets a new id if the App is reinstalled.
-                installation = self._installations[key] = await self._find_installation(repository)
+                installation = await self._find_installation(repository)
+                self._installations[key] = installation
                 await self._renew_token(installation, repository)
             return installation.token
 
@@ -165,25 +182,24 @@ class AppAuth:
     async def get_author(self) -> Author:
         """Return the App's bot account."""
         if self._author is None:
-            app = await self._request_as_app("GET", "app", "the App")
+            app = await self._fetch_json_as_app("GET", "app", "the App")
             self._author = Author(f"{app['slug']}[bot]", int(app["id"]))
         return self._author
 
     async def _find_installation(self, repository: GithubRepository) -> _Installation:
         description = f"the App's installation on {repository.owner}/{repository.name}"
         try:
-            installation = await self._request_as_app(
+            installation = await self._fetch_json_as_app(
                 "GET", f"{repository.path}/installation", description
             )
         except NotFound as error:
             raise NotFound(f"{error.message}; install the App on this repository") from error
-        optional = _CONTENTS_PERMISSION if "contents" in installation["permissions"] else {}
-        if installation["permissions"].get("issues") == "write":  # for the issue about drift
-            optional = optional | {"issues": "write"}
-        return _Installation(int(installation["id"]), INSTALLATION_PERMISSIONS | optional)
+
+        permissions = _choose_permissions(granted=installation["permissions"])
+        return _Installation(int(installation["id"]), permissions)
 
     async def _renew_token(self, installation: _Installation, repository: GithubRepository) -> None:
-        response = await self._request_as_app(
+        response = await self._fetch_json_as_app(
             "POST",
             f"app/installations/{installation.id}/access_tokens",
             f"a token for {repository.owner}/{repository.name}",
@@ -215,9 +231,10 @@ class AppAuth:
         if response.status != 202:
             _read_json_or_raise(response, f"the delivery {delivery_id}")
 
-    async def _request_as_app(
+    async def _fetch_json_as_app(
         self, method: str, path: str, description: str, body: Mapping[str, Any] | None = None
     ) -> Any:
+        """Return the JSON of a successful response. `description` names the item in errors."""
         return _read_json_or_raise(await self._send_as_app(method, path, body), description)
 
     async def _send_as_app(
@@ -227,7 +244,7 @@ class AppAuth:
         body: Mapping[str, Any] | None = None,
         params: Mapping[str, str] | None = None,
     ) -> Response:
-        """Send a request as the GitHub App, trying each private key."""
+        """Send a request with a JWT, trying each key until the status isn't 401 (Unauthorized)."""
 
         async def send(private_key: str) -> Response:
             headers = make_headers(_sign_jwt(private_key, self._app_id, self._get_github_time()))
@@ -238,6 +255,7 @@ class AppAuth:
         response = None
         for private_key in _split_pem_keys(self._read_pem()):
             response = await send(private_key)
+            # GitHub also rejects a valid key if the JWT's times are wrong by its clock.
             if response.status == 401 and self._update_clock_skew(response):
                 response = await send(private_key)
             if response.status != 401:
@@ -249,18 +267,29 @@ class AppAuth:
         return self._clock.now() + self._clock_skew
 
     def _update_clock_skew(self, response: Response) -> bool:
-        """Correct the offset to GitHub's clock, and return whether the offset changed.
-
-        Differences of up to 20 seconds are ignored.
-        """
+        """Correct the offset to GitHub's clock, and return whether it changed significantly."""
         github_time = read_response_time(response)
         if github_time is None:
             return False
         skew = github_time - self._clock.now()
-        has_changed = abs(skew - self._clock_skew) > timedelta(seconds=20)
+        has_changed = abs(skew - self._clock_skew) > _IGNORED_CLOCK_SKEW
         if has_changed:
             self._clock_skew = skew
         return has_changed
+
+
+def _choose_permissions(granted: Mapping[str, str]) -> dict[str, str]:
+    """Return the required permissions, plus the optional ones that the installation has.
+
+    >>> sorted(_choose_permissions({"contents": "write", "administration": "write"}).items())
+    [('checks', 'write'), ('contents', 'read'), ('metadata', 'read'), ('pull_requests', 'write')]
+    """
+    permissions = dict(INSTALLATION_PERMISSIONS)
+    if "contents" in granted:  # the webhook needs it to find a pull request's merge base
+        permissions["contents"] = "read"
+    if granted.get("issues") == "write":  # for the issue about drift
+        permissions["issues"] = "write"
+    return permissions
 
 
 def read_response_time(response: Response) -> datetime | None:
@@ -276,11 +305,12 @@ def read_response_time(response: Response) -> datetime | None:
 def validate_private_keys(text: str) -> None:
     """Raise InvalidRequest unless every key in a PEM file can sign a JWT."""
     for key in _split_pem_keys(text):
-        _sign_jwt(key, "0", _MIN_TIME + _CLOCK_SKEW_ALLOWANCE)
+        # The JWT is discarded, so any App id and time will do.
+        _sign_jwt(key, app_id="0", now=_MIN_TIME + _CLOCK_SKEW_ALLOWANCE)
 
 
 def _sign_jwt(private_key: str, app_id: str, now: datetime) -> str:
-    import jwt  # slow to import, and a pipeline has a token instead
+    import jwt  # slow to import, and CI jobs with a token never need it
 
     claims = {"iat": now - _CLOCK_SKEW_ALLOWANCE, "exp": now + _JWT_LIFETIME, "iss": app_id}
     try:
@@ -311,6 +341,13 @@ def _normalize_case(repository: GithubRepository) -> GithubRepository:
 
 
 def _split_pem_keys(text: str) -> list[str]:
+    r"""Return each private key in PEM text. A literal `\n` counts as a line break.
+
+    >>> key = "-----BEGIN RSA PRIVATE KEY-----\nAAAA\n-----END RSA PRIVATE KEY-----"
+    >>> public_key = key.replace("PRIVATE", "PUBLIC")
+    >>> _split_pem_keys(f"{key}\n{public_key}\n{key}") == [key, key]
+    True
+    """
     keys = _PEM_PRIVATE_KEY.findall(text.replace("\\n", "\n"))
     if not keys:
         raise InvalidRequest(
@@ -324,6 +361,7 @@ def _read_json_or_raise(response: Response, description: str, forge_name: str = 
     """Return the JSON of a successful response. `description` names the item in errors."""
     if response.status in (200, 201):
         return response.json()
+
     reason = f"(status {response.status}): {response.text(200)}"
     message = f"cannot get {description} from {forge_name} {reason}"
     if response.status == 401:
@@ -332,6 +370,7 @@ def _read_json_or_raise(response: Response, description: str, forge_name: str = 
         raise NotFound(message)
     if response.status == 422:
         raise Forbidden(f"{message}; give the App these permissions: {INSTALLATION_PERMISSIONS}")
+
     # GitHub also uses status 403 for rate limits. Those are temporary, so raise Unavailable.
     is_refused = response.status == 403 and "rate limit" not in response.text(1000).lower()
     raise Forbidden(message) if is_refused else Unavailable(message)
