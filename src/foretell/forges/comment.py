@@ -1,4 +1,13 @@
-"""Write the one comment that a deployment has on a pull request."""
+"""Keep one comment on a pull request up to date, instead of adding one for each push.
+
+Foretell recognizes its comment by the author and by a *marker*, a hidden first line:
+
+    <!-- foretell SCOPE_ID SIGNATURE -->
+
+An ordinary comment is edited in place. A *signed* comment contains plans that people approve, and
+any edit voids it: otherwise someone could show reviewers a decoy and then restore the real text
+(ADR 37). So a signed comment is never edited, only deleted and posted again.
+"""
 
 import hashlib
 import hmac
@@ -28,7 +37,7 @@ def make_marker(location: ReportLocation, signing_key: bytes) -> str:
 
 
 class Comments(Protocol):
-    """The comments of one pull request. All methods raise the errors of `errors.py`."""
+    """The comments of one pull request. All methods raise the errors of `foretell.errors`."""
 
     async def list_own_comments(self) -> Mapping[int, str]:
         """Return the id and text of each comment that Foretell's account wrote, oldest first."""
@@ -48,9 +57,11 @@ class Comments(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class CommentWriter:
-    """Updates the comment that begins with `marker`, or creates it if `may_create` is true.
+    """Writes the comment whose first line is `marker`.
 
-    A comment that `is_signed` counts only as long as nobody edits it, so it's replaced instead.
+    Attributes:
+        may_create: If false, an ordinary comment is only updated, never created.
+        is_signed: Replace the comment instead of editing it. This ignores `may_create`.
     """
 
     comments: Comments
@@ -63,37 +74,46 @@ class CommentWriter:
 
         Idempotent: it searches for an existing comment before it creates one, because the
         response to an earlier attempt may have been lost.
+
+        Args:
+            comment_id: The id from an earlier call, which saves the search. It must be None for a
+                signed comment, because the comment with this id is edited.
+
+        Returns:
+            None if there is no comment and none may be created.
         """
         try:
-            return await self._update_or_create(comment_id, format_body(COMMENT_LIMIT))
+            return await self._write_body(comment_id, format_body(COMMENT_LIMIT))
         except InvalidRequest:  # the comment may be too long
-            return await self._update_or_create(comment_id, format_body(SHORT_COMMENT_LIMIT))
+            return await self._write_body(comment_id, format_body(SHORT_COMMENT_LIMIT))
 
-    async def _update_or_create(self, comment_id: int | None, body: str) -> int | None:
-        """Write the comment and return its id, or None if it's missing and may not be created."""
-        if comment_id is not None and await self._update(comment_id, body):
-            return comment_id
-        bodies = await self._find_marked_comments()
-        comment_id = next(iter(bodies), None)
-        if comment_id is None or not await self._reuse(comment_id, bodies[comment_id], body):
-            if not self.is_signed:
-                return await self.comments.create(body) if self.may_create else None
-            # A job that is canceled in between must not leave two plans for an author to pick from.
-            for outdated in bodies:
-                await self.comments.delete(outdated)
+    async def _write_body(self, known_id: int | None, body: str) -> int | None:
+        if known_id is not None and await self._try_update(known_id, body):
+            return known_id
+
+        existing = await self._find_marked_comments()
+        oldest_id = next(iter(existing), None)
+        if oldest_id is not None and await self._try_reuse(oldest_id, existing[oldest_id], body):
+            for duplicate_id in existing.keys() - {oldest_id}:
+                await self.comments.delete(duplicate_id)
+            return oldest_id
+
+        if self.is_signed:
+            # Delete before creating. If the job were canceled between the two steps, the opposite
+            # order would leave two signed plans, and the author could choose which one to keep.
+            for outdated_id in existing:
+                await self.comments.delete(outdated_id)
             return await self.comments.create(body)
-        for other in bodies.keys() - {comment_id}:
-            await self.comments.delete(other)
-        return comment_id
+        return await self.comments.create(body) if self.may_create else None
 
-    async def _reuse(self, comment_id: int, stored: str, body: str) -> bool:
-        """Return whether an existing comment now has `body`."""
-        is_current = stored in (body, normalize_body(body))
+    async def _try_reuse(self, comment_id: int, old_body: str, new_body: str) -> bool:
+        """Keep or update an existing comment. Returns False if a new one is needed."""
+        is_current = old_body in (new_body, normalize_body(new_body))
         if self.is_signed:  # a new comment notifies everybody, so keep one with the same text
             return is_current and not await self.comments.is_edited(comment_id)
-        return is_current or await self._update(comment_id, body)
+        return is_current or await self._try_update(comment_id, new_body)
 
-    async def _update(self, comment_id: int, body: str) -> bool:
+    async def _try_update(self, comment_id: int, body: str) -> bool:
         """Update a comment. Returns False if it was deleted or belongs to another account."""
         try:
             await self.comments.update(comment_id, body)
@@ -102,7 +122,7 @@ class CommentWriter:
         return True
 
     async def _find_marked_comments(self) -> dict[int, str]:
-        """Return Foretell's comments whose first line is this deployment's marker, by id."""
+        """Return the texts of Foretell's comments that have the marker, by id and oldest first."""
         return {
             comment_id: body
             for comment_id, body in (await self.comments.list_own_comments()).items()
