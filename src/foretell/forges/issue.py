@@ -1,4 +1,11 @@
-"""Keep one issue up to date: open it, update it, and close it."""
+"""Keep one issue about drift up to date: open it, update it, and close it.
+
+Drift is a difference between the repository and what is deployed. The issue's text begins with two
+hidden lines, so that a later job needs no other state:
+
+    <!-- foretell drift HASH_OF_SCOPE -->   the marker, which identifies the issue
+    <!-- HASH_OF_DRIFT -->                  unchanged if there is nothing new to report
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -9,7 +16,7 @@ from foretell.model.drift import DriftReport, DriftStatus
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
 from foretell.report.markdown.drift import format_drift_issue
 
-_DIGITS = 32
+_HASH_DIGITS = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +29,7 @@ class Issue:
 
 
 class Issues(Protocol):
-    """The issues of one repository. All methods raise the errors of `errors.py`."""
+    """The issues of one repository. All methods raise the errors of `foretell.errors`."""
 
     async def list_own_issues(self) -> Sequence[Issue]:
         """Return the open issues that Foretell's account created."""
@@ -38,30 +45,52 @@ class Issues(Protocol):
 
 
 async def sync_drift_issue(issues: Issues, drift: DriftReport, scope: str, job_url: str) -> str:
-    """Make the issue match the report, and return a sentence about what happened. Idempotent.
+    """Make the issue match the report. Idempotent.
 
     Only drift opens an issue, and only proof that there is none closes it. Jobs with different
     values of `scope` have their own issue.
+
+    Returns:
+        A sentence about what happened, or "" if there is no issue and none is needed.
     """
-    marker = f"<!-- foretell drift {digest('drift-issue1', scope)[-_DIGITS:]} -->"
-    header = [marker, f"<!-- {drift.compute_digest()[-_DIGITS:]} -->"]
-    marked = [
-        issue for issue in await issues.list_own_issues() if issue.body.splitlines()[:1] == [marker]
-    ]
-    marked.sort(key=lambda issue: issue.number)
-    is_resolved = drift.status is DriftStatus.NO_DRIFT
-    for issue in marked if is_resolved else marked[1:]:  # two jobs can each have opened one
-        await issues.close(issue.number)
-    if not marked and not drift.report.summary.changed:
-        return ""
-    if is_resolved:
-        return f"Closed {marked[0].url}"
-    if marked and marked[0].body.splitlines()[:2] == header:
-        return f"Nothing is new since the last update of {marked[0].url}"
-    title = f"{drift.headline} ({scope})" if scope else drift.headline
+    marker = f"<!-- foretell drift {digest('drift-issue1', scope)[-_HASH_DIGITS:]} -->"
+    header = [marker, f"<!-- {drift.compute_digest()[-_HASH_DIGITS:]} -->"]
+    open_issues = await _find_marked_issues(issues, marker)
+
+    if drift.status is DriftStatus.NO_DRIFT:
+        for resolved in open_issues:
+            await issues.close(resolved.number)
+        return f"Closed {open_issues[0].url}" if open_issues else ""
+
+    if not open_issues:
+        if not drift.report.summary.changed:
+            return ""
+        body = _format_body(drift, header, job_url)
+        created = await issues.create(_format_title(drift, scope), body)
+        return f"Opened {created.url}"
+
+    issue, *duplicates = open_issues  # concurrent jobs can each have opened one
+    for duplicate in duplicates:
+        await issues.close(duplicate.number)
+
+    if issue.body.splitlines()[: len(header)] == header:
+        return f"Nothing is new since the last update of {issue.url}"
+    body = _format_body(drift, header, job_url)
+    await issues.update(issue.number, _format_title(drift, scope), body)
+    return f"Updated {issue.url}"
+
+
+async def _find_marked_issues(issues: Issues, marker: str) -> list[Issue]:
+    """Return Foretell's open issues whose first line is `marker`, oldest first."""
+    own_issues = await issues.list_own_issues()
+    marked = [issue for issue in own_issues if issue.body.splitlines()[:1] == [marker]]
+    return sorted(marked, key=lambda issue: issue.number)
+
+
+def _format_title(drift: DriftReport, scope: str) -> str:
+    return f"{drift.headline} ({scope})" if scope else drift.headline
+
+
+def _format_body(drift: DriftReport, header: Sequence[str], job_url: str) -> str:
     footer = f"*See the [job's log]({job_url}) for more.*" if job_url else ""
-    body = "\n".join([*header, format_drift_issue(drift, COMMENT_LIMIT - MARKER_LENGTH, footer)])
-    if not marked:
-        return f"Opened {(await issues.create(title, body)).url}"
-    await issues.update(marked[0].number, title, body)
-    return f"Updated {marked[0].url}"
+    return "\n".join([*header, format_drift_issue(drift, COMMENT_LIMIT - MARKER_LENGTH, footer)])
