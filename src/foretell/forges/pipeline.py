@@ -1,5 +1,9 @@
 """Show finished plans on the pull request of a CI job, without a database.
 
+`publish_report` writes one comment and one check through a `PullRequestClient`, which each forge
+implements. Jobs without a pull request, such as `foretell apply`, use a `RepositoryClient`.
+`registry.py` opens the right client for the job's environment variables.
+
 To support another forge, add a directory whose module `ci` has a `CiSystem` named `CI_SYSTEM`.
 """
 
@@ -30,41 +34,52 @@ _MAX_ATTEMPTS = 3
 _MAX_WAIT = timedelta(minutes=2)
 """The job fails if a rate limit lasts longer."""
 T = TypeVar("T")
-AttachRecord = Callable[[Callable[[int], str], int], str]
-"""Given a function from a length limit to a text, and a limit, returns the text with a record."""
+FormatText = Callable[[int], str]
+"""Returns a text of at most the given length."""
+AttachRecord = Callable[[FormatText, int], str]
+"""Formats a comment within a length limit, and adds the signed record of its Terraform plans."""
 
 
 @dataclass(frozen=True, slots=True)
 class CiJob:
-    """The pull request that a CI job runs for."""
+    """The pull request that a CI job runs for.
+
+    Attributes:
+        ref: The pull request, and its head when the job was triggered.
+        base: A git revision of the tip of the branch to merge into, or "" for the default branch.
+        url: The page with the job's log, or "" if it's unknown.
+        files_url: The URL prefix of the head's files, such as `…/blob/SHA/`, or "" if it's unknown.
+        pipeline_sha: Only on GitLab: the commit that the pipeline runs on. It's the head, or the
+            result of merging the head.
+        refused_write: For a fork, the action that its token probably isn't allowed to perform, as
+            words for a message, such as "comment". Otherwise "".
+        is_queued: Whether `ref` is the commit of a merge queue, which gets a check but no comment.
+        may_have_old_merge: Whether an edit of the pull request triggered the job. If it changed the
+            target branch, the job's merge commit may still be based on the previous one.
+        missing_secrets: If the job doesn't get the repository's secrets, Markdown that explains why
+            and what to do. Otherwise "".
+        target_branch: The pull request's target when the job was triggered, or None if unknown.
+    """
 
     ref: CommitRef
-    """The pull request, and its head when the job was triggered."""
     base: str
-    """A git revision of the tip of the branch to merge into, or "" for the default branch."""
     url: str
-    """The page with the job's log, or "" if it's unknown."""
     files_url: str = ""
-    """The address to which a path is appended to see that file of the head, or ""."""
     pipeline_sha: str = ""
-    """The commit that a GitLab pipeline runs on: the head, or the result of merging it."""
     refused_write: str = ""
-    """What the job probably can't do, such as "comment", because a fork's token is read-only."""
     is_queued: bool = False
-    """Whether `ref` has the commit of a merge queue, which needs a check and gets no comment."""
     may_have_old_merge: bool = False
-    """Whether the job's merge commit may still be that with an earlier target branch."""
     missing_secrets: str = ""
-    """If the job doesn't get the repository's secrets: Markdown that says why, and what to do."""
     target_branch: str | None = None
-    """The branch that the pull request targeted when the job was triggered, if it's known."""
 
 
 @dataclass(frozen=True, slots=True)
 class JobTrigger:
-    """What has started a job: a comment on the pull request `number`, or else this `commit`.
+    """The event that started a job: either a comment, or an event of a commit, such as a push.
 
     Attributes:
+        commit: The job's commit, or "" for a comment.
+        number: The pull request on which `commenter` wrote `comment`. None for any other event.
         run_id: The workflow run or pipeline. It stays the same when the job is re-run.
         is_rerun: Whether the CI system marks the job as a later attempt. GitLab never does.
     """
@@ -78,7 +93,7 @@ class JobTrigger:
 
 
 class PullRequestClient(Protocol):
-    """One pull request on a forge. All methods raise the errors of `errors.py`."""
+    """One pull request on a forge. All methods raise the errors of `foretell.errors`."""
 
     job: CiJob
     comments: Comments
@@ -96,7 +111,7 @@ class PullRequestClient(Protocol):
 
 
 class RepositoryClient(Protocol):
-    """The repository of a CI job, with or without a pull request. Raises as `PullRequestClient`."""
+    """The repository of a CI job, which may have no pull request."""
 
     @property
     def job_url(self) -> str:
@@ -104,7 +119,7 @@ class RepositoryClient(Protocol):
 
     @property
     def trigger(self) -> JobTrigger:
-        """What has started the job."""
+        """The event that started the job."""
 
     @property
     def check_prefix(self) -> str:
@@ -124,7 +139,14 @@ class RepositoryClient(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class CiSystem:
-    """The CI system of a forge. It sets the environment variable `env_var` in every job."""
+    """The CI system of a forge, and the functions that open its clients.
+
+    Attributes:
+        env_var: An environment variable that the system sets in every job.
+        imitates: The `env_var` of another system that this system sets too, or "". For example,
+            Gitea sets `GITHUB_ACTIONS`, but must not be detected as GitHub.
+        read_job: Reads the job's pull request without a token, for a job that only runs Terraform.
+    """
 
     name: str
     env_var: str
@@ -135,9 +157,7 @@ class CiSystem:
         [Settings, Mapping[str, str]], AbstractAsyncContextManager[RepositoryClient]
     ]
     imitates: str = ""
-    """The `env_var` of another system, which this system sets too."""
     read_job: Callable[[Mapping[str, str]], CiJob] | None = None
-    """Reads the job's pull request without a token, for a job that only runs Terraform."""
 
 
 def require_env(environ: Mapping[str, str], name: str) -> str:
@@ -160,32 +180,37 @@ async def publish_report(
 ) -> bool:
     """Write one comment and one check for all deployments. Idempotent.
 
-    Jobs with different values of `scope` have their own comment and check. With `attach_record`,
-    there is a comment even if nothing changes.
+    If the forge rejects one write, the others are still attempted, and the first error is raised at
+    the end. An outage or a rate limit that outlasts the retries is raised at once.
 
-    Stops and returns False if the pull request has a new commit. If the forge rejects the comment
-    or the check, the rest is still written, and the first error is raised at the end. If an outage
-    or a rate limit lasts longer than the retries, stops and raises that error.
+    Args:
+        scope: Jobs with different scopes have their own comment and check.
+        attach_record: Makes the comment a signed one, which is posted even if nothing changes.
+
+    Returns:
+        False if it stopped because the pull request has a new commit or was merged.
     """
-
-    async def write_if_head_unchanged(write: Callable[[], Awaitable[object]]) -> bool:
-        job = client.job
-        is_head_unchanged = job.is_queued or await client.get_head_sha() == job.ref.sha
-        if is_head_unchanged:
-            await write()
-        return is_head_unchanged
-
     report = replace(report, github=client.job.ref)
     report_id = digest("report1", scope)[-_ID_DIGITS:]
-    name = make_commit_check_name(client.check_prefix, scope)
-    errors = []
-    for write in (
-        partial(_write_comment, client, report, report_id, attach_record, next_steps),
-        partial(client.write_check, report_id, name, make_commit_check(report)),
+    check_name = make_commit_check_name(client.check_prefix, scope)
+    writes = (
+        partial(
+            _write_comment,
+            client,
+            report,
+            report_id,
+            attach_record=attach_record,
+            next_steps=next_steps,
+        ),
+        partial(client.write_check, report_id, check_name, make_commit_check(report)),
         partial(client.write_overall_result, passed=passed),
-    ):
+    )
+
+    errors = []
+    for write in writes:
         try:
-            if not await retry_request(partial(write_if_head_unchanged, write)):
+            # Each retry checks the head again, because a push can arrive during the wait.
+            if not await retry_request(partial(_write_if_head_unchanged, client, write)):
                 return False
         except (RateLimited, Unavailable):
             raise
@@ -196,32 +221,56 @@ async def publish_report(
     return True
 
 
+async def _write_if_head_unchanged(
+    client: PullRequestClient, write: Callable[[], Awaitable[object]]
+) -> bool:
+    """Call `write` unless the job's commit is outdated, and return whether it was called."""
+    job = client.job
+    is_head_unchanged = job.is_queued or await client.get_head_sha() == job.ref.sha
+    if is_head_unchanged:
+        await write()
+    return is_head_unchanged
+
+
 async def _write_comment(
     client: PullRequestClient,
     report: CommitReport,
     report_id: str,
-    attach: AttachRecord | None,
+    *,
+    attach_record: AttachRecord | None,
     next_steps: Sequence[str],
 ) -> None:
     if client.job.is_queued:
-        return  # the pull request's comment is what people approved
+        return  # keep the pull request's comment, which people have approved
+
     ref = client.job.ref
-    location = ReportLocation(DeploymentId(report_id), ref.owner, ref.repo, ref.pr_number, ref.sha)
+    location = ReportLocation(
+        scope_id=DeploymentId(report_id),
+        owner=ref.owner,
+        repo=ref.repo,
+        pr_number=ref.pr_number,
+        commit=ref.sha,
+    )
     # CI jobs share no signing key. With an empty key, the next job computes the same marker, and so
     # finds this comment.
     marker = make_marker(location, signing_key=b"")
+
+    is_signed = attach_record is not None
     footer = f"*See the [job's log]({client.job.url}) for more.*" if client.job.url else ""
 
-    format_text = partial(
-        format_commit_comment, report, footer=footer, has_hashes=not attach, next_steps=next_steps
-    )
-
     def format_body(limit: int) -> str:
-        return f"{marker}\n{format_text(limit - MARKER_LENGTH)}"
+        text = format_commit_comment(
+            report,
+            limit - MARKER_LENGTH,
+            footer=footer,
+            has_hashes=not is_signed,
+            next_steps=next_steps,
+        )
+        return f"{marker}\n{text}"
 
-    may_create = len(report.plans) == 1 or report.needs_comment or attach is not None
-    writer = CommentWriter(client.comments, marker, may_create, is_signed=attach is not None)
-    await writer.write(None, partial(attach, format_body) if attach else format_body)
+    may_create = len(report.plans) == 1 or report.needs_comment or is_signed
+    writer = CommentWriter(client.comments, marker, may_create=may_create, is_signed=is_signed)
+    await writer.write(None, partial(attach_record, format_body) if attach_record else format_body)
 
 
 async def retry_request(request: Callable[[], Awaitable[T]]) -> T:
@@ -238,6 +287,7 @@ def _is_temporary(attempt: Attempt[T]) -> bool:
 
 
 def _compute_delay(attempt: Attempt[T]) -> float:
+    """Return the number of seconds to wait before the next attempt."""
     if isinstance(attempt.error, RateLimited):
         return attempt.error.retry_after.total_seconds()
     return 1 if attempt.index == 0 else 5

@@ -15,7 +15,8 @@ from foretell.forges.pipeline import CiJob, CiSystem, PullRequestClient, Reposit
 from foretell.model.digest import derive_key
 from foretell.system.settings import Settings
 
-_NO_COMMENT = "--comment works only in {}. To print the comment, use --output markdown"
+_COMMENT_NEEDS_CI = "--comment works only in {systems}. To print the comment, use --output markdown"
+_FORGE_NEEDS_CI = "Foretell can reach the forge only in a job of {systems}"
 
 
 def make_reporters(
@@ -40,7 +41,7 @@ def open_pull_request(
 
     Raises InvalidRequest if this isn't a CI job for a pull request, or if there is no token.
     """
-    return _detect_ci_system(environ, _NO_COMMENT).open_pull_request(settings, environ)
+    return _detect_ci_system(environ, _COMMENT_NEEDS_CI).open_pull_request(settings, environ)
 
 
 def open_repository(
@@ -50,27 +51,33 @@ def open_repository(
 
     Raises InvalidRequest if this isn't a CI job, or if there is no token.
     """
-    problem = "Foretell can reach the forge only in a job of {}"
-    return _detect_ci_system(environ, problem).open_repository(settings, environ)
+    return _detect_ci_system(environ, _FORGE_NEEDS_CI).open_repository(settings, environ)
 
 
 def read_job(environ: Mapping[str, str]) -> CiJob:
     """Return the pull request of this CI job, which needs no token. Raises InvalidRequest."""
-    system = _detect_ci_system(environ, _NO_COMMENT)
+    system = _detect_ci_system(environ, _COMMENT_NEEDS_CI)
     if system.read_job is None:
         raise InvalidRequest(f"in {system.name}, Terraform can't have a job of its own")
     return system.read_job(environ)
 
 
-def _detect_ci_system(environ: Mapping[str, str], problem: str) -> CiSystem:
-    """Return the job's system. Raises InvalidRequest, with the supported ones in `problem`."""
+def _detect_ci_system(environ: Mapping[str, str], error_template: str) -> CiSystem:
+    """Return the CI system that runs this job.
+
+    Raises:
+        InvalidRequest: There is none. In the message, `{systems}` becomes the supported systems.
+    """
     systems = _list_ci_systems()
     detected = [system for system in systems if environ.get(system.env_var)]
+    # Gitea also sets GitHub's variable, so both are detected in a job on Gitea.
+    imitated_variables = {system.imitates for system in detected}
     for system in detected:
-        if not any(other.imitates == system.env_var for other in detected):
+        if system.env_var not in imitated_variables:
             return system
+
     *others, last = (system.name for system in systems)
-    raise InvalidRequest(problem.format(f"{', '.join(others)} and {last}"))
+    raise InvalidRequest(error_template.format(systems=f"{', '.join(others)} and {last}"))
 
 
 def _list_ci_systems() -> list[CiSystem]:
