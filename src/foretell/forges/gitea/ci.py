@@ -47,23 +47,36 @@ async def open_repository(
     settings: Settings, environ: Mapping[str, str]
 ) -> AsyncIterator[GithubRepositoryClient]:
     """Open a client for the job's repository. Raises InvalidRequest without the token."""
-    # GITHUB_SERVER_URL is the runner's address for the forge, which browsers may not reach. Unlike
-    # on GitHub, the page of a run has the run's number, not its id.
-    event = read_event(environ)
-    base = event["pull_request"]["base"] if event.get("pull_request") else {}
-    page = (base.get("repo") or event.get("repository") or {}).get("html_url")
-    url = f"{page}/actions/runs/{require_env(environ, 'GITHUB_RUN_NUMBER')}" if page else ""
+    job_url = _read_job_url(environ)
     token = read_workflow_token(environ)
     options = HttpOptions(secrets=frozenset({token}))
     async with HttpClient(require_env(environ, "GITHUB_API_URL"), options) as http:
         name = "Forgejo" if environ.get("FORGEJO_ACTIONS") else "Gitea"
         auth = TokenAuth(http, token, forge_name=name)
-        client = Github(http, auth, InMemoryRateLimiter(), SystemClock(), forge_name=name)
-        repository, trigger = read_workflow_repository(environ), read_workflow_trigger(environ)
-        yield GithubRepositoryClient(client, repository, url, "foretell", trigger, GiteaHistory)
+        yield GithubRepositoryClient(
+            github=Github(http, auth, InMemoryRateLimiter(), SystemClock(), forge_name=name),
+            repository=read_workflow_repository(environ),
+            job_url=job_url,
+            check_prefix="foretell",
+            trigger=read_workflow_trigger(environ),
+            history_class=GiteaHistory,
+        )
 
 
-# Forgejo's runner sets this variable too.
+def _read_job_url(environ: Mapping[str, str]) -> str:
+    """Return the page of the workflow run, or "" if the event has no URL of the repository."""
+    # GITHUB_SERVER_URL is the runner's address for the forge, which browsers may not reach.
+    event = read_event(environ)
+    base = event["pull_request"]["base"] if event.get("pull_request") else {}
+    repository = base.get("repo") or event.get("repository") or {}
+    repository_url = repository.get("html_url")
+    if not repository_url:
+        return ""
+    # Unlike on GitHub, the URL has the run's number, not its id.
+    return f"{repository_url}/actions/runs/{require_env(environ, 'GITHUB_RUN_NUMBER')}"
+
+
+# Forgejo's runner sets GITEA_ACTIONS too.
 CI_SYSTEM = CiSystem(
     "Gitea or Forgejo Actions",
     "GITEA_ACTIONS",

@@ -1,4 +1,7 @@
-"""The pull request of a job in GitHub Actions.
+"""Open the clients for a job in GitHub Actions, from its variables and its event's payload.
+
+The entry points are `open_pull_request` and `open_repository`. Gitea imitates GitHub Actions, so
+`gitea/ci.py` reuses the client classes and the `read_*` functions.
 
 Source: GitHub Actions docs, "Variables reference" and "Events that trigger workflows".
 """
@@ -7,7 +10,6 @@ import json
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -31,144 +33,6 @@ from foretell.report.markdown.check import CheckContent
 from foretell.system.clock import SystemClock
 from foretell.system.rate_limit import InMemoryRateLimiter
 from foretell.system.settings import Settings
-
-
-def read_event(environ: Mapping[str, str]) -> Any:
-    """Return the payload of the workflow's event. Raises InvalidRequest."""
-    path = require_env(environ, "GITHUB_EVENT_PATH")
-    try:
-        return json.loads(Path(path).read_bytes())
-    except (OSError, ValueError) as error:
-        raise InvalidRequest(f"cannot read GITHUB_EVENT_PATH={path}: {error}") from error
-
-
-def read_event_pull_request(environ: Mapping[str, str]) -> Any:
-    """Return the pull request of the workflow's event. Raises InvalidRequest if it has none."""
-    pull = read_event(environ).get("pull_request")
-    if not pull:
-        event = require_env(environ, "GITHUB_EVENT_NAME")
-        raise InvalidRequest(
-            f"--comment needs a pull request, but the workflow's event is {event}: use"
-            " `on: pull_request`"
-        )
-    return pull
-
-
-def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
-    """Read the current job's pull request from the variables of GitHub Actions.
-
-    Raises InvalidRequest if the workflow's event has no pull request. Also raises it for a fork's
-    pull request on `pull_request_target`, where the fork's code could read the job's secrets.
-    """
-    getenv = partial(require_env, environ)
-    repository = getenv("GITHUB_REPOSITORY")
-    owner, _, name = repository.partition("/")
-    if group := read_event(environ).get("merge_group"):
-        return _read_queued_job(group, GithubRepository(owner, name), _read_job_url(environ))
-    pull = read_event_pull_request(environ)
-    is_fork = (pull["head"].get("repo") or {}).get("full_name") != repository
-    # On Gitea, every reader can open a pull request that has no branch (Gitea docs, "AGit").
-    is_fork |= pull["head"].get("ref", "").startswith("refs/pull/")
-    if is_fork and getenv("GITHUB_EVENT_NAME") == "pull_request_target":
-        raise InvalidRequest(
-            "cannot plan a fork on pull_request_target: its inventory and its Terraform code could"
-            " read the job's secrets. Use `on: pull_request`"
-        )
-    branch = pull.get("base", {}).get("ref") or environ.get("GITHUB_BASE_REF")
-    return CiJob(
-        ref=CommitRef(owner, name, pull["head"]["sha"], pull["number"]),
-        base=f"refs/remotes/origin/{branch}" if branch else "",
-        url=_read_job_url(environ),
-        files_url=_read_files_url(environ, pull),
-        refused_write="comment" if is_fork else "",
-        may_have_old_merge=read_event(environ).get("action") == "edited",
-        missing_secrets=_explain_missing_secrets(environ, is_fork=is_fork),
-        target_branch=branch or None,
-    )
-
-
-def _explain_missing_secrets(environ: Mapping[str, str], *, is_fork: bool) -> str:
-    if is_fork:
-        return (
-            "A job for a fork gets no secrets. To plan with them, review the commit, and push it "
-            "to a branch of this repository."
-        )
-    if environ.get("GITHUB_ACTOR") == "dependabot[bot]":
-        return (
-            "A job that Dependabot starts gets none of the repository's secrets. Save each one "
-            "for it too, with `gh secret set NAME --app dependabot`, and run the job again."
-        )
-    return ""
-
-
-def read_workflow_trigger(environ: Mapping[str, str]) -> JobTrigger:
-    """Return what has started the workflow. Raises InvalidRequest."""
-    run_id = environ.get("GITHUB_RUN_ID", "")
-    if environ.get("GITHUB_EVENT_NAME") == "issue_comment":
-        event = read_event(environ)
-        return JobTrigger(
-            number=event["issue"]["number"],
-            comment=event["comment"]["body"],
-            commenter=read_login(event["comment"]),
-            run_id=run_id,
-        )
-
-    is_rerun = int(environ.get("GITHUB_RUN_ATTEMPT") or 1) > 1
-    return JobTrigger(commit=environ.get("GITHUB_SHA", ""), run_id=run_id, is_rerun=is_rerun)
-
-
-def _read_queued_job(group: Any, repository: GithubRepository, url: str) -> CiJob:
-    """Return a job that plans a pull request together with those ahead of it in a merge queue."""
-    entry = parse_queue_branch(group["head_ref"])
-    if entry is None:
-        raise InvalidRequest(f"the merge queue's branch {group['head_ref']} names no pull request")
-    ref = CommitRef(repository.owner, repository.name, group["head_sha"], entry.number)
-    branch = group["base_ref"].removeprefix("refs/heads/")
-    return CiJob(ref, f"refs/remotes/origin/{branch}", url, is_queued=True, target_branch=branch)
-
-
-def _read_files_url(environ: Mapping[str, str], pull: Any) -> str:
-    # On Gitea, GITHUB_SERVER_URL is the address that the runner uses, which readers may not reach.
-    page = (pull.get("base", {}).get("repo") or {}).get("html_url")
-    if not page and (server := environ.get("GITHUB_SERVER_URL")):
-        page = f"{server}/{environ['GITHUB_REPOSITORY']}"
-    is_gitea = any(environ.get(name) for name in ("GITEA_ACTIONS", "FORGEJO_ACTIONS"))
-    return f"{page}/{'src/commit' if is_gitea else 'blob'}/{pull['head']['sha']}/" if page else ""
-
-
-def _read_job_url(environ: Mapping[str, str]) -> str:
-    server, repository, run = (
-        environ.get(f"GITHUB_{name}") for name in ("SERVER_URL", "REPOSITORY", "RUN_ID")
-    )
-    return f"{server}/{repository}/actions/runs/{run}" if server and run else ""
-
-
-def read_workflow_repository(environ: Mapping[str, str]) -> GithubRepository:
-    """Return the repository that the workflow belongs to. Raises InvalidRequest."""
-    owner, _, name = require_env(environ, "GITHUB_REPOSITORY").partition("/")
-    return GithubRepository(owner, name)
-
-
-def read_workflow_token(environ: Mapping[str, str]) -> str:
-    """Return the token that the workflow passes to the step. Raises InvalidRequest without one."""
-    if not environ.get("GITHUB_TOKEN"):
-        raise InvalidRequest(
-            "Foretell needs a token: add `GITHUB_TOKEN: ${{ github.token }}` to the step's env"
-        )
-    return environ["GITHUB_TOKEN"].strip()
-
-
-def add_workflow_token(settings: Settings, environ: Mapping[str, str]) -> Settings:
-    """Return the settings with the workflow's token and API URL as defaults.
-
-    Raises InvalidRequest if there are no credentials.
-    """
-    defaults: dict[str, object] = {}
-    if "github_api_url" not in settings.model_fields_set:
-        defaults["github_api_url"] = require_env(environ, "GITHUB_API_URL")
-    if not settings.github_token and not settings.github_app_id:
-        defaults["github_token"] = SecretStr(read_workflow_token(environ))
-    return settings.model_copy(update=defaults)
 
 
 @dataclass(frozen=True, slots=True)
@@ -237,13 +101,168 @@ async def open_repository(
     settings: Settings, environ: Mapping[str, str]
 ) -> AsyncIterator[GithubRepositoryClient]:
     """Open a client for the job's repository. Raises InvalidRequest without credentials."""
-    repository, settings = read_workflow_repository(environ), add_workflow_token(settings, environ)
+    repository = read_workflow_repository(environ)
+    settings = _add_workflow_token(settings, environ)
     async with open_github(settings, InMemoryRateLimiter(), SystemClock()) as github:
         assert github is not None, "the settings have credentials"
-        url, prefix = _read_job_url(environ), settings.github_check_prefix
         yield GithubRepositoryClient(
-            github, repository, url, prefix, read_workflow_trigger(environ)
+            github=github,
+            repository=repository,
+            job_url=_read_job_url(environ),
+            check_prefix=settings.github_check_prefix,
+            trigger=read_workflow_trigger(environ),
         )
+
+
+def read_workflow_job(environ: Mapping[str, str]) -> CiJob:
+    """Read the current job's pull request from the variables of GitHub Actions.
+
+    Raises InvalidRequest if the workflow's event has no pull request. Also raises it for a fork's
+    pull request on `pull_request_target`, where the fork's code could read the job's secrets.
+    """
+    repository = read_workflow_repository(environ)
+    if merge_group := read_event(environ).get("merge_group"):
+        return _read_queued_job(merge_group, repository, _read_job_url(environ))
+
+    pull = _read_event_pull_request(environ)
+    is_fork = _is_from_fork(pull, environ["GITHUB_REPOSITORY"])
+    if is_fork and require_env(environ, "GITHUB_EVENT_NAME") == "pull_request_target":
+        raise InvalidRequest(
+            "cannot plan a fork on pull_request_target: its inventory and its Terraform code could"
+            " read the job's secrets. Use `on: pull_request`"
+        )
+
+    branch = pull.get("base", {}).get("ref") or environ.get("GITHUB_BASE_REF")
+    return CiJob(
+        ref=CommitRef(repository.owner, repository.name, pull["head"]["sha"], pull["number"]),
+        base=f"refs/remotes/origin/{branch}" if branch else "",
+        url=_read_job_url(environ),
+        files_url=_read_files_url(environ, pull),
+        refused_write="comment" if is_fork else "",
+        may_have_old_merge=read_event(environ).get("action") == "edited",
+        missing_secrets=_explain_missing_secrets(environ, is_fork=is_fork),
+        target_branch=branch or None,
+    )
+
+
+def _read_queued_job(group: Any, repository: GithubRepository, url: str) -> CiJob:
+    """Return a job that plans a pull request together with those ahead of it in a merge queue."""
+    entry = parse_queue_branch(group["head_ref"])
+    if entry is None:
+        raise InvalidRequest(f"the merge queue's branch {group['head_ref']} names no pull request")
+    ref = CommitRef(repository.owner, repository.name, group["head_sha"], entry.number)
+    branch = group["base_ref"].removeprefix("refs/heads/")
+    return CiJob(ref, f"refs/remotes/origin/{branch}", url, is_queued=True, target_branch=branch)
+
+
+def _is_from_fork(pull: Any, repository_full_name: str) -> bool:
+    """Return whether the pull request's head is anything but a branch of this repository."""
+    head = pull["head"]
+    is_in_other_repository = (head.get("repo") or {}).get("full_name") != repository_full_name
+    # On Gitea, every reader can open a pull request that has no branch (Gitea docs, "AGit").
+    has_no_branch: bool = head.get("ref", "").startswith("refs/pull/")
+    return is_in_other_repository or has_no_branch
+
+
+def _explain_missing_secrets(environ: Mapping[str, str], *, is_fork: bool) -> str:
+    if is_fork:
+        return (
+            "A job for a fork gets no secrets. To plan with them, review the commit, and push it "
+            "to a branch of this repository."
+        )
+    if environ.get("GITHUB_ACTOR") == "dependabot[bot]":
+        return (
+            "A job that Dependabot starts gets none of the repository's secrets. Save each one "
+            "for it too, with `gh secret set NAME --app dependabot`, and run the job again."
+        )
+    return ""
+
+
+def read_workflow_trigger(environ: Mapping[str, str]) -> JobTrigger:
+    """Return the event that started the workflow. Raises InvalidRequest."""
+    run_id = environ.get("GITHUB_RUN_ID", "")
+    if environ.get("GITHUB_EVENT_NAME") == "issue_comment":
+        event = read_event(environ)
+        return JobTrigger(
+            number=event["issue"]["number"],
+            comment=event["comment"]["body"],
+            commenter=read_login(event["comment"]),
+            run_id=run_id,
+        )
+
+    is_rerun = int(environ.get("GITHUB_RUN_ATTEMPT") or 1) > 1
+    return JobTrigger(commit=environ.get("GITHUB_SHA", ""), run_id=run_id, is_rerun=is_rerun)
+
+
+def _read_files_url(environ: Mapping[str, str], pull: Any) -> str:
+    """Return the URL prefix of the head's files, or "" if it's unknown."""
+    # Prefer the event's URL: on Gitea, browsers may not reach the runner's GITHUB_SERVER_URL.
+    repository_url = (pull.get("base", {}).get("repo") or {}).get("html_url")
+    if not repository_url:
+        server = environ.get("GITHUB_SERVER_URL")
+        if not server:
+            return ""
+        repository_url = f"{server}/{environ['GITHUB_REPOSITORY']}"
+
+    is_gitea = environ.get("GITEA_ACTIONS") or environ.get("FORGEJO_ACTIONS")
+    route = "src/commit" if is_gitea else "blob"
+    return f"{repository_url}/{route}/{pull['head']['sha']}/"
+
+
+def _read_job_url(environ: Mapping[str, str]) -> str:
+    server = environ.get("GITHUB_SERVER_URL")
+    repository = environ.get("GITHUB_REPOSITORY")
+    run_id = environ.get("GITHUB_RUN_ID")
+    return f"{server}/{repository}/actions/runs/{run_id}" if server and run_id else ""
+
+
+def read_workflow_repository(environ: Mapping[str, str]) -> GithubRepository:
+    """Return the repository that the workflow belongs to. Raises InvalidRequest."""
+    owner, _, name = require_env(environ, "GITHUB_REPOSITORY").partition("/")
+    return GithubRepository(owner, name)
+
+
+def read_workflow_token(environ: Mapping[str, str]) -> str:
+    """Return the token that the workflow passes to the step. Raises InvalidRequest without one."""
+    if not environ.get("GITHUB_TOKEN"):
+        raise InvalidRequest(
+            "Foretell needs a token: add `GITHUB_TOKEN: ${{ github.token }}` to the step's env"
+        )
+    return environ["GITHUB_TOKEN"].strip()
+
+
+def _add_workflow_token(settings: Settings, environ: Mapping[str, str]) -> Settings:
+    """Return the settings with the workflow's token and API URL as defaults.
+
+    Raises InvalidRequest if there are no credentials.
+    """
+    defaults: dict[str, object] = {}
+    if "github_api_url" not in settings.model_fields_set:
+        defaults["github_api_url"] = require_env(environ, "GITHUB_API_URL")
+    if not settings.github_token and not settings.github_app_id:
+        defaults["github_token"] = SecretStr(read_workflow_token(environ))
+    return settings.model_copy(update=defaults)
+
+
+def read_event(environ: Mapping[str, str]) -> Any:
+    """Return the payload of the workflow's event. Raises InvalidRequest."""
+    path = require_env(environ, "GITHUB_EVENT_PATH")
+    try:
+        return json.loads(Path(path).read_bytes())
+    except (OSError, ValueError) as error:
+        raise InvalidRequest(f"cannot read GITHUB_EVENT_PATH={path}: {error}") from error
+
+
+def _read_event_pull_request(environ: Mapping[str, str]) -> Any:
+    """Return the pull request of the workflow's event. Raises InvalidRequest if it has none."""
+    pull = read_event(environ).get("pull_request")
+    if not pull:
+        event = require_env(environ, "GITHUB_EVENT_NAME")
+        raise InvalidRequest(
+            f"--comment needs a pull request, but the workflow's event is {event}: use"
+            " `on: pull_request`"
+        )
+    return pull
 
 
 CI_SYSTEM = CiSystem(

@@ -46,7 +46,11 @@ class GitlabProject:
 
 
 class MergeRequest:
-    """Implements `PullRequestClient`. `status_check` names an external status check, or is ""."""
+    """Implements `PullRequestClient`. Checks are written as commit statuses.
+
+    `status_check` is the name of the project's *external status check* (Settings > Merge requests)
+    that gets the overall result, or "" if there is none.
+    """
 
     check_prefix = "foretell"
 
@@ -55,12 +59,15 @@ class MergeRequest:
         self.job = _read_job(environ)
         self._gitlab = gitlab
         self._status_check = status_check
+
         project = getenv("CI_MERGE_REQUEST_PROJECT_ID")
         self._path = f"projects/{project}/merge_requests/{self.job.ref.pr_number}"
+
         # Post statuses to the pipeline's project and commit, which can differ from the merge
         # request's: a pipeline can run in a fork, or on a temporary merge commit.
         self._statuses_path = f"projects/{getenv('CI_PROJECT_ID')}/statuses/{self.job.pipeline_sha}"
         self._pipeline_id = int(getenv("CI_PIPELINE_ID"))
+
         self.comments: Comments = Notes(gitlab, f"{self._path}/notes")
         self.history: MergeHistory = GitlabHistory(gitlab, f"projects/{project}")
 
@@ -82,6 +89,7 @@ class MergeRequest:
         """Set the external status check. Raises InvalidRequest if it doesn't exist."""
         if not self._status_check:
             return
+
         checks = self._gitlab.paginate(f"{self._path}/status_checks")
         ids = {check["name"]: check["id"] async for check in checks}
         if self._status_check not in ids:
@@ -90,6 +98,7 @@ class MergeRequest:
                 f" {', '.join(ids) or 'none'}). Add it under Settings > Merge requests, or change"
                 " FORETELL_GITLAB_STATUS_CHECK"
             )
+
         body = {
             "external_status_check_id": ids[self._status_check],
             "sha": self.job.ref.sha,
@@ -126,6 +135,7 @@ async def open_project(
             f" FORETELL_GITLAB_TOKEN to {TOKEN_HINT}. Mark the variable as masked, but not as"
             " protected"
         )
+
     token = settings.gitlab_token.get_secret_value().strip()
     options = HttpOptions(
         headers={"PRIVATE-TOKEN": token},
@@ -144,15 +154,18 @@ def _read_job(environ: Mapping[str, str]) -> CiJob:
     getenv = partial(require_env, environ)
     namespace, _, name = getenv("CI_MERGE_REQUEST_PROJECT_PATH").rpartition("/")
     commit = getenv("CI_COMMIT_SHA")
+
     # GitLab sets the next two variables only in a "merged results pipeline". There, CI_COMMIT_SHA
     # is a temporary merge commit instead of the merge request's head.
     head = environ.get("CI_MERGE_REQUEST_SOURCE_BRANCH_SHA") or commit
     target_branch_sha = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_SHA")
+
     branch = environ.get("CI_MERGE_REQUEST_TARGET_BRANCH_NAME")
     project_url = environ.get("CI_MERGE_REQUEST_PROJECT_URL")
+    branch_ref = f"refs/remotes/origin/{branch}" if branch else ""
     return CiJob(
         ref=CommitRef(namespace, name, head, int(getenv("CI_MERGE_REQUEST_IID"))),
-        base=target_branch_sha or (f"refs/remotes/origin/{branch}" if branch else ""),
+        base=target_branch_sha or branch_ref,
         url=environ.get("CI_JOB_URL", ""),
         files_url=f"{project_url}/-/blob/{head}/" if project_url else "",
         pipeline_sha=commit,
