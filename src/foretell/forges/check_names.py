@@ -1,4 +1,14 @@
-"""Name the checks of a plan. Branch protection rules refer to these names."""
+"""Name and identify the checks of a plan.
+
+Branch protection rules refer to checks by name, so the names must stay stable:
+
+    foretell / production / us-east-1   one target
+    foretell / api                      all targets of the deployment `api`
+    foretell / plan                     all deployments of a commit
+
+Each check also has an *external id*, under which Foretell stores it and finds it on GitHub. A plan
+that *selectors* limit to some environments or resources gets its own combined check.
+"""
 
 from collections.abc import Sequence
 
@@ -57,18 +67,20 @@ def make_plan_check_name(prefix: str, deployment_name: str, request: PlanRequest
 def make_commit_check_name(prefix: str, scope: str = "") -> str:
     """Return the name of the check for all deployments: `foretell / plan`.
 
-    `scope` tells apart the jobs that each plan a part of the repository: `foretell / plan (api)`.
+    `scope` distinguishes jobs that each plan a part of the repository: `foretell / plan (api)`.
     """
-    return truncate_with_hash(f"{prefix} / plan" + (f" ({scope})" if scope else ""), NAME_LIMIT)
+    suffix = f" ({scope})" if scope else ""
+    return truncate_with_hash(f"{prefix} / plan{suffix}", NAME_LIMIT)
 
 
 def identify_head_check(
     prefix: str, workspace_id: str, base_branch: str, default_branch: str
 ) -> tuple[str, str]:
-    """Return the external id and the name of the webhook's check.
+    """Return the external id and the name of the check for a commit that the webhook planned.
 
-    A check belongs to a commit. So its name has the base branch, unless that's the default one.
-    Otherwise, a pull request into the author's own branch could replace a failed check.
+    GitHub attaches checks to commits, not to pull requests. So the name includes the base branch,
+    unless that's the default branch. Otherwise an author could replace a failed check by opening a
+    second pull request from the same commit into a branch of their own.
     """
     scope = "" if base_branch == default_branch else base_branch
     external_id = f"{workspace_id}/{digest('scope1', scope)[-_SCOPE_HASH_DIGITS:]}"
@@ -79,5 +91,6 @@ def _hash_selectors(request: PlanRequest) -> str:
     """Return a short digest of the request's selectors, or "" if it has none."""
     if not request.environment_selector and not request.resource_selector:
         return ""
-    value = digest("scope1", request.environment_selector, request.resource_selector)
-    return value.partition(":")[2][:_SELECTOR_HASH_DIGITS]
+    selector_digest = digest("scope1", request.environment_selector, request.resource_selector)
+    _, _, hex_digits = selector_digest.partition(":")
+    return hex_digits[:_SELECTOR_HASH_DIGITS]

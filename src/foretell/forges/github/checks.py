@@ -1,4 +1,14 @@
-"""Write the checks of a commit: check runs, or commit statuses without a GitHub App."""
+"""Write the checks of a commit: check runs, or commit statuses without a GitHub App.
+
+Start at `make_check_writer`. A writer gets the check's stored state (`PublishedCheck`), skips the
+request if nothing relevant has changed, and returns the new state. The fields encode the progress:
+
+    name    digest   is_open
+    ""      ""                 never written
+    set     ""                 a write was attempted, but GitHub's response may have been lost
+    set     set      True      in progress
+    set     set      False     completed
+"""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -21,18 +31,19 @@ from foretell.report.markdown.check import (
 
 MAX_ANNOTATIONS_PER_CALL = 50
 """GitHub rejects more (REST docs, "Check runs")."""
+_DIGEST_DIGITS = 32
 SUPERSEDED_CHECK = CheckContent(
-    "Superseded",
-    "A newer plan replaced this one before it finished.",
-    "",
-    Conclusion.CANCELED,
+    title="Superseded",
+    summary="A newer plan replaced this one before it finished.",
+    text="",
+    conclusion=Conclusion.CANCELED,
 )
 REMOVED_TARGET_CHECK = CheckContent(
-    "No longer planned",
-    "The newest plan of this commit has no check with this name: the target was removed, or is"
-    " included in the combined check for all targets.",
-    "",
-    Conclusion.SKIPPED,
+    title="No longer planned",
+    summary="The newest plan of this commit has no check with this name: the target was removed,"
+    " or is included in the combined check for all targets.",
+    text="",
+    conclusion=Conclusion.SKIPPED,
 )
 
 
@@ -43,6 +54,13 @@ class CheckWriter(Protocol):
         self, previous: PublishedCheck, name: str, check: CheckContent
     ) -> PublishedCheck:
         """Write the check if its result differs from `previous`, and return the state to store."""
+
+
+def make_check_writer(github: Github, repository: GithubRepository) -> CheckWriter:
+    """Return a writer for check runs, or for commit statuses if check runs aren't permitted."""
+    if github.can_create_check_runs:
+        return CheckRunWriter(github, repository)
+    return CommitStatusWriter(github, repository)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,9 +75,10 @@ class CheckRunWriter:
     ) -> PublishedCheck:
         """Create or update the check run. Progress updates are skipped to save requests."""
         body = _make_check_run_body(previous, name, check)
-        body_digest = digest("check1", body)[-32:]
+        body_digest = digest("check1", body)[-_DIGEST_DIGITS:]
         if _can_skip_update(previous, check, body_digest):
             return previous
+
         run = await self._update_or_create_run(previous, name, body)
         run_id = int(run["id"])
         if check.conclusion is not None:
@@ -79,7 +98,7 @@ class CheckRunWriter:
             batch = missing[start : start + MAX_ANNOTATIONS_PER_CALL]
             output = {
                 **_make_output(check),
-                "annotations": [_make_annotation(item) for item in batch],
+                "annotations": [_make_annotation(annotation) for annotation in batch],
             }
             path = f"check-runs/{run_id}"
             await self.github.patch(self.repository, path, {"output": output}, idempotent=False)
@@ -95,6 +114,7 @@ class CheckRunWriter:
         if is_completed or is_creation_unconfirmed:
             # An earlier attempt may have created the run, and lost GitHub's response.
             run_id = await self._find_newer_run_id(previous, name)
+
         if run_id is not None:
             with suppress(NotFound):
                 return await self.github.patch(self.repository, f"check-runs/{run_id}", body)
@@ -112,7 +132,8 @@ class CheckRunWriter:
             app = run.get("app") or {}
             is_from_this_app = author.app_id is None or app.get("id") == author.app_id
             is_same_check = run["external_id"] == previous.external_id
-            if is_from_this_app and is_same_check and int(run["id"]) > (previous.check_id or 0):
+            is_newer = int(run["id"]) > (previous.check_id or 0)
+            if is_from_this_app and is_same_check and is_newer:
                 return int(run["id"])
         return None
 
@@ -142,18 +163,12 @@ class CommitStatusWriter:
             "description": truncate_with_hash(check.title, DESCRIPTION_LIMIT),
             **({"target_url": check.url} if check.url else {}),
         }
-        body_digest = digest("status1", body)[-32:]
+        body_digest = digest("status1", body)[-_DIGEST_DIGITS:]
         if _can_skip_update(previous, check, body_digest):
             return previous
+
         await self.github.post(self.repository, f"statuses/{previous.commit}", body)
         return replace(previous, name=name, digest=body_digest, is_open=check.conclusion is None)
-
-
-def make_check_writer(github: Github, repository: GithubRepository) -> CheckWriter:
-    """Return a writer for check runs, or for commit statuses if check runs aren't permitted."""
-    if github.can_create_check_runs:
-        return CheckRunWriter(github, repository)
-    return CommitStatusWriter(github, repository)
 
 
 def _can_skip_update(previous: PublishedCheck, check: CheckContent, body_digest: str) -> bool:
@@ -165,14 +180,16 @@ def _can_skip_update(previous: PublishedCheck, check: CheckContent, body_digest:
 def _make_check_run_body(
     previous: PublishedCheck, name: str, check: CheckContent
 ) -> Mapping[str, Any]:
-    completed = {"status": "completed", "conclusion": check.conclusion}
-    return {
-        "name": name,
-        "external_id": previous.external_id,
-        **({"status": "in_progress"} if check.conclusion is None else completed),
-        **({"details_url": check.url} if check.url else {}),
-        "output": _make_output(check),
-    }
+    body: dict[str, Any] = {"name": name, "external_id": previous.external_id}
+    if check.conclusion is None:
+        body["status"] = "in_progress"
+    else:
+        body["status"] = "completed"
+        body["conclusion"] = check.conclusion
+    if check.url:
+        body["details_url"] = check.url
+    body["output"] = _make_output(check)
+    return body
 
 
 def _make_output(check: CheckContent) -> Mapping[str, Any]:

@@ -1,7 +1,17 @@
-"""Show plans on GitHub: a comment on the pull request, and checks on its head.
+"""Show a server's plans on GitHub: a comment on the pull request, and checks on its head.
 
-Idempotent. Plans that share a comment are reported one at a time, and only the newest plan writes
-the comment. A plan isn't reported if the pull request has a newer head.
+Workers finish plans in any order, and may report the same plan several times. A slow plan of an
+earlier push must not overwrite a newer result, and a retry must not post a second comment. So each
+report takes these steps:
+
+1. Find the pull request and its head commit.
+2. Acquire the *lease*, a database lock that expires, so that one worker writes at a time.
+3. Cancel the unfinished checks of older plans. If this plan is itself outdated, cancel its own
+   checks instead, and stop.
+4. Write the comment and each check, unless a newer plan has claimed it in the database.
+
+`GithubReporter` performs the steps, and `_PlanWriter` does the writing under the lease. See
+`engine/store/reports.py` for the stored state.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -82,9 +92,12 @@ T = TypeVar("T")
 class ReporterOptions:
     """Settings of comments and checks.
 
-    `prefix` is the first word of each check's name. All targets of a plan share one check if the
-    plan has more than `checks_limit` targets, or if more than `checks_limit` deployments use the
-    repository. With a `public_url`, comments and checks link to the plan's page.
+    Attributes:
+        prefix: The first word of each check's name.
+        checks_limit: All targets of a plan share one check if the plan has more targets than this,
+            or if more deployments than this use the repository.
+        signing_key: Signs the hidden marker that identifies Foretell's comment.
+        public_url: The server's URL, for links to the plan's page. "" omits the links.
     """
 
     prefix: str = "foretell"
@@ -112,12 +125,12 @@ class GithubReporter:
             if writer is None:
                 return
             async with self._store.begin() as tx:
-                is_repository = await tx.get_repository_record(plan.id) is not None
+                is_repository_plan = await tx.get_repository_record(plan.id) is not None
                 commit = await load_commit_report(tx, plan, report)
 
             steps = list_server_steps(commit)
             is_final = not commit.is_computing
-            if is_repository:
+            if is_repository_plan:  # one plan for all deployments of a repository
                 format_text = partial(
                     format_commit_comment, commit, footer=_FOOTER, next_steps=steps
                 )
@@ -129,24 +142,29 @@ class GithubReporter:
                 await writer.write_checks(report)
 
     async def report_head(self, plan: Plan) -> None:
-        """Write the one comment and check of a head that the webhook planned. See `report`."""
+        """Write one comment and one check for all plans that the webhook started for a commit.
+
+        Raises the same errors as `report`.
+        """
         async with self._open_writer(plan) as writer:
             if writer is None:
                 return
             # Read under the lease, so that an older state never replaces a newer one.
             async with self._store.begin() as tx:
-                head = await load_head_report(tx, plan, self._make_url)
-            if head is None:
+                combined = await load_head_report(tx, plan, self._make_url)
+            if combined is None:
                 await writer.cancel_checks(is_plan_outdated=True)
                 return
-            steps = list_server_steps(head.report)
+
+            commit = combined.report
+            steps = list_server_steps(commit)
             await writer.write_comment(
-                partial(format_commit_comment, head.report, footer=_FOOTER, next_steps=steps),
-                is_final=not head.report.is_computing,
-                may_create=head.needs_comment,
+                partial(format_commit_comment, commit, footer=_FOOTER, next_steps=steps),
+                is_final=not commit.is_computing,
+                may_create=combined.needs_comment,
             )
-            if head.all_submitted:
-                await writer.write_head_check(make_commit_check(head.report))
+            if combined.all_submitted:
+                await writer.write_head_check(make_commit_check(commit))
 
     async def report_notice(self, posted: PostedNotice) -> None:
         """Write the check of a head that has no plan.
@@ -169,13 +187,16 @@ class GithubReporter:
 
         if previous is not None:
             notice = posted.notice
-            check = CheckContent(notice.title, notice.summary, "", notice.conclusion)
-            await _CheckPublisher(self._store, self._github, location).write(previous, name, check)
+            check = CheckContent(
+                notice.title, notice.summary, text="", conclusion=notice.conclusion
+            )
+            publisher = _CheckPublisher(self._store, self._github, location)
+            await publisher.write(previous, name, check)
 
     def _make_url(self, report: PlanReport) -> str:
         """Return the URL of a plan's page, or "" if the server has no public URL."""
         path = make_page_path(report.workspace, report.deployment_slug, report.id)
-        return self._options.public_url and self._options.public_url + path
+        return self._options.public_url + path if self._options.public_url else ""
 
     @asynccontextmanager
     async def _open_writer(self, plan: Plan) -> AsyncIterator["_PlanWriter | None"]:
@@ -188,19 +209,31 @@ class GithubReporter:
             if head is None:
                 yield None
                 return
-            owner, name = head.repository.owner, head.repository.name
+
             location = ReportLocation(
-                get_location_id(plan), owner, name, head.pr_number, head.commit
+                scope_id=get_location_id(plan),
+                owner=head.repository.owner,
+                repo=head.repository.name,
+                pr_number=head.pr_number,
+                commit=head.commit,
             )
-            async with self._hold_lease(location, plan) as (lease, writer_id):
+            writer_id = new_id()
+            async with self._hold_lease(location, plan, writer_id) as lease:
                 writer = _PlanWriter(
-                    self._store, self._github, self._options, plan, head, location, lease, writer_id
+                    store=self._store,
+                    github=self._github,
+                    options=self._options,
+                    plan=plan,
+                    location=location,
+                    lease=lease,
+                    writer_id=writer_id,
                 )
                 is_outdated = plan.reason is PlanReason.SUPERSEDED or head.is_outdated
                 await writer.cancel_checks(is_plan_outdated=is_outdated)
                 yield None if is_outdated else writer
 
     async def _find_head(self, plan: Plan) -> HeadCommit | None:
+        """Return the commit to report on, or None if the plan can't be reported on GitHub."""
         ref = plan.request.github
         if ref is None:
             return None
@@ -216,19 +249,27 @@ class GithubReporter:
 
     @asynccontextmanager
     async def _hold_lease(
-        self, location: ReportLocation, plan: Plan
-    ) -> AsyncIterator[tuple[Lease, str]]:
+        self, location: ReportLocation, plan: Plan, writer_id: str
+    ) -> AsyncIterator[Lease]:
         """Lock the pull request or commit for reporting. Raises RateLimited if it's locked."""
-        writer_id = new_id()
         async with self._store.begin() as tx:
             lease = await tx.acquire_lease(location, plan, writer_id, LEASE_TIMEOUT)
         if lease is None:
             raise RateLimited("another worker is updating this pull request", _LEASE_RETRY_DELAY)
         try:
-            yield lease, writer_id
+            yield lease
         finally:
             async with self._store.begin() as tx:
                 await tx.release_lease(location, writer_id)
+
+
+@dataclass(frozen=True, slots=True)
+class _NamedCheck:
+    """A check to write. `external_id` identifies it in the database and on GitHub."""
+
+    external_id: str
+    name: str
+    content: CheckContent
 
 
 @dataclass(frozen=True, slots=True)
@@ -258,7 +299,6 @@ class _PlanWriter:
     github: Github
     options: ReporterOptions
     plan: Plan
-    head: HeadCommit
     location: ReportLocation
     lease: Lease
     writer_id: str
@@ -266,30 +306,39 @@ class _PlanWriter:
     async def write_comment(
         self, format_text: Callable[[int], str], *, is_final: bool, may_create: bool = True
     ) -> None:
-        """Write `format_text(max_length)` as the location's comment, if the plan is its newest.
+        """Write `format_text(max_length)` as the comment, unless a newer plan has claimed it.
 
-        Without `may_create`, only update an existing comment. A final text is written even if it's
-        unchanged, because the comment may have been deleted.
+        Args:
+            is_final: Write even an unchanged text, because the comment may have been deleted.
+            may_create: If false, only update an existing comment.
         """
-        lease, pr_number = self.lease, self.head.pr_number
-        if pr_number is None or not lease.is_newest or not (may_create or lease.comment_digest):
+        pr_number = self.location.pr_number
+        if pr_number is None or not self.lease.is_newest:
             return
+        comment_may_exist = bool(self.lease.comment_digest)
+        if not comment_may_exist and not may_create:
+            return
+
         marker = make_marker(self.location, self.options.signing_key)
 
         def format_body(limit: int) -> str:
             return f"{marker}\n{format_text(limit - MARKER_LENGTH)}"
 
         body_digest = digest("comment1", format_body(COMMENT_LIMIT))
-        unchanged = not is_final and body_digest == lease.comment_digest
-        if unchanged or not await self._renew_lease():
+        if body_digest == self.lease.comment_digest and not is_final:
             return
-        if not lease.comment_digest:
+        is_still_newest = await self._renew_lease()
+        if not is_still_newest:
+            return
+
+        if not comment_may_exist:
             # Record the attempt, so that later plans find the comment if GitHub's reply is lost.
             await self._save_comment(None, _PLACEHOLDER_DIGEST)
-        comments = GithubComments(self.github, self.head.repository, pr_number)
-        writer = CommentWriter(comments, marker, may_create)
+        repository = GithubRepository(self.location.owner, self.location.repo)
+        comments = GithubComments(self.github, repository, pr_number)
+        writer = CommentWriter(comments, marker, may_create=may_create)
         comment_id = await _suppress_permanent_errors(
-            writer.write(lease.comment_id, format_body), "comment"
+            writer.write(self.lease.comment_id, format_body), "comment"
         )
         if comment_id is not None:
             await self._save_comment(comment_id, body_digest)
@@ -302,42 +351,33 @@ class _PlanWriter:
         """Write one check per target, or one for the whole plan, once the targets are known."""
         if report.summary is None and report.status is PlanStatus.COMPUTING:
             return
-        for external_id, name, check in self._make_checks(report):
-            await self._claim_and_write_check(external_id, name, check)
+        for check in self._make_checks(report):
+            await self._claim_and_write_check(check)
         if report.status is PlanStatus.COMPLETED:
             await self._complete_removed_target_checks()
 
     async def write_repository_check(self, report: PlanReport, commit: CommitReport) -> None:
-        """Write one check, because a file that no target reads can also block the commit."""
-        request = self.plan.request
-        deployment = choose_deployment_name(
-            report, has_duplicate_name=self.lease.has_duplicate_name
-        )
-        await self._claim_and_write_check(
-            make_external_id(report, None, request),
-            make_plan_check_name(self.options.prefix, deployment, request),
-            make_commit_check(commit),
-        )
+        """Write one check for all targets, because a file that none reads can block the commit."""
+        check = self._name_combined_check(report, make_commit_check(commit))
+        await self._claim_and_write_check(check)
 
-    async def write_head_check(self, check: CheckContent) -> None:
+    async def write_head_check(self, content: CheckContent) -> None:
         """Write the one check for all deployments."""
         webhook = self.plan.request.webhook
         external_id, name = identify_head_check(
             self.options.prefix, self.plan.workspace_id, webhook.base_branch, webhook.default_branch
         )
-        await self._claim_and_write_check(external_id, name, check)
+        await self._claim_and_write_check(_NamedCheck(external_id, name, content))
 
-    async def _claim_and_write_check(
-        self, external_id: str, name: str, check: CheckContent
-    ) -> None:
+    async def _claim_and_write_check(self, check: _NamedCheck) -> None:
         async with self.store.begin() as tx:
-            previous = await tx.claim_check(self.location, self.plan, external_id)
+            previous = await tx.claim_check(self.location, self.plan, check.external_id)
             await tx.renew_lease(self.location, self.plan.id, self.writer_id, LEASE_TIMEOUT)
             if previous is not None and not previous.name:
                 # Record the attempt, so that later plans find the check if the reply is lost.
-                await tx.save_check(self.location, replace(previous, name=name))
+                await tx.save_check(self.location, replace(previous, name=check.name))
         if previous is not None:  # None if a newer plan has claimed the check
-            await self._write_check(previous, name, check)
+            await self._write_check(previous, check.name, check.content)
 
     async def _complete_removed_target_checks(self) -> None:
         """Complete the checks of removed targets, so that they don't block the merge.
@@ -363,29 +403,39 @@ class _PlanWriter:
     async def _write_check(self, previous: PublishedCheck, name: str, check: CheckContent) -> None:
         await _CheckPublisher(self.store, self.github, self.location).write(previous, name, check)
 
-    def _make_checks(self, report: PlanReport) -> list[tuple[str, str, CheckContent]]:
-        """Return the external id, name and content of each check to write."""
-        request, prefix = self.plan.request, self.options.prefix
+    def _make_checks(self, report: PlanReport) -> list[_NamedCheck]:
+        """Return one check per target, or a combined check if there would be none or too many."""
+        request = self.plan.request
         limit = self.options.checks_limit
-        deployment = choose_deployment_name(
-            report, has_duplicate_name=self.lease.has_duplicate_name
-        )
-        other_deployment_count = request.webhook.other_deployment_count or 0
+        deployment_count = (request.webhook.other_deployment_count or 0) + 1
         groups = group_applications(report.targets)
-        if not 0 < len(groups) <= limit or other_deployment_count >= limit:
-            name = make_plan_check_name(prefix, deployment, request)
-            return [(make_external_id(report, None, request), name, make_plan_check(report))]
-        check_names = make_target_check_names(
-            prefix, [rollup for rollup, _ in groups], deployment if other_deployment_count else ""
-        )
+        if not groups or len(groups) > limit or deployment_count > limit:
+            return [self._name_combined_check(report, make_plan_check(report))]
+
+        deployment_name = self._choose_deployment_name(report) if deployment_count > 1 else ""
+        targets = [target for target, _ in groups]
+        names = make_target_check_names(self.options.prefix, targets, deployment_name)
         return [
-            (
-                make_external_id(report, rollup, request),
-                name,
-                _make_check(report, rollup, applications),
+            _NamedCheck(
+                external_id=make_external_id(report, target, request),
+                name=name,
+                content=_make_target_content(report, target, applications),
             )
-            for name, (rollup, applications) in zip(check_names, groups, strict=True)
+            for name, (target, applications) in zip(names, groups, strict=True)
         ]
+
+    def _name_combined_check(self, report: PlanReport, content: CheckContent) -> _NamedCheck:
+        """Give `content` the id and name of the check for all targets of the plan."""
+        request = self.plan.request
+        deployment_name = self._choose_deployment_name(report)
+        return _NamedCheck(
+            external_id=make_external_id(report, None, request),
+            name=make_plan_check_name(self.options.prefix, deployment_name, request),
+            content=content,
+        )
+
+    def _choose_deployment_name(self, report: PlanReport) -> str:
+        return choose_deployment_name(report, has_duplicate_name=self.lease.has_duplicate_name)
 
     async def _renew_lease(self) -> bool:
         """Renew the lease, and return whether this plan is still the newest one to report."""
@@ -393,10 +443,14 @@ class _PlanWriter:
             return await tx.renew_lease(self.location, self.plan.id, self.writer_id, LEASE_TIMEOUT)
 
 
-def _make_check(
+def _make_target_content(
     report: PlanReport, rollup: TargetRollup, applications: Sequence[TargetRollup]
 ) -> CheckContent:
-    """Return a target's check. It covers its applications, so that a rule can require it."""
+    """Return the content of a target's check.
+
+    It includes the results of the target's applications, such as those in a cluster, so that a
+    branch protection rule can require this one check.
+    """
     if not applications:
         return make_target_check(report, rollup)
     targets = (rollup, *applications)
