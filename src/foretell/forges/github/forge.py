@@ -1,4 +1,8 @@
-"""Read pull requests from GitHub: their state, files and heads, and users' permissions."""
+"""Read pull requests from GitHub for a server.
+
+`GithubForge` provides the state, files and permissions that the webhook needs to start plans.
+`find_head` determines the commit and pull request that a plan is reported on.
+"""
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -24,7 +28,7 @@ _MAX_COMPARED_FILES = 300
 
 
 class GithubForge:
-    """The `Forge` for GitHub. It shares the reporter's client and its rate limits."""
+    """Implements `Forge` (`engine/store/pull_requests.py`), which documents the methods."""
 
     def __init__(self, github: Github) -> None:
         self._github = github
@@ -53,6 +57,7 @@ class GithubForge:
         return None if files is None else _list_paths(files)
 
     async def _compare(self, repository: GithubRepository, base: str, head: str) -> Any:
+        """Return GitHub's comparison of two revisions, or None if they can't be compared."""
         try:
             path = f"compare/{quote(base)}...{quote(head)}"
             return await self._github.get(repository, path, {"per_page": "1"})
@@ -105,8 +110,9 @@ def _get_all_files(comparison: Mapping[str, Any]) -> Sequence[Any] | None:
 
 
 def _list_paths(files: Sequence[Any]) -> frozenset[str]:
-    names = {name for file in files for name in (file["filename"], file.get("previous_filename"))}
-    return frozenset(filter(None, names))
+    paths = [file["filename"] for file in files]
+    old_paths = [file.get("previous_filename") for file in files]
+    return frozenset(path for path in paths + old_paths if path)
 
 
 def _digest_changed_files(comparison: Mapping[str, Any]) -> str | None:
@@ -138,30 +144,43 @@ class HeadCommit:
 async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> HeadCommit:
     """Return the commit and pull request to report a plan on.
 
-    If `ref` has no pull request number, use the newest pull request whose head is `ref.sha`,
-    preferring open ones. If the pull request has a different head, `is_outdated` is set.
+    `ref.sha` may be abbreviated. It may also be the pull request's merge commit, which GitHub
+    replaces whenever the base branch moves. That alone must not make the plan outdated.
 
-    `ref.sha` may also be the pull request's merge commit, which GitHub replaces whenever the base
-    branch moves. That alone must not make the plan outdated. So pass `reported_sha`, the head that
-    the plan was reported on before: as long as the head is still the same, the plan is up to date.
+    Args:
+        reported_sha: The head that the plan was reported on before, or "". As long as that is still
+            the head, the plan is up to date.
     """
     repository = GithubRepository(ref.owner, ref.repo)
-    if ref.pr_number is not None:
-        pull = await github.get(repository, f"pulls/{ref.pr_number}")
-        sha, merge_sha = pull["head"]["sha"], pull.get("merge_commit_sha") or ""
-        is_head_or_merge = any(commit.startswith(ref.sha.lower()) for commit in (sha, merge_sha))
-        if is_head_or_merge or reported_sha == sha:
-            return HeadCommit(repository, ref.pr_number, sha)
-        return HeadCommit(repository, ref.pr_number, ref.sha.lower(), is_outdated=True)
+    if ref.pr_number is None:
+        return await _find_head_by_commit(github, repository, ref.sha)
+
+    pull = await github.get(repository, f"pulls/{ref.pr_number}")
+    planned_sha = ref.sha.lower()
+    head_sha = pull["head"]["sha"]
+    merge_sha = pull.get("merge_commit_sha") or ""
+
+    is_head_or_merge = head_sha.startswith(planned_sha) or merge_sha.startswith(planned_sha)
+    if is_head_or_merge or reported_sha == head_sha:
+        return HeadCommit(repository, ref.pr_number, head_sha)
+    return HeadCommit(repository, ref.pr_number, planned_sha, is_outdated=True)
+
+
+async def _find_head_by_commit(
+    github: Github, repository: GithubRepository, sha: str
+) -> HeadCommit:
+    """Find the newest pull request whose head is `sha`, preferring open ones."""
     try:
-        pulls = [pull async for pull in github.paginate(repository, f"commits/{ref.sha}/pulls")]
+        pulls = [pull async for pull in github.paginate(repository, f"commits/{sha}/pulls")]
     except NotFound:  # the commit isn't pushed yet
         pulls = []
-    candidates = [pull for pull in pulls if pull["head"]["sha"].startswith(ref.sha.lower())]
-    if not candidates:
-        # If the commit is in an open pull request but isn't its head, mark it as outdated so that
-        # nothing is reported on it. Such a commit may exist only in a fork.
-        is_in_open_pull = any(pull["state"] == "open" for pull in pulls)
-        return HeadCommit(repository, None, ref.sha.lower(), is_outdated=is_in_open_pull)
-    newest = max(candidates, key=lambda pull: (pull["state"] == "open", pull["number"]))
-    return HeadCommit(repository, newest["number"], newest["head"]["sha"])
+
+    candidates = [pull for pull in pulls if pull["head"]["sha"].startswith(sha.lower())]
+    if candidates:
+        newest = max(candidates, key=lambda pull: (pull["state"] == "open", pull["number"]))
+        return HeadCommit(repository, newest["number"], newest["head"]["sha"])
+
+    # If the commit is in an open pull request but isn't its head, mark it as outdated so that
+    # nothing is reported on it. Such a commit may exist only in a fork.
+    is_in_open_pull = any(pull["state"] == "open" for pull in pulls)
+    return HeadCommit(repository, None, sha.lower(), is_outdated=is_in_open_pull)
