@@ -3,6 +3,9 @@
 Source: GitHub's documentation "Webhook events and payloads". The names of events, actions and
 fields are GitHub's. An event keeps only the fields that plans and pages need, and no descriptions
 or comment bodies.
+
+Start at `parse_event`. Payloads are untrusted, so the `_read_*` functions validate each field. They
+take a dotted path, such as `head.sha`, and raise InvalidRequest with that path.
 """
 
 import re
@@ -41,10 +44,11 @@ _SHA = re.compile(r"([0-9a-f]{40}|[0-9a-f]{64})\Z")
 _QUEUE_BRANCH = re.compile(r"/pr-(?P<number>\d+)-(?P<parent>[0-9a-f]+)\Z")
 _UNKNOWN_TIME = datetime.fromtimestamp(0, UTC)
 
+# Up to 200 characters without spaces or quotes. It must not start with `-`, as an option does.
 _DEPLOYMENT = r"[^\s`\"'-][^\s`\"']{0,199}"
 _COMMAND = re.compile(r"foretell\s+plan(?P<options>(?:\s.*)?)\Z", re.IGNORECASE)
-_OPTIONS = re.compile(rf"(?:\s+(?:-d|--deployment)[ =]\s*{_DEPLOYMENT})*\s*\Z")
-_OPTION = re.compile(rf"(?:-d|--deployment)[ =]\s*({_DEPLOYMENT})")
+_VALID_OPTION_LIST = re.compile(rf"(?:\s+(?:-d|--deployment)[ =]\s*{_DEPLOYMENT})*\s*\Z")
+_DEPLOYMENT_OPTION = re.compile(rf"(?:-d|--deployment)[ =]\s*({_DEPLOYMENT})")
 _MAX_COMMAND_LENGTH = 2000
 
 
@@ -72,20 +76,21 @@ def parse_event(name: str, payload: Mapping[str, Any]) -> Event | None:
         case "check_run", "rerequested":
             return _parse_check_run_rerun(payload)
         case "check_suite", "rerequested":
-            return _parse_rerun(payload, "check_suite.head_sha", "")
+            return _parse_rerun(payload, "check_suite.head_sha", external_id="")
         case _:
             return None
 
 
 def _is_relevant_edit(payload: Mapping[str, Any]) -> bool:
+    """Return whether the event is an edit of the pull request's base branch or title."""
     changes = get_dotted(payload, "changes.base") or get_dotted(payload, "changes.title")
     return payload["action"] == "edited" and bool(changes)
 
 
 def _parse_pull_request_event(payload: Mapping[str, Any], action: str) -> PullRequestEvent:
-    value = payload.get("pull_request")
+    pull = payload.get("pull_request")
     return PullRequestEvent(
-        parse_pull_request(value if isinstance(value, Mapping) else {}),
+        parse_pull_request(pull if isinstance(pull, Mapping) else {}),
         before=_read_sha(payload, "before") if action == "synchronize" else "",
         label=_read_string(payload, "label.name") if action == "labeled" else "",
         sender=_read_string(payload, "sender.login"),
@@ -93,6 +98,7 @@ def _parse_pull_request_event(payload: Mapping[str, Any], action: str) -> PullRe
 
 
 def _parse_merge_group_event(payload: Mapping[str, Any]) -> MergeGroupEvent:
+    """Read a merge group: a merge queue's temporary commit, which is planned as a pull request."""
     branch = _read_string(payload, "merge_group.head_ref").removeprefix("refs/heads/")
     entry = parse_queue_branch(branch)
     if entry is None:
@@ -130,6 +136,7 @@ def _parse_comment(payload: Mapping[str, Any]) -> PlanComment | None:
     # Bots can quote the command. Replying to them could cause an endless loop.
     if command is None or _read_string(payload, "comment.user.type") == "Bot":
         return None
+
     host, owner, repo = _read_repository(payload)
     return PlanComment(
         host=host,
@@ -154,16 +161,16 @@ def _parse_check_run_rerun(payload: Mapping[str, Any]) -> CheckRerequested | Non
 
 def _parse_rerun(payload: Mapping[str, Any], sha_path: str, external_id: str) -> CheckRerequested:
     host, owner, repo = _read_repository(payload)
-    return CheckRerequested(host, owner, repo, _read_sha(payload, sha_path), external_id)
+    sha = _read_sha(payload, sha_path)
+    return CheckRerequested(host, owner, repo, sha=sha, external_id=external_id)
 
 
 def _read_repository(payload: Mapping[str, Any]) -> tuple[str, str, str]:
+    """Return the host, owner and name of the event's repository."""
     host = _read_host(payload, "repository.html_url")
-    return (
-        host,
-        _read_name(payload, "repository.owner.login"),
-        _read_name(payload, "repository.name"),
-    )
+    owner = _read_name(payload, "repository.owner.login")
+    name = _read_name(payload, "repository.name")
+    return host, owner, name
 
 
 def parse_pull_request(payload: Mapping[str, Any]) -> PullRequest:
@@ -171,9 +178,9 @@ def parse_pull_request(payload: Mapping[str, Any]) -> PullRequest:
 
     Raises InvalidRequest that names the invalid field.
     """
-    base_id = _read_positive_int(payload, "base.repo.id")
-    head_id = get_dotted(payload, "head.repo.id")
-    labels = payload.get("labels")
+    base_repo_id = _read_positive_int(payload, "base.repo.id")
+    head_repo_id = get_dotted(payload, "head.repo.id")
+
     return PullRequest(
         host=_read_host(payload, "base.repo.html_url"),
         owner=_read_name(payload, "base.repo.owner.login"),
@@ -188,28 +195,40 @@ def parse_pull_request(payload: Mapping[str, Any]) -> PullRequest:
         is_draft=_read_bool(payload, "draft"),
         title=_read_optional_string(payload, "title"),
         author=_read_optional_string(payload, "user.login"),
-        is_fork=head_id != base_id,
+        is_fork=head_repo_id != base_repo_id,
         default_branch=_read_string(payload, "base.repo.default_branch"),
-        labels=tuple(
-            sorted(_read_string(label, "name") for label in labels)
-            if isinstance(labels, list)
-            else ()
-        ),
+        labels=_read_labels(payload),
     )
+
+
+def _read_labels(payload: Mapping[str, Any]) -> tuple[str, ...]:
+    labels = payload.get("labels")
+    if not isinstance(labels, list):
+        return ()
+    return tuple(sorted(_read_string(label, "name") for label in labels))
 
 
 def parse_command(comment: str) -> Command | None:
     """Return the command in the first line of a comment, or None.
 
     The command must start the line, so that a command in a quote or a code block is ignored.
+
+    >>> parse_command("foretell plan -d web --deployment=api -d web")
+    Command(deployments=('web', 'api'), has_valid_options=True)
+    >>> parse_command("foretell plan --force")
+    Command(deployments=(), has_valid_options=False)
+    >>> parse_command("> foretell plan") is None
+    True
     """
     line = comment.lstrip("\r\n")[:_MAX_COMMAND_LENGTH].partition("\n")[0].rstrip()
     command = _COMMAND.match(line)
     if command is None:
         return None
-    if not _OPTIONS.match(command["options"]):
+    if not _VALID_OPTION_LIST.match(command["options"]):
         return Command(has_valid_options=False)
-    return Command(tuple(dict.fromkeys(_OPTION.findall(command["options"]))))
+
+    deployments = _DEPLOYMENT_OPTION.findall(command["options"])
+    return Command(tuple(dict.fromkeys(deployments)))
 
 
 def _read_string(payload: Any, path: str) -> str:
