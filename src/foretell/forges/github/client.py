@@ -61,8 +61,8 @@ class Github:
         auth: Auth,
         rate_limiter: RateLimiter,
         clock: Clock,
-        max_wait: timedelta = timedelta(seconds=20),
         *,
+        max_wait: timedelta = timedelta(seconds=20),
         forge_name: str = "GitHub",
     ) -> None:
         self._forge_name = forge_name
@@ -72,7 +72,7 @@ class Github:
         self._clock = clock
         self._max_wait = max_wait
         self.on_failure: Callable[[ForetellError], None] | None = None
-        """Gets each error of a request before it's raised."""
+        """An optional callback that is called with each error before it's raised."""
 
     @property
     def app(self) -> AppAuth | None:
@@ -131,17 +131,19 @@ class Github:
         Pass `list_key` if a page is an object instead of a list, such as `{"check_runs": […]}`.
         """
         query: Mapping[str, str] = {"per_page": str(PAGE_SIZE), "page": "1", **(params or {})}
-        count = 0
+        item_count = 0
         while True:
             response = await self._request("GET", repository, path, params=query)
             content = response.json()
-            items = content[list_key] if list_key else content or ()  # Gitea sends null for []
+            items = content[list_key] if list_key else (content or ())  # Gitea sends null for []
             for item in items:
                 yield item
-            count += len(items)
-            # For some lists, such as reviews, Gitea sends the total but no link.
-            has_more = items and count < int(response.headers.get("x-total-count", "0"))
-            if not (has_more or NEXT_PAGE_LINK.search(response.headers.get("link", ""))):
+
+            item_count += len(items)
+            # For some lists, such as reviews, Gitea sends the total but no link to the next page.
+            is_below_total = items and item_count < int(response.headers.get("x-total-count", "0"))
+            has_next_link = NEXT_PAGE_LINK.search(response.headers.get("link", ""))
+            if not is_below_total and not has_next_link:
                 return
             query = {**query, "page": str(int(query["page"]) + 1)}
 
@@ -156,9 +158,10 @@ class Github:
         idempotent: bool = True,
     ) -> Response:
         """Return a successful response, or raise. If the token is rejected, renew it once."""
-        full_path = f"{repository.path}/{path}".removesuffix("/")
         if path.startswith("/"):
             full_path = path.removeprefix("/")
+        else:
+            full_path = f"{repository.path}/{path}".removesuffix("/")
 
         async def send() -> Response:
             headers = make_headers(await self._auth.get_token(repository))
@@ -172,7 +175,7 @@ class Github:
             if response.status == 401 and self._auth.invalidate_token(repository):
                 response = await send()
             if response.status in _REDIRECT_STATUSES:
-                # Don't follow it: the renamed repository may belong to another workspace.
+                # Don't follow it: the new name may belong to another workspace (tenant).
                 raise NotFound(
                     f"the repository {repository.owner}/{repository.name} was renamed or moved: "
                     "put its new name in the inventory"
@@ -211,6 +214,7 @@ class Github:
         delay = parse_retry_delay(response, self._clock.now())
         if delay is None:
             return make_status_error(response, message)
+
         # GitHub's limit applies to the whole account, so pause both reads and writes.
         for is_write in (True, False):
             await self._rate_limiter.pause(
@@ -235,12 +239,14 @@ def parse_retry_delay(response: Response, now: datetime) -> timedelta | None:
     """
     if response.status not in (403, 429):
         return None
+
     retry_after = response.headers.get("retry-after", "")
     if retry_after.isdecimal():
         return _clamp_delay(timedelta(seconds=int(retry_after)))
     if response.headers.get("x-ratelimit-remaining") == "0":
         reset = response.headers.get("x-ratelimit-reset", "")
         return _clamp_delay(_compute_time_until(reset, read_response_time(response) or now))
+
     text = response.text().lower()
     if response.status == 429 or "rate limit" in text or "abuse detection" in text:
         return DEFAULT_RETRY_DELAY

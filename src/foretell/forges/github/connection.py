@@ -36,6 +36,7 @@ async def open_github(
     if not token and not settings.github_app_id:
         yield None
         return
+
     options = HttpOptions(secrets=frozenset({token} if token else ()), retry_policy=_RETRY_POLICY)
     async with HttpClient(settings.github_api_url, options) as http:
         auth: Auth
@@ -45,16 +46,18 @@ async def open_github(
             read_pem = _make_key_reader(settings)
             validate_private_keys(read_pem())
             auth = AppAuth(http, settings.github_app_id, read_pem, clock)
+
         github = Github(http, auth, rate_limiter, clock)
         github.on_failure = on_failure
         yield github
 
 
 def find_github_host(settings: Settings) -> str | None:
-    """Return GitHub's web host, such as github.com, or None if there are no credentials.
+    """Return GitHub's web host, such as github.com.
 
-    The API's URL is https://api.HOST, or https://HOST/api/v3 for GitHub Enterprise Server. Returns
-    "" for any other form.
+    Returns:
+        HOST if the API's URL is https://api.HOST or https://HOST/api/v3 (Enterprise Server), ""
+        for any other URL, and None if there are no GitHub credentials.
     """
     if not settings.github_token and not settings.github_app_id:
         return None

@@ -19,10 +19,11 @@ class GithubIssues:
 
     async def list_own_issues(self) -> Sequence[Issue]:
         author = await self.github.get_author()
+        # GitHub lists pull requests as issues too.
         return [
-            _read_issue(item)
-            async for item in self.github.paginate(self.repository, "issues", {"state": "open"})
-            if is_written_by(item, author) and not item.get("pull_request")
+            _read_issue(issue)
+            async for issue in self.github.paginate(self.repository, "issues", {"state": "open"})
+            if is_written_by(issue, author) and not issue.get("pull_request")
         ]
 
     async def create(self, title: str, body: str) -> Issue:
@@ -36,5 +37,5 @@ class GithubIssues:
         await self.github.patch(self.repository, f"issues/{number}", {"state": "closed"})
 
 
-def _read_issue(item: Any) -> Issue:
-    return Issue(item["number"], item.get("body") or "", item["html_url"])
+def _read_issue(issue: Any) -> Issue:
+    return Issue(issue["number"], issue.get("body") or "", issue["html_url"])

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
-from foretell.errors import NotFound, RateLimited, Unavailable
+from foretell.errors import ForetellError, NotFound, RateLimited, Unavailable
 from foretell.forges.errors import make_status_error
 from foretell.forges.issue import Issue
 from foretell.report.markdown.escape import escape_quick_actions
@@ -17,7 +17,7 @@ _DEFAULT_WAIT_SECONDS = 60
 
 
 class Gitlab:
-    """Sends requests to paths below `/api/v4`. Raises the errors of `errors.py`."""
+    """Sends requests to paths below `/api/v4`. Raises the errors of `foretell.errors`."""
 
     def __init__(self, http: HttpClient) -> None:
         self._http = http
@@ -33,17 +33,20 @@ class Gitlab:
         response = await self._http.request(method, path, body=body, params=params)
         if 200 <= response.status < 300:
             return response
+        raise self._make_error(method, path, response)
+
+    def _make_error(self, method: str, path: str, response: Response) -> ForetellError:
         reason = self._http.mask(response.text(300))
         message = f"GitLab refused {method} {path} (status {response.status}): {reason}"
         if response.status == 429:
             retry_after = response.headers.get("retry-after", "")
             seconds = int(retry_after) if retry_after.isdecimal() else _DEFAULT_WAIT_SECONDS
-            raise RateLimited(message, timedelta(seconds=seconds))
+            return RateLimited(message, timedelta(seconds=seconds))
         if response.status == 409:  # another job is updating the statuses of this commit
-            raise Unavailable(message)
+            return Unavailable(message)
         if response.status in (401, 403, 404):
             message += f". Check that FORETELL_GITLAB_TOKEN is {TOKEN_HINT}"
-        raise make_status_error(response, message)
+        return make_status_error(response, message)
 
     async def query(self, query: str, **variables: str | None) -> Any:
         """Return the data of a GraphQL query."""
@@ -67,7 +70,10 @@ class Gitlab:
 
 @dataclass(frozen=True, slots=True)
 class Notes:
-    """Implements `Comments`. `path` is `projects/ID/merge_requests/IID/notes`."""
+    """Implements `Comments`. `path` is `projects/ID/merge_requests/IID/notes`.
+
+    GitLab runs lines such as `/merge` as commands ("quick actions"), so every text is escaped.
+    """
 
     gitlab: Gitlab
     path: str
@@ -81,9 +87,10 @@ class Notes:
         }
 
     async def is_edited(self, comment_id: int) -> bool:
-        """Ask the GraphQL API, because a reaction also changes the REST API's `updated_at`."""
+        """Query the GraphQL API, because a reaction also changes the REST API's `updated_at`."""
         query = f'{{ note(id: "gid://gitlab/Note/{comment_id}") {{ lastEditedBy {{ id }} }} }}'
         data = await self.gitlab.query(query)
+        # Any other result, including a missing note, counts as edited.
         return bool(data["note"] != {"lastEditedBy": None})
 
     async def create(self, body: str) -> int:
@@ -108,8 +115,8 @@ class GitlabIssues:
 
     async def list_own_issues(self) -> Sequence[Issue]:
         user = (await self.gitlab.send("GET", "user")).json()
-        items = self.gitlab.paginate(self.path, state="opened", author_id=str(user["id"]))
-        return [_read_issue(item) async for item in items]
+        issues = self.gitlab.paginate(self.path, state="opened", author_id=str(user["id"]))
+        return [_read_issue(issue) async for issue in issues]
 
     async def create(self, title: str, body: str) -> Issue:
         fields = {"title": title, "description": escape_quick_actions(body)}
@@ -123,5 +130,5 @@ class GitlabIssues:
         await self.gitlab.send("PUT", f"{self.path}/{number}", {"state_event": "close"})
 
 
-def _read_issue(item: Any) -> Issue:
-    return Issue(item["iid"], item["description"] or "", item["web_url"])
+def _read_issue(issue: Any) -> Issue:
+    return Issue(issue["iid"], issue["description"] or "", issue["web_url"])
