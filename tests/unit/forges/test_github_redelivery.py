@@ -33,3 +33,15 @@ async def test_each_event_is_asked_for_seven_times() -> None:
     for _ in range(100):
         looks = await redeliver_failed_events(app, NOW, looks, failures.append)
     assert (app.requests, len(failures)) == (7, 7)
+
+
+async def test_a_missed_group_of_the_merge_queue_is_requested_again() -> None:
+    class AppWithMissedGroup(UnreachableApp):
+        async def list_deliveries(self) -> AsyncIterator[dict[str, Any]]:
+            failed = {"status_code": 502, "delivered_at": NOW.isoformat()}
+            yield failed | {"id": 3, "guid": "unused", "event": "star"}
+            yield failed | {"id": 2, "guid": "group", "event": "merge_group"}
+
+    app: Any = AppWithMissedGroup()
+    missing = await redeliver_failed_events(app, NOW, Counter(), print)
+    assert (list(missing), app.requests) == (["group"], 1)

@@ -37,7 +37,8 @@ No pause may be longer than `_OVERLAP`, or the event's last delivery would drop 
 _MAX_REFUSALS = 5
 """An event isn't requested again if a scan finds this many deliveries with a 4xx status."""
 _MAX_DELIVERIES = 10_000
-_EVENTS = frozenset({"pull_request", "issue_comment", "check_run", "check_suite"})
+_EVENTS = frozenset({"pull_request", "merge_group", "issue_comment", "check_run", "check_suite"})
+"""The events that `events.parse_event` handles."""
 _log = structlog.get_logger()
 
 
