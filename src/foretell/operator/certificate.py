@@ -34,7 +34,9 @@ class Certificate:
 
     def __init__(self, client: KubernetesClient, clock: Clock, namespace: str) -> None:
         self.tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-        self._client, self._clock, self._namespace = client, clock, namespace
+        self._client = client
+        self._clock = clock
+        self._namespace = namespace
         self._last_secret_data: dict[str, bytes] = {}
 
     async def run(self) -> None:
@@ -55,6 +57,7 @@ class Certificate:
             data = await self._sync_webhook_certificate()
         except Conflict:  # another replica was faster
             return await self.refresh()
+
         # Keep serving the old certificate until the next refresh, so that the API servers have
         # time to load the new `caBundle`.
         key_pair = self._last_secret_data or data
@@ -81,13 +84,13 @@ class Certificate:
 
         Issues a new certificate first if there is none, it expires soon, or it's for another host.
         """
-        secret, now = await self._client.get("Secret", self._namespace, NAME), self._clock.now()
+        secret = await self._client.get("Secret", self._namespace, NAME)
+        now = self._clock.now()
         data = decode_secret_data(secret)
-        if previous := data.get("tls.crt", b""):
-            current = x509.load_pem_x509_certificate(previous)
-            hosts = current.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-            if host in hosts and now < current.not_valid_after_utc - _RENEW_BEFORE:
-                return data
+        previous = data.get("tls.crt", b"")
+        if previous and not _needs_renewal(previous, host, now):
+            return data
+
         certificate, key = _issue_certificate(host, now)
         # `ca.crt` keeps the previous certificate, because replicas serve it for a while longer.
         data = {"tls.crt": certificate, "tls.key": key, "ca.crt": certificate + previous}
@@ -101,6 +104,12 @@ class Certificate:
             await self._client.create("Secret", body)
         _log.info("certificate.issued")
         return data
+
+
+def _needs_renewal(pem: bytes, host: x509.GeneralName, now: datetime) -> bool:
+    certificate = x509.load_pem_x509_certificate(pem)
+    hosts = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    return host not in hosts or now >= certificate.not_valid_after_utc - _RENEW_BEFORE
 
 
 def _parse_webhook_host(client_config: Object) -> x509.GeneralName:

@@ -26,14 +26,19 @@ class Election:
     """
 
     renew_deadline_seconds = 10.0
+    """Must be shorter than `LEASE_DURATION`, or two replicas could lead at once."""
     retry_seconds = 2.0
 
     def __init__(
         self, client: KubernetesClient, clock: Clock, namespace: str, identity: str
     ) -> None:
-        self._client, self._clock = client, clock
-        self._namespace, self._identity = namespace, identity
-        self._seen_version, self._seen_at = "", clock.now()
+        self._client = client
+        self._clock = clock
+        self._namespace = namespace
+        self._identity = identity
+        # The Lease's newest resourceVersion, and when this replica first read it.
+        self._seen_version: str | None = None
+        self._seen_at = clock.now()
 
     async def run(self, lead: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run `lead` whenever this replica is the leader. Releases the lease when canceled."""
@@ -66,6 +71,8 @@ class Election:
                 return
             _log.info("election.won", identity=self._identity)
             group.create_task(lead())
+
+            # Each renewal postpones the deadline. If the deadline passes, it cancels `lead`.
             while True:
                 await asyncio.sleep(self.retry_seconds)
                 started = loop.time()
@@ -74,7 +81,8 @@ class Election:
 
     async def _write_lease(self) -> bool:
         """Take or renew the Lease. Return False if another replica still holds it."""
-        lease, now = await self._client.get("Lease", self._namespace, LEASE), self._clock.now()
+        lease = await self._client.get("Lease", self._namespace, LEASE)
+        now = self._clock.now()
         spec = {
             "holderIdentity": self._identity,
             "renewTime": now.isoformat(timespec="microseconds"),
@@ -84,10 +92,14 @@ class Election:
             metadata = {"name": LEASE, "namespace": self._namespace}
             await self._client.create("Lease", {"metadata": metadata, "spec": spec})
             return True
+
         # Don't trust `renewTime`, because the leader's clock may differ from ours. Instead, measure
         # on our own clock how long the Lease has been unchanged.
-        if (version := lease["metadata"]["resourceVersion"]) != self._seen_version:
-            self._seen_version, self._seen_at = version, now
+        version = lease["metadata"]["resourceVersion"]
+        if version != self._seen_version:
+            self._seen_version = version
+            self._seen_at = now
+
         is_taken = get_field(lease, "spec", "holderIdentity") not in (None, self._identity)
         if is_taken and now - self._seen_at < LEASE_DURATION:
             return False

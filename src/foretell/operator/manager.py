@@ -1,10 +1,15 @@
 """Watch the cluster, and reconcile the targets that each change affects.
 
+A *target* is a TerraformCluster or TerraformMachinePool. It's queued when it changes, when one of
+its Jobs or TerraformPlans changes, when its timer fires, or when an object changes that its last
+reconcile subscribed to, such as a Secret with variables.
+
 Watches only trigger reconciles. Each reconcile reads from the API server, without a cache.
 """
 
 import asyncio
 from collections import Counter, defaultdict
+from collections.abc import Callable
 from datetime import timedelta
 from functools import partial
 from typing import Final
@@ -41,12 +46,19 @@ class Manager:
 
     def __init__(self, client: KubernetesClient, clock: Clock, runner_image: str) -> None:
         self.watch_errors: dict[str, str] = {}
-        self._client, self._clock, self._runner_image = client, clock, runner_image
+        self._client = client
+        self._clock = clock
+        self._runner_image = runner_image
+
+        # A target that needs a reconcile is in `_queue` exactly once, unless it's in `_running`.
+        # In that case, its worker queues it when the current reconcile has ended.
         self._queue: asyncio.Queue[TargetRef] = asyncio.Queue()
         self._needs_reconcile: set[TargetRef] = set()
         self._running: set[TargetRef] = set()
+
         self._timers: dict[TargetRef, asyncio.TimerHandle] = {}
         self._failures: Counter[TargetRef] = Counter()
+        # Maps an object's kind, namespace and name to the targets that depend on it.
         self._subscribers: defaultdict[tuple[str, str, str], set[TargetRef]] = defaultdict(set)
 
     async def run(self) -> None:
@@ -69,34 +81,51 @@ class Manager:
             self._subscribers[kind, target.namespace, name].add(target)
 
         if document := await self._client.get(*target):
-            now = self._clock.now()
-            scope = Scope(self._client, target, document, now, subscribe, self._runner_image)
+            scope = Scope(
+                self._client,
+                target,
+                document,
+                now=self._clock.now(),
+                subscribe=subscribe,
+                runner_image=self._runner_image,
+            )
             return await reconcile(scope)
+
+        # The target is gone, so nothing else would remove our finalizer from its pods.
         for pod in await list_pods(self._client, target):
             await release_pod(self._client, pod)
         return None
 
     async def _watch(self, kind: str) -> None:
-        resource_version, failures = "", 0
-        on_change, labels = partial(self._enqueue_affected_targets, kind), ""
+        """Watch a kind in all namespaces until canceled, and reconnect after errors."""
+        on_change: Callable[[Object], None]
         if kind == "Pod":
-            on_change, labels = partial(self._enqueue_target_of_deleted_pod), MANAGED_LABEL
+            on_change = self._enqueue_target_of_deleted_pod
+            labels = MANAGED_LABEL
+        else:
+            on_change = partial(self._enqueue_affected_targets, kind)
+            labels = ""
 
-        def recover() -> None:
+        resource_version = ""  # without a version, a watch first reports all existing objects
+        failures = 0
+
+        def mark_healthy() -> None:
             nonlocal failures
             failures = 0
             self.watch_errors.pop(kind, None)
 
         while True:
-            # An error can follow the initial events, so only time shows that a watch works.
-            timer = asyncio.get_running_loop().call_later(_HEALTHY_WATCH_SECONDS, recover)
+            # A broken watch can deliver its initial events before it fails. So it counts as healthy
+            # only after it has stayed open for a while, or has ended normally.
+            timer = asyncio.get_running_loop().call_later(_HEALTHY_WATCH_SECONDS, mark_healthy)
             try:
                 resource_version = await self._client.watch(
                     kind, resource_version, on_change, labels
                 )
-                recover()
+                mark_healthy()
             except (ForetellError, ValueError) as error:
-                resource_version, failures = "", failures + 1
+                resource_version = ""
+                failures += 1
                 # Don't warn about the first failure in a row, which is often HTTP 429. Don't warn
                 # about NotFound for a kind such as MachinePool: Cluster API may not be installed.
                 if failures > 1 and not (isinstance(error, NotFound) and kind in _INPUT_KINDS):
@@ -107,32 +136,32 @@ class Manager:
             await asyncio.sleep(self.watch_backoff.compute_delay(failures))
 
     def _enqueue_target_of_deleted_pod(self, metadata: Object) -> None:
-        """Enqueue the target if its finalizer keeps the pod, even if the target is gone."""
+        """Enqueue the target of a deleted pod that our finalizer keeps, so that it's released."""
         kind, _, name = (get_field(metadata, "annotations", TARGET_ANNOTATION) or "").partition("/")
-        is_kept = "deletionTimestamp" in metadata and RESULT_FINALIZER in metadata.get(
-            "finalizers", ()
-        )
+        has_finalizer = RESULT_FINALIZER in metadata.get("finalizers", ())
+        is_kept = "deletionTimestamp" in metadata and has_finalizer
         if is_kept and kind in _TARGET_KINDS and name:
             self._enqueue(TargetRef(kind, metadata["namespace"], name))
 
     def _enqueue_affected_targets(self, kind: str, metadata: Object) -> None:
         """Enqueue the changed object if it's a target, and the targets that own or depend on it."""
-        namespace, name = metadata["namespace"], metadata["name"]
+        namespace = metadata["namespace"]
+        name = metadata["name"]
         # It's safe to remove the subscriptions: each reconcile subscribes again.
         targets = self._subscribers.pop((kind, namespace, name), set())
         if kind in _TARGET_KINDS:
             targets.add(TargetRef(kind, namespace, name))
+
         # Machine pools need the exports of their TerraformCluster. They subscribe to the Cluster,
         # so look up the Cluster's subscribers.
         if kind == CLUSTER:
             cluster = metadata.get("labels", {}).get(CLUSTER_LABEL)
             targets |= self._subscribers.pop(("Cluster", namespace, cluster), set())
-        if (
-            kind in _OWNED_KINDS
-            and (owner := find_controller(metadata))
-            and owner["kind"] in _TARGET_KINDS
-        ):
+
+        owner = find_controller(metadata) if kind in _OWNED_KINDS else None
+        if owner and owner["kind"] in _TARGET_KINDS:
             targets.add(TargetRef(owner["kind"], namespace, owner["name"]))
+
         for target in targets:
             self._enqueue(target)
 

@@ -32,12 +32,15 @@ class OperatorOptions:
 
 async def run_operator(context: Context, options: OperatorOptions, stopping: asyncio.Event) -> None:
     """Serve the webhook until `stopping` is set. Reconcile while this replica is the leader."""
-    clock, identity = SystemClock(), f"{socket.gethostname()}_{new_id()}"
+    clock = SystemClock()
+    identity = f"{socket.gethostname()}_{new_id()}"
     async with connect(context) as client:
         user = await client.fetch_username()
         election = Election(client, clock, options.namespace, identity)
         certificate = Certificate(client, clock, options.namespace)
         await certificate.refresh()
+
+        # `/readyz` reports the current manager's errors. This first one never runs, so it has none.
         manager = Manager(client, clock, options.runner_image)
 
         async def lead() -> None:
@@ -45,11 +48,10 @@ async def run_operator(context: Context, options: OperatorOptions, stopping: asy
             manager = Manager(client, clock, options.runner_image)  # each term starts afresh
             await manager.run()
 
+        webhook_app = make_webhook_app(user)
         monitoring_app = make_monitoring_app(lambda: manager.watch_errors.values())
         async with (
-            serve_app(
-                make_webhook_app(user), options.host, options.port, certificate.tls
-            ) as webhook,
+            serve_app(webhook_app, options.host, options.port, certificate.tls) as webhook,
             serve_app(monitoring_app, options.host, options.metrics_port) as monitoring,
             asyncio.TaskGroup() as group,
         ):
