@@ -1,4 +1,15 @@
-"""Collect a target's inputs, and render a Terraform root module that passes them to its module."""
+"""Collect the variables of a Terraform module, and render a root module that passes them to it.
+
+A target (a TerraformCluster or TerraformMachinePool) names an image with a Terraform module. The
+module gets two sets of variables, which together with the image are the target's *inputs*:
+
+- `values` come from Cluster API objects, for example `kubernetes_version`. The module contract of
+  Cluster API Provider Terraform (CAPTF) defines them. A machine pool also gets its cluster's
+  *exports*: the output `exports` of the cluster's module.
+- `variables` come from the user, in `spec.variables` and `spec.variablesFrom`.
+
+A change to any name or value here changes the inputs hash, so existing targets are applied again.
+"""
 
 import json
 import re
@@ -17,6 +28,7 @@ EXPORTS: Final = "captf_cluster_outputs"
 """The Terraform variable that passes a cluster's exports to a machine pool."""
 _IDENTIFIER: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
 _COUNT: Final = re.compile(r"[0-9]{1,9}")
+# Terraform reserves these names in a `module` block.
 _META_ARGUMENTS: Final = {
     "source",
     "version",
@@ -38,23 +50,31 @@ class InputsPending(InvalidRequest):
 async def build_inputs(scope: Scope, last_inputs: ModuleInputs | None) -> ModuleInputs:
     """Return the desired inputs, as CAPTF's module contract defines them.
 
-    Raises InvalidRequest, which says what is missing or wrong.
+    Args:
+        last_inputs: The inputs of the newest apply, if there was one.
+
+    Raises:
+        InvalidRequest: An input is missing or wrong. It's an `InputsPending` if waiting is normal.
     """
     if not scope.cluster_name:
         raise InputsPending(f"waiting for the label {CLUSTER_LABEL}, which names the Cluster")
+
     is_cluster = scope.target.kind == CLUSTER
     values = _make_target_variables(scope)
     if is_cluster:
         values |= _make_cluster_variables(scope, last_inputs)
     else:
         values |= {EXPORTS: _get_exports(scope), **await _read_machine_pool(scope)}
+
     variables, sensitive_names = await _read_variables(scope)
     for name in variables:
         is_reserved = name in values or name in _META_ARGUMENTS or name.startswith("captf_")
         if is_reserved or not _IDENTIFIER.fullmatch(name):
             raise InvalidRequest(f"the variable name {name!r} is reserved or invalid: rename it")
+
     role = "cluster" if is_cluster else "machinepool"
-    return ModuleInputs(role, scope.get_setting("source.image"), values, variables, sensitive_names)
+    image = scope.get_setting("source.image")
+    return ModuleInputs(role, image, values=values, variables=variables, sensitive=sensitive_names)
 
 
 def render_root_module(inputs: ModuleInputs) -> dict[str, bytes]:
@@ -101,16 +121,19 @@ def _make_cluster_variables(scope: Scope, last_inputs: ModuleInputs | None) -> d
     endpoint = get_field(spec, "controlPlaneEndpoint")
     if not (get_field(endpoint, "host") and get_field(endpoint, "port")):
         endpoint = scope.get_setting("controlPlaneEndpoint")
-    # A module that gets its own endpoint back would delete the load balancer that it has created.
+    # If the module created the endpoint, don't pass it back in. The module would take it for an
+    # existing endpoint, and delete its own load balancer.
     if get_field(scope.document, "metadata", "annotations", "captf.io/endpoint-source") == "module":
         endpoint = None
+
     network = {
         "pods": get_dotted(spec, "clusterNetwork.pods.cidrBlocks") or [],
         "services": get_dotted(spec, "clusterNetwork.services.cidrBlocks") or [],
         "service_domain": get_dotted(spec, "clusterNetwork.serviceDomain"),
         "api_server_port": get_dotted(spec, "clusterNetwork.apiServerPort"),
     }
-    # It stays true, because `clusterctl move` drops the Cluster's status.
+
+    # Once true, this variable stays true, because `clusterctl move` drops the Cluster's status.
     was_initialized = last_inputs and last_inputs.values.get("control_plane_initialized")
     is_initialized = get_dotted(scope.cluster, "status.initialization.controlPlaneInitialized")
     return {
@@ -127,13 +150,17 @@ async def _get_and_watch(scope: Scope, kind: str, name: str) -> Object | None:
 
 
 async def _read_variables(scope: Scope) -> tuple[dict[str, Any], tuple[str, ...]]:
-    """Return the variables, and the names of those whose value is from a Secret. Later ones win."""
+    """Return the user's variables, and the names of those whose value is from a Secret.
+
+    A later entry of `variablesFrom` overrides an earlier one, and `variables` overrides them all.
+    """
     variables: dict[str, Any] = {}
     is_secret: dict[str, bool] = {}
     for source in scope.get_setting("variablesFrom", ()):
         values = await _read_variables_source(scope, source)
         variables |= values
         is_secret |= dict.fromkeys(values, "secretRef" in source)
+
     inline = scope.get_setting("variables", {})
     sensitive_names = sorted(name for name in variables if is_secret[name] and name not in inline)
     return variables | inline, tuple(sensitive_names)
@@ -148,12 +175,15 @@ async def _read_variables_source(scope: Scope, source: Object) -> dict[str, Any]
         if source.get("optional"):
             return {}
         raise InvalidRequest(f"waiting for {kind} {name}, which doesn't exist")
+
     if kind == "Secret":
         data = decode_secret_data(document)
     else:
         data = {key: text.encode() for key, text in document.get("data", {}).items()}
         data |= decode_secret_data({"data": document.get("binaryData")})
-    is_json, values = source.get("format") == "JSON", {}
+
+    is_json = source.get("format") == "JSON"
+    values = {}
     for key, content in data.items():
         try:
             values[key] = msgspec.json.decode(content) if is_json else content.decode()
@@ -181,12 +211,16 @@ async def _read_machine_pool(scope: Scope) -> dict[str, Any]:
     pool = await _get_and_watch(scope, "MachinePool", name)
     if pool is None:
         raise InputsPending(f"waiting for MachinePool {name}, which doesn't exist")
+
     machine = get_field(pool, "spec", "template", "spec")
     secret_name = get_field(machine, "bootstrap", "dataSecretName")
     secret = await _get_and_watch(scope, "Secret", secret_name) if secret_name else None
-    if not (bootstrap_data := get_field(secret, "data", "value")):
+    bootstrap_data = get_field(secret, "data", "value")  # stays base64-encoded
+    if not bootstrap_data:
         raise InputsPending(f"waiting for the bootstrap data of MachinePool {name}")
-    replicas, autoscaling = pool["spec"].get("replicas", 1), _parse_autoscaling(pool)
+
+    replicas = pool["spec"].get("replicas", 1)
+    autoscaling = _parse_autoscaling(pool)
     if autoscaling["enabled"]:
         replicas = min(max(replicas, autoscaling["min"]), autoscaling["max"])
     cluster_domains = get_field(scope.terraform_cluster, "status", "failureDomains") or ()
@@ -206,7 +240,8 @@ async def _read_machine_pool(scope: Scope) -> dict[str, Any]:
 def _parse_autoscaling(pool: Object) -> dict[str, Any]:
     """Return the limits in a MachinePool's annotations. Autoscaling needs two valid ones."""
     annotations = pool["metadata"].get("annotations", {})
-    low, high = (annotations.get(_AUTOSCALER_ANNOTATION.format(end), "") for end in ("min", "max"))
+    low = annotations.get(_AUTOSCALER_ANNOTATION.format("min"), "")
+    high = annotations.get(_AUTOSCALER_ANNOTATION.format("max"), "")
     if _COUNT.fullmatch(low) and _COUNT.fullmatch(high) and int(low) <= int(high):
         return {"enabled": True, "min": int(low), "max": int(high)}
     return {"enabled": False, "min": 0, "max": 0}

@@ -1,7 +1,8 @@
-"""The pods of a target's Jobs: keep them until their result is saved, and say why one can't start.
+"""Inspect the pods of Terraform Jobs, and release them when their result is saved.
 
-A Job's result is in its pod's status. An evicted pod is deleted as soon as it has stopped, which is
-before its Job counts as failed. So pods have a finalizer.
+A Job's result is in its pod's status. Kubernetes deletes an evicted pod as soon as it has stopped,
+which is before its Job counts as failed. So each pod has `RESULT_FINALIZER`, which keeps the pod
+until the operator has read the result.
 """
 
 from typing import Final
@@ -12,7 +13,9 @@ from foretell.operator.scope import find_condition, format_owner_selector, is_te
 from foretell.text.nested import get_field
 
 CONTAINER: Final = "source"
+"""Runs `foretell runner`, and thus Terraform, in the image from `spec.source.image`."""
 INIT_CONTAINER: Final = "runner"
+"""Only copies the runner's files into the pod."""
 RESULT_FINALIZER: Final = "captf.io/result"
 TARGET_ANNOTATION: Final = "captf.io/target"
 """`KIND/NAME` of a pod's target. The labels have only a hash of a long name."""
@@ -63,7 +66,8 @@ def has_started(pod: Object) -> bool:
 
 def describe_wait(pod: Object) -> Object | None:
     """Return the `reason` and `message` of a pod that has no node or can't create a container."""
-    if (scheduled := find_condition(pod, "PodScheduled")).get("status") == "False":
+    scheduled = find_condition(pod, "PodScheduled")
+    if scheduled.get("status") == "False":
         return scheduled
     for field in ("initContainerStatuses", "containerStatuses"):
         for status in pod["status"].get(field, ()):
