@@ -1,8 +1,17 @@
-"""Read and write a target's Secrets: its `Record`, its Terraform state and its plan key.
+"""Read and write the Secrets of a target (a TerraformCluster or machine pool).
+
+    captf-inputs-…      the *record*: the Job history and the last inputs (`Record`)
+    tfstate-default-…   the Terraform state, written by Terraform's `kubernetes` backend. A large
+                        state continues in `…-part-1`, `…-part-2` and so on (*chunks*)
+    captf-plankey-…     the key for the plan hashes that approvals refer to
+
+Losing these Secrets is dangerous. A destroy needs the record and the state, and a target that has
+neither looks new, so it's applied without approval.
 
 The target owns these Secrets, so `clusterctl move` moves them with it. The record and the state
 have a finalizer. Without it, `kubectl delete --cascade=foreground` or deleting the namespace would
-remove them before `terraform destroy` has run.
+remove them before `terraform destroy` has run. A Secret that is still owned by a deleted target of
+the same name is an error, and is never taken over silently (`_read_secret`).
 """
 
 import gzip
@@ -39,7 +48,7 @@ _INPUTS_HASH_ANNOTATION: Final = "captf.io/inputs-hash"
 _RECORD_KEY: Final = "record.json"
 _MAX_RECORD_BYTES: Final = 1_000_000  # a Secret holds 1 MiB
 _MAX_STATE_BYTES: Final = 64 * 1024**2
-_GZIP_WINDOW_BITS: Final = 16 + zlib.MAX_WBITS
+_GZIP_WINDOW_BITS: Final = 16 + zlib.MAX_WBITS  # adding 16 makes zlib expect a gzip header
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +61,11 @@ class Record:
     previous_inputs: ModuleInputs | None = None
     """The `inputs` from before the running apply. Restored if that apply stops without a change."""
     applied_exports: dict[str, Any] | None = field(default=None, repr=False)
-    """The cluster's exports that a pool's newest successful apply used."""
+    """The cluster's output `exports`, as a pool's newest successful apply used it.
+
+    The pool keeps using this value while a change of the exports waits for approval. None for a
+    cluster, or if the value is unknown.
+    """
     image_digests: dict[str, str] = field(default_factory=dict)
     """Maps the image of the newest successful apply to the digest that the kubelet pulled."""
     identity: str = ""
@@ -71,10 +84,14 @@ class Record:
         inputs = self.inputs
         if self.previous_inputs and (plan_was_rejected or failed_before_apply):
             inputs = self.previous_inputs
+
         history = record_run(self.history, run)
         record = replace(self, history=history, inputs=inputs, previous_inputs=None)
-        if record.history.applied != run.job:
+
+        is_successful_apply = record.history.applied == run.job
+        if not is_successful_apply:
             return record
+        # The saved inputs show which exports were applied only if they're this Job's inputs.
         if inputs is None or hash_inputs(inputs) != run.job.inputs_hash:
             return replace(record, applied_exports=None)
         digests = {inputs.image: run.image_digest} if run.image_digest else {}
@@ -92,7 +109,8 @@ class Record:
     def make_annotations(self, unfinished_plan: TerraformPlan | None) -> dict[str, str | None]:
         """Summarize the record as annotations for other tools. None removes an annotation."""
         history = self.history
-        applied_job, partial_job = history.applied, history.partial_apply
+        applied_job = history.applied
+        partial_job = history.partial_apply
         image = self.inputs.image if self.inputs else ""
         values = {
             "applied": "true" if applied_job else "",
@@ -108,8 +126,9 @@ class Record:
 
     def _format_pending_exports(self) -> str:
         """Return a JSON annotation for new cluster exports that the pool couldn't apply, or ""."""
-        run, applied_job = self.history.stopped_apply, self.history.applied
-        if run is None or run.job.exports_hash == (applied_job.exports_hash if applied_job else ""):
+        run = self.history.stopped_apply
+        applied_hash = self.history.applied.exports_hash if self.history.applied else ""
+        if run is None or run.job.exports_hash == applied_hash:
             return ""
         summary = run.error.get("summary", "")
         return _format_exports_change(run.job, approvalHash=run.job.approval_hash, summary=summary)
@@ -120,10 +139,15 @@ def _format_exports_change(job: RunnerJob, **details: str) -> str:
 
 
 class RecordStore:
-    """The Secret `captf-inputs-…` of a target."""
+    """The Secret `captf-inputs-…` of a target.
+
+    Attributes:
+        record: The last record that was read or saved. It's empty if the Secret doesn't exist.
+    """
 
     def __init__(self, scope: Scope, secret: Object | None) -> None:
-        self._scope, self._secret = scope, secret
+        self._scope = scope
+        self._secret = secret
         try:
             self.record = msgspec.json.decode(
                 decode_secret_data(secret).get(_RECORD_KEY, b"{}"), type=Record
@@ -146,6 +170,7 @@ class RecordStore:
             record = replace(record, previous_inputs=None)
         if len(msgspec.json.encode(record)) > _MAX_RECORD_BYTES:
             record = replace(record, applied_exports=None)
+
         body: Object = {
             "metadata": scope.make_metadata(scope.target.make_secret_name("inputs")),
             "data": encode_secret_data({_RECORD_KEY: msgspec.json.encode(record)}),
@@ -224,7 +249,7 @@ def is_adopted(scope: Scope, state: Object) -> bool:
     return scope.owns(state) and FINALIZER in state["metadata"].get("finalizers", ())
 
 
-async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
+async def adopt_state(scope: Scope, inputs_hash: str | None = None) -> None:
     """Add the owner reference and the finalizer to the state, and set `inputs_hash` if given.
 
     Call this only while no Job runs: Terraform fails to save its state if we change the Secrets at
@@ -233,7 +258,9 @@ async def adopt_state(scope: Scope, inputs_hash: str = "") -> None:
     chunks = await _list_state_chunks(scope)
     # When a state shrinks, Terraform deletes the unused chunks, and can't read the state until they
     # are gone. Our finalizer blocks their deletion, so remove it.
-    used_count = _count_used_chunks(chunks) if any(map(is_terminating, chunks[1:])) else len(chunks)
+    may_have_shrunk = any(is_terminating(chunk) for chunk in chunks[1:])
+    used_count = _count_used_chunks(chunks) if may_have_shrunk else len(chunks)
+
     changes = {"annotations": {_INPUTS_HASH_ANNOTATION: inputs_hash}} if inputs_hash else {}
     # Update the first chunk last, because `is_adopted` checks only that one.
     for index in reversed(range(len(chunks))):
@@ -275,13 +302,15 @@ async def read_outputs(scope: Scope) -> Object | None:
     }
 
 
-async def find_stale_lock(scope: Scope) -> str:
-    """Return the id of a state lock left by a killed Job, or "". Call only while no Job runs."""
+async def find_stale_lock(scope: Scope) -> str | None:
+    """Return the id of a state lock left by a killed Job, if any. Call only while no Job runs."""
     lock = await scope.get("Lease", f"lock-{_make_state_secret_name(scope)}")
     # The lock info names the holder as `user@host`, and the pods of our Jobs are named `captf-…`.
     # A lock from any other host, such as a laptop, may still be in use.
-    details = get_field(lock, "metadata", "annotations", "app.terraform.io/lock-info") or ""
-    return (get_field(lock, "spec", "holderIdentity") or "") if "@captf-" in details else ""
+    lock_info = get_field(lock, "metadata", "annotations", "app.terraform.io/lock-info") or ""
+    if "@captf-" not in lock_info:
+        return None
+    return get_field(lock, "spec", "holderIdentity") or None
 
 
 def _make_state_secret_name(scope: Scope) -> str:
@@ -328,6 +357,7 @@ async def _remove_finalizer_and_delete(scope: Scope, secret: Object) -> None:
 
 
 async def _update_metadata(scope: Scope, secret: Object, **changes: Any) -> Object:
+    """Patch fields of `metadata` unless they're unchanged, and return the current Secret."""
     if all(secret["metadata"].get(key) == value for key, value in changes.items()):
         return secret
     return await scope.client.patch(secret, {"metadata": changes})
