@@ -1,4 +1,18 @@
-"""Build the Kubernetes Job that runs `foretell runner`."""
+"""Build the Kubernetes Job that runs Terraform for a target (a TerraformCluster or machine pool).
+
+The pod's main container uses the target's image, which contains the Terraform module. An init
+container copies `foretell runner` into a shared volume, and the main container runs it.
+
+The runner enforces the approval, so its flags must carry it (`_list_runner_flags`):
+
+- `--expect-plan=HASH`: plan again, and apply only if the plan has this hash.
+- `--guard-deletes`: refuse a plan that deletes or replaces resources without approval.
+
+Editing a target must not grant privileges beyond those meant for Jobs. So a ServiceAccount other
+than the default must opt in (`read_service_account`), security contexts are filtered
+(`_read_security_fields`), and `jobs.env` can't set variables such as `TF_CLI_ARGS`
+(`_list_environment_variables`).
+"""
 
 import json
 from typing import Final
@@ -16,10 +30,12 @@ ATTEMPT_LABEL: Final = f"{LABEL_PREFIX}attempt"
 OPERATION_LABEL: Final = f"{LABEL_PREFIX}op"
 SPEC_HASH_ANNOTATION: Final = "captf.io/spec-hash"
 GRACE_SECONDS: Final = 600
+"""The time that a deleted pod has to stop Terraform and save the state."""
 _DEFAULT_ACCOUNT: Final = "captf-runner"
 _RUNNER_LABEL: Final = "captf.io/runner"
 _STOP_TIMEOUT_SECONDS: Final = 570  # below GRACE_SECONDS, to leave time to write the result
 _USER_ID: Final = 65532
+# The mount path of each volume, by the name of the volume.
 _MOUNTS: Final = {
     "runner": "/captf/bin",
     "work": "/captf/work",
@@ -28,7 +44,7 @@ _MOUNTS: Final = {
     "creds": "/var/run/captf/credentials",
     "plan-key": "/captf/plan-key",
 }
-_RESERVED_PREFIXES: Final = ("TF_", "KUBE_", "KUBERNETES_")
+_RESERVED_ENV_PREFIXES: Final = ("TF_", "KUBE_", "KUBERNETES_")
 _DEFAULT_RESOURCES: Final = {
     "requests": {"cpu": "250m", "memory": "2Gi"},
     "limits": {"memory": "2Gi"},
@@ -45,10 +61,60 @@ _POD_SECURITY_CONTEXT: Final = {
     "seccompProfile": {"type": "RuntimeDefault"},
 }
 _UNPRIVILEGED_FIELDS: Final = {
-    *("runAsUser", "runAsGroup", "runAsNonRoot", "readOnlyRootFilesystem"),
-    *("fsGroup", "fsGroupChangePolicy", "supplementalGroups"),
+    "runAsUser",
+    "runAsGroup",
+    "runAsNonRoot",
+    "readOnlyRootFilesystem",
+    "fsGroup",
+    "fsGroupChangePolicy",
+    "supplementalGroups",
 }
 _RUNNER_FILES: Final = ("/opt/runner/runner", "/opt/runner/python")  # see tools/bundle_runner.sh
+
+
+def build_job(
+    scope: Scope,
+    job: RunnerJob,
+    *,
+    history: History,
+    image: str,
+    stale_lock_id: str | None,
+    account: Object,
+) -> Object:
+    """Return the manifest of a Job.
+
+    Args:
+        history: The target's history before this Job. Only annotations depend on it.
+        stale_lock_id: A Terraform state lock that the runner must remove first.
+        account: The ServiceAccount from `read_service_account`.
+    """
+    labels = scope.owner_labels | {OPERATION_LABEL: job.operation, ATTEMPT_LABEL: str(job.attempt)}
+    metadata = scope.make_metadata(job.name, labels)
+    annotations = _make_job_annotations(job, history) | {SPEC_HASH_ANNOTATION: hash_spec(scope)}
+
+    volumes = _make_volumes(scope, job)
+    flags = _list_runner_flags(scope, job, image, stale_lock_id)
+    security_context = _POD_SECURITY_CONTEXT | _read_security_fields(scope, "podSecurityContext")
+    pod_spec = {
+        "restartPolicy": "Never",
+        "terminationGracePeriodSeconds": GRACE_SECONDS,
+        "serviceAccountName": account["metadata"]["name"],
+        "imagePullSecrets": scope.get_setting("jobs.imagePullSecrets", []),
+        "securityContext": security_context,
+        "initContainers": [_build_init_container(scope)],
+        "containers": [_build_main_container(scope, image, flags, volumes)],
+        "volumes": [{"name": name, **source} for name, source in volumes.items()],
+    }
+    pod_metadata = _make_pod_metadata(scope, job, metadata["labels"], account)
+
+    return {
+        "metadata": metadata | {"annotations": annotations},
+        "spec": {
+            "backoffLimit": 0,  # the operator schedules retries itself
+            "activeDeadlineSeconds": get_deadline_seconds(scope),
+            "template": {"metadata": pod_metadata, "spec": pod_spec},
+        },
+    }
 
 
 def make_run_secret_name(job_name: str) -> str:
@@ -65,11 +131,12 @@ def get_lock_timeout_seconds(scope: Scope) -> int:
 
 
 def needs_plan_key(scope: Scope, job: RunnerJob) -> bool:
+    """Return whether the Job may hash a plan, which takes the target's secret key."""
     return job.operation is JobOperation.PLAN or _blocks_unapproved_deletes(scope, job)
 
 
 def hash_spec(scope: Scope) -> str:
-    """Return a hash that changes with each edit that could get a stuck Job out of the way."""
+    """Hash the settings behind a Job. A Job that can't start is replaced when they change."""
     settings = [scope.document["spec"], scope.defaults, scope.runner_image, scope.is_deleting]
     return short_hash(dump_canonical(settings))
 
@@ -83,11 +150,10 @@ async def read_service_account(scope: Scope) -> Object:
             f"ServiceAccount {name} doesn't exist: create it, and bind it to the ClusterRole "
             "captf-runner-role"
         )
-    # Otherwise, editing a target would be enough to get the cloud identity of any workload.
-    if (
-        name != _DEFAULT_ACCOUNT
-        and get_field(account, "metadata", "labels", _RUNNER_LABEL) != "true"
-    ):
+
+    # Without this check, editing a target would be enough to get any workload's cloud identity.
+    has_opted_in = get_field(account, "metadata", "labels", _RUNNER_LABEL) == "true"
+    if name != _DEFAULT_ACCOUNT and not has_opted_in:
         raise InvalidRequest(
             f"Jobs may not use ServiceAccount {name}: its owner must label it {_RUNNER_LABEL}=true"
         )
@@ -103,20 +169,17 @@ def format_annotations(values: dict[str, str | bool]) -> dict[str, str]:
     }
 
 
-def build_job(
-    scope: Scope, job: RunnerJob, history: History, image: str, stale_lock_id: str, account: Object
+def _build_main_container(
+    scope: Scope, image: str, flags: list[str], volumes: dict[str, Object]
 ) -> Object:
-    """Return the Job. Its `backoffLimit` is 0, because the operator schedules retries."""
-    labels = scope.owner_labels | {OPERATION_LABEL: job.operation, ATTEMPT_LABEL: str(job.attempt)}
-    metadata = scope.make_metadata(job.name, labels)
-    volumes = _make_volumes(scope, job)
+    """Return the container that runs Terraform."""
     identity_secret = scope.get_setting("identityRef.name")
-    container = {
+    return {
         "name": CONTAINER,
         "image": image,
         "imagePullPolicy": scope.get_setting("source.imagePullPolicy"),
         "command": [f"{_MOUNTS['runner']}/runner", "run"],
-        "args": _list_runner_flags(scope, job, image, stale_lock_id),
+        "args": flags,
         "env": _list_environment_variables(scope),
         "envFrom": [{"secretRef": {"name": identity_secret}}] if identity_secret else [],
         "volumeMounts": [
@@ -127,33 +190,13 @@ def build_job(
         "terminationMessagePolicy": "File",
         "securityContext": _SECURITY_CONTEXT | _read_security_fields(scope, "securityContext"),
     }
-    pod = {
-        "restartPolicy": "Never",
-        "terminationGracePeriodSeconds": GRACE_SECONDS,
-        "serviceAccountName": account["metadata"]["name"],
-        "imagePullSecrets": scope.get_setting("jobs.imagePullSecrets", []),
-        "securityContext": _POD_SECURITY_CONTEXT
-        | _read_security_fields(scope, "podSecurityContext"),
-        "initContainers": [_build_init_container(scope)],
-        "containers": [container],
-        "volumes": [{"name": name, **source} for name, source in volumes.items()],
-    }
-    pod_metadata = _make_pod_metadata(scope, job, metadata["labels"], account)
-    annotations = _make_job_annotations(job, history) | {SPEC_HASH_ANNOTATION: hash_spec(scope)}
-    return {
-        "metadata": metadata | {"annotations": annotations},
-        "spec": {
-            "backoffLimit": 0,
-            "activeDeadlineSeconds": get_deadline_seconds(scope),
-            "template": {"metadata": pod_metadata, "spec": pod},
-        },
-    }
 
 
 def _read_security_fields(scope: Scope, setting: str) -> Object:
     """Return the fields of a security context that grant no privilege.
 
-    The CRD isn't enough: a pool's defaults can come from its record, which Jobs can write.
+    Validation by the CRD isn't enough. If its TerraformCluster is gone, a machine pool's defaults
+    come from a Secret (`storage.Record`), and a Job can edit that Secret.
     """
     fields = scope.get_setting(f"jobs.{setting}", {})
     allowed = {name: value for name, value in fields.items() if name in _UNPRIVILEGED_FIELDS}
@@ -187,13 +230,18 @@ def _build_init_container(scope: Scope) -> Object:
 
 
 def _blocks_unapproved_deletes(scope: Scope, job: RunnerJob) -> bool:
-    """Return whether the runner must refuse to apply a plan with unapproved deletions."""
+    """Return whether the runner must refuse to apply a plan with unapproved deletions.
+
+    That holds for each apply of a cluster. For a machine pool, it holds only for an apply that
+    takes over a change of its cluster's outputs. Such a Job has an `approval_hash`.
+    """
     is_cluster_apply = job.operation is JobOperation.APPLY and scope.target.kind == CLUSTER
     return is_cluster_apply or bool(job.approval_hash)
 
 
 def _make_job_annotations(job: RunnerJob, history: History) -> dict[str, str]:
-    is_apply, vanished_job = job.operation is JobOperation.APPLY, history.vanished_apply
+    is_apply = job.operation is JobOperation.APPLY
+    vanished_job = history.vanished_apply
     return format_annotations(
         {
             "inputs-hash": job.inputs_hash,
@@ -209,7 +257,10 @@ def _make_job_annotations(job: RunnerJob, history: History) -> dict[str, str]:
     )
 
 
-def _list_runner_flags(scope: Scope, job: RunnerJob, image: str, stale_lock_id: str) -> list[str]:
+def _list_runner_flags(
+    scope: Scope, job: RunnerJob, image: str, stale_lock_id: str | None
+) -> list[str]:
+    """Return the flags of `foretell runner`. Options without a value are left out."""
     blocks_deletes = _blocks_unapproved_deletes(scope, job)
     options = {
         "op": job.operation,
@@ -224,17 +275,17 @@ def _list_runner_flags(scope: Scope, job: RunnerJob, image: str, stale_lock_id: 
         "allow-deletes-hash": job.allow_deletes_hash,
         "plan-key-file": f"{_MOUNTS['plan-key']}/key" if needs_plan_key(scope, job) else "",
     }
+    flags = [f"--{name}={value}" for name, value in options.items() if value]
+    if blocks_deletes:
+        flags.append("--guard-deletes")
+
     backend = {
         "secret_suffix": scope.target.state_suffix,
         "namespace": scope.target.namespace,
         "in_cluster_config": "true",
         "labels": json.dumps(scope.owner_labels),
     }
-    return [
-        *(f"--{name}={value}" for name, value in options.items() if value),
-        *(["--guard-deletes"] if blocks_deletes else []),
-        *(f"--backend-config={name}={value}" for name, value in backend.items()),
-    ]
+    return flags + [f"--backend-config={name}={value}" for name, value in backend.items()]
 
 
 def _list_environment_variables(scope: Scope) -> list[Object]:
@@ -247,14 +298,16 @@ def _list_environment_variables(scope: Scope) -> list[Object]:
         "KUBE_NAMESPACE": scope.target.namespace,
         "CHECKPOINT_DISABLE": "1",
     }
-    return [{"name": name, "value": value} for name, value in env.items()] + [
+    user_variables = [
         variable
         for variable in scope.get_setting("jobs.env", ())
-        if variable["name"] not in env and not variable["name"].startswith(_RESERVED_PREFIXES)
+        if variable["name"] not in env and not variable["name"].startswith(_RESERVED_ENV_PREFIXES)
     ]
+    return [{"name": name, "value": value} for name, value in env.items()] + user_variables
 
 
 def _make_volumes(scope: Scope, job: RunnerJob) -> dict[str, Object]:
+    """Return the pod's volume sources by name. Each name needs an entry in `_MOUNTS`."""
     secrets = {
         "config": make_run_secret_name(job.name),
         "creds": scope.get_setting("identityRef.name"),

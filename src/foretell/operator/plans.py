@@ -1,4 +1,14 @@
-"""Read and write the TerraformPlans of one target."""
+"""Read and write the TerraformPlans of one target (a TerraformCluster or machine pool).
+
+A TerraformPlan is a request for approval. It holds the hash and a summary of a Terraform plan:
+
+    Pending -> Approved -> Applied, or Failed if the apply Job computed a different plan
+    Pending or Approved -> Superseded, for example because the inputs changed again
+
+`decisions.lifecycle` computes the phases, and this module stores them. It never approves a plan:
+it writes `spec` only on creation, without the approval fields. It ignores plans that the target
+doesn't own. The phase is stored in a label as well, because `clusterctl move` drops the status.
+"""
 
 from dataclasses import replace
 from typing import Final, Self
@@ -41,6 +51,7 @@ class TargetPlans:
 
     @property
     def unfinished(self) -> TerraformPlan | None:
+        """The newest plan that is Pending or Approved."""
         return find_unfinished_plan(self._plans_newest_first)
 
     @property
@@ -55,18 +66,28 @@ class TargetPlans:
         plans = sync_plans(self._scope.target, self._plans_newest_first, run, is_manual=is_manual)
         unfinished = find_unfinished_plan(plans)
         cause = f"the current plan is {unfinished.name}" if unfinished else "no plan is waiting"
-        # Save in this order: applied or failed plans, then the new plan, then superseded plans.
+
+        # Save in this order: applied or failed plans, then the new plan, then superseded plans. If
+        # a crash leaves two unfinished plans, the next `sync` supersedes the older one.
+        oldest_first = plans[::-1]
+        superseded = [plan for plan in oldest_first if plan.phase is PlanPhase.SUPERSEDED]
+        others = [plan for plan in oldest_first if plan.phase is not PlanPhase.SUPERSEDED]
         with structlog.contextvars.bound_contextvars(job=run.job.name if run else ""):
-            for plan in sorted(
-                reversed(plans), key=lambda plan: plan.phase is PlanPhase.SUPERSEDED
-            ):
+            for plan in others + superseded:
                 await self._save(plan, cause)
-        # An approval is often ignored before a Job has computed the plan that needs a new one.
-        # Name that plan now. A plan without an approval gets only one event.
+
         if run and unfinished and produced_plan(self._scope.target, run, unfinished):
-            for previous in self._list_predecessors(unfinished):
-                if previous.phase is PlanPhase.SUPERSEDED and previous.approved_by:
-                    await self._emit_transition(previous, cause)
+            await self._point_approvers_to(unfinished, cause)
+
+    async def _point_approvers_to(self, new_plan: TerraformPlan, cause: str) -> None:
+        """If the previous plan's approval was ignored, emit another event that names `new_plan`.
+
+        An edit supersedes an approved plan before a Job has computed the next one, so the first
+        event often can't name the plan to approve instead.
+        """
+        for previous in self._list_predecessors(new_plan):
+            if previous.phase is PlanPhase.SUPERSEDED and previous.approved_by:
+                await self._emit_transition(previous, cause)
 
     def _list_predecessors(self, newest: TerraformPlan) -> list[TerraformPlan]:
         """Return the plan that was created last before `newest`, or several if that's unclear.
@@ -95,6 +116,7 @@ class TargetPlans:
         else:
             document = await self._create(plan)
         document = await self._scope.write_status(document, {"phase": plan.phase}, plan.conditions)
+
         # If someone approved the plan since we read it, `document` has the approval and `plan`
         # doesn't. Keep `plan`, so that the next reconcile handles the approval and emits its event.
         self._stored[plan.name] = replace(parse_plan(document), plan=plan)
@@ -110,36 +132,39 @@ class TargetPlans:
         }
         metadata = scope.make_metadata(plan.name, plan.labels)
         document = await scope.client.create(KIND, {"metadata": metadata, "spec": spec})
-        self._record_transition(
-            plan, "created", plan_hash=plan.plan_hash, inputs_hash=plan.inputs_hash
-        )
+        self._count_and_log(plan, "created", plan_hash=plan.plan_hash, inputs_hash=plan.inputs_hash)
         return document
 
     async def _update_labels(self, stored: StoredPlan, plan: TerraformPlan, cause: str) -> Object:
         """Emit an event for a new phase or an ignored approval. Return the relabeled document."""
-        document, has_changed = stored.document, stored.plan.phase_label != plan.phase
+        document = stored.document
+        is_new_phase = stored.plan.phase_label != plan.phase
+        # A late approval is one that was given after the plan had been superseded.
         previous_reason = find_condition(document, "Approved").get("reason")
         reason = plan.conditions["Approved"].reason
         is_late_approval = reason == "ApprovalIgnored" and reason != previous_reason
+
         # Emit the event before changing the label, so that a crash between them can't lose it.
-        if has_changed or is_late_approval:
+        if is_new_phase or is_late_approval:
             await self._emit_transition(plan, cause)
+
         # People select plans by their labels, so also restore those that someone has changed.
-        if not plan.labels.items() <= document["metadata"].get("labels", {}).items():
+        old_labels = document["metadata"].get("labels", {})
+        if any(old_labels.get(key) != value for key, value in plan.labels.items()):
             document = await self._scope.client.patch(
                 document, {"metadata": {"labels": plan.labels}}
             )
-        if has_changed and plan.phase is not PlanPhase.PENDING:
+
+        if is_new_phase and plan.phase is not PlanPhase.PENDING:
             details = {"cause": cause} if plan.phase is PlanPhase.SUPERSEDED else {}
-            self._record_transition(
-                plan, plan.phase.lower(), approved_by=plan.approved_by, **details
-            )
+            self._count_and_log(plan, plan.phase.lower(), approved_by=plan.approved_by, **details)
         return document
 
     async def _emit_transition(self, plan: TerraformPlan, cause: str) -> None:
         if event := describe_transition(plan, cause):
-            await self._scope.emit(event, event.note, self._stored[plan.name].document)
+            document = self._stored[plan.name].document
+            await self._scope.emit(event, dedup_key=event.note, related=document)
 
-    def _record_transition(self, plan: TerraformPlan, result: str, **details: str) -> None:
+    def _count_and_log(self, plan: TerraformPlan, result: str, **details: str) -> None:
         metrics.PLANS.labels(self._scope.target.kind, result).inc()
         _log.info(f"plan.{result}", plan=plan.name, reason=str(plan.reason), **details)

@@ -1,8 +1,23 @@
 """Reconcile one target: read everything, record results, decide, and start at most one Job.
 
-The process may be killed between any two writes. A Job's result counts as saved once it's in the
-target's `storage.Record`. The writes before that point are safe to repeat, and a later reconcile
-can redo the writes after that point from the record.
+A *target* is a TerraformCluster or TerraformMachinePool (a *pool*). Its *record* is a Secret with
+its Job history and last inputs (`storage.Record`). With `applyPolicy: Manual`, an edit of a target
+takes four reconciles:
+
+1. The inputs differ from the applied ones: start a plan Job.
+2. The Job has finished: create a TerraformPlan with the plan's hash, and wait.
+3. Someone has approved it: start an apply Job that accepts only a plan with that hash.
+4. The Job has finished: mark the TerraformPlan as Applied.
+
+A target's first apply, which has no Terraform state yet, needs no approval.
+
+The operator must never apply more than was approved, even if it's killed between two writes
+(ADR 18). `decisions.decide` checks the approval. This module keeps the facts for that check intact:
+
+- Each reconcile reads its objects from the API server. There is no cache.
+- A Job's result is saved before the next decision, and counts as saved once it's in the record.
+  The writes before that point are safe to repeat. A later reconcile can redo the writes after that
+  point from the record.
 """
 
 from dataclasses import dataclass, replace
@@ -12,18 +27,12 @@ from typing import Final
 import msgspec
 import structlog
 
-from foretell.errors import Forbidden, InvalidRequest
-from foretell.operator import job_spec, metrics, storage
+from foretell.errors import InvalidRequest
+from foretell.operator import metrics, storage
 from foretell.operator.client.client import Object
 from foretell.operator.decisions.decision import Decision, Snapshot, decide
 from foretell.operator.decisions.exports import Exports
-from foretell.operator.decisions.history import (
-    FinishedJob,
-    JobOperation,
-    Outcome,
-    RunnerJob,
-    record_start,
-)
+from foretell.operator.decisions.history import FinishedJob, JobOperation, RunnerJob
 from foretell.operator.decisions.inputs_hash import (
     ModuleInputs,
     hash_exports,
@@ -34,22 +43,18 @@ from foretell.operator.decisions.lifecycle import find_supersede_reason, make_jo
 from foretell.operator.decisions.messages import Event, describe_run
 from foretell.operator.decisions.names import POOL
 from foretell.operator.decisions.plan import Condition
-from foretell.operator.inputs import EXPORTS, InputsPending, build_inputs, render_root_module
+from foretell.operator.inputs import EXPORTS, InputsPending, build_inputs
+from foretell.operator.job_start import JobStarter
 from foretell.operator.jobs import Jobs
-from foretell.operator.leases import acquire_leases, release_leases
+from foretell.operator.leases import release_leases
 from foretell.operator.plans import TargetPlans
-from foretell.operator.scope import (
-    Scope,
-    encode_secret_data,
-    make_finalizers,
-    make_owner_reference,
-)
+from foretell.operator.scope import Scope
 from foretell.operator.status import write_target_status
-from foretell.text.nested import get_field, get_maps
 
-BLOCK_MOVE: Final = "clusterctl.cluster.x-k8s.io/block-move"
 _START_RETRY_DELAY: Final = timedelta(seconds=30)
+"""The wait after a Job was due but couldn't be created."""
 _START_CHECK_DELAY: Final = timedelta(seconds=15)
+"""The wait while a Job exists but its container hasn't started."""
 
 _log = structlog.get_logger()
 
@@ -63,128 +68,189 @@ async def reconcile(scope: Scope) -> timedelta:
         # The cluster may be deleted before its pools are destroyed. Then use the saved defaults.
         if scope.terraform_cluster is None:
             scope.defaults = store.record.defaults
-    return await _Reconciler(
-        scope, store, await Jobs.load(scope), await TargetPlans.load(scope)
-    ).run()
+
+    jobs = await Jobs.load(scope)
+    plans = await TargetPlans.load(scope)
+    return await _Reconciler(scope, store, jobs, plans).run()
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
+class _Inputs:
+    """The inputs that the next Job can get, or only a `blocker` if they can't be built.
+
+    A pool's inputs include its cluster's *exports*: the output `exports` of the cluster's module.
+
+    Attributes:
+        held: Like `desired`, but with the exports of the pool's last successful apply. A pool uses
+            them while a destructive change of the exports waits for approval.
+        exports: The hashes that `decide` compares to detect such a change. None for a cluster.
+    """
+
+    desired: ModuleInputs | None = None
+    desired_hash: str = ""
+    held: ModuleInputs | None = None
+    exports: Exports | None = None
+    blocker: Condition | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class _Reconciler:
+    """The steps of one reconcile. Each field keeps its objects up to date with its own writes."""
+
     scope: Scope
     store: storage.RecordStore
     jobs: Jobs
     plans: TargetPlans
-    inputs: ModuleInputs | None = None
-    held_inputs: ModuleInputs | None = None
-    """The inputs that a machine pool uses while its cluster's new exports wait for approval.
-
-    They equal `inputs`, but with the exports of the pool's last successful apply.
-    """
-    blocker: Condition | None = None
-    """Why no Job can start."""
-    start_failure: str = ""
-    """Why Kubernetes doesn't start the active Job."""
-
-    @property
-    def is_manual(self) -> bool:
-        return bool(self.scope.get_setting("applyPolicy") == "Manual")
 
     async def run(self) -> timedelta:
-        scope = self.scope
-        await self._record_results()
-        state = await storage.read_state(scope)
-        snapshot = await self._add_inputs(await self._read_snapshot(state))
-        decision = decide(snapshot)
-        operation = decision.operation or "none"
-        metrics.DECISIONS.labels(scope.target.kind, operation, decision.reason).inc()
+        await self._record_finished_job()
+        start_failure = await self._check_unfinished_job()
+        # A Job's result is in its pod, so release pods only after the result is saved.
+        await self.jobs.release_pods(self.store.record.history.active)
+
+        state = await storage.read_state(self.scope)
+        inputs = await self._load_inputs()
+        snapshot = self._make_snapshot(state, inputs)
+        decision = self._decide(snapshot)
         if decision.removes_finalizer:
             await self._finalize(snapshot)
             return decision.requeue_after
+
         await self._adopt_secrets(snapshot, state)
-        if cause := find_supersede_reason(snapshot, decision):
-            await self.plans.supersede_unfinished(cause)
-        if decision.inputs_compared:
-            await self.plans.prune()
-        if job := make_job(scope.target, snapshot, decision):
-            snapshot = await self._try_start(job, snapshot, decision)
-        if job or decision.inputs_compared:
+        await self._retire_plans(snapshot, decision)
+
+        next_job = make_job(self.scope.target, snapshot, decision)
+        if next_job:
+            blocker = await self._try_start(next_job, inputs, snapshot, decision)
+            snapshot = replace(snapshot, history=self.store.record.history)
             await self.jobs.prune(snapshot.failed_jobs_limit)
-        if not job:
-            await self._update_metadata(snapshot, blocks_move=bool(snapshot.history.active))
+        else:
+            blocker = inputs.blocker
+            if decision.inputs_compared:
+                await self.jobs.prune(snapshot.failed_jobs_limit)
+            await self.scope.update_metadata(blocks_move=snapshot.history.active is not None)
+
         snapshot = replace(snapshot, plan=self.plans.unfinished)
         await self.store.annotate(self.plans.unfinished)
-        await write_target_status(scope, snapshot, self.jobs, self.blocker, self.start_failure)
+        await write_target_status(
+            self.scope, snapshot, self.jobs, blocker=blocker, start_failure=start_failure
+        )
         await self._clean_up_last_job()
-        if active_job := snapshot.history.active:
-            return (
-                decision.requeue_after if self.jobs.has_started(active_job) else _START_CHECK_DELAY
-            )
-        return _START_RETRY_DELAY if job else decision.requeue_after
+        return self._choose_delay(decision, snapshot.history.active, next_job)
 
-    async def _record_results(self) -> None:
-        """Save a finished Job's result, update the plans, and check on an unfinished Job."""
+    async def _record_finished_job(self) -> None:
+        """Update the TerraformPlans, and save the active Job's result if it has finished."""
         active_job = self.store.record.history.active
         run = self.jobs.read_run(active_job) if active_job else None
-        await self.plans.sync(run, is_manual=self.is_manual)
+
+        # Write the plans first. If that fails, the Job is still active in the record, so the next
+        # reconcile reads its result again.
+        await self.plans.sync(run, is_manual=self.scope.is_manual)
         if run:
             await self._clean_up_last_job()  # in case a crash skipped this for the previous Job
             await self._save_job_result(run)
-        if job := self.jobs.unfinished:
-            await self._check_start(job)
-        await self.jobs.release_pods(self.store.record.history.active)
-
-    async def _check_start(self, job: RunnerJob) -> None:
-        """Say why a Job doesn't start. If the target was edited since, replace the Job."""
-        scope, jobs = self.scope, self.jobs
-        if await jobs.is_stuck(job):
-            if not jobs.has_started(job):  # otherwise, it counts as deleted while it ran
-                await self.store.save(self.store.record.discard_stuck_job(jobs.last_attempt))
-            await jobs.delete(job.name)
-            await release_leases(scope, job)
-        elif failure := await jobs.find_start_failure(job):
-            reason = failure.get("reason", "")
-            self.start_failure = (
-                f"Job {job.name} can't start: {reason}: {failure.get('message', '')}"
-            )
-            await self._warn("JobNotStarted", self.start_failure)
-            if jobs.is_outdated(job):
-                note = f"Job {job.name} never started, and is stopped because the target changed"
-                await scope.emit(Event("JobReplaced", note), job.name, jobs.documents[job.name])
-                await jobs.suspend(job)
-
-    async def _clean_up_last_job(self) -> None:
-        """Delete the last finished Job's Secret, and annotate the Job with its result."""
-        if run := self.store.record.history.last_run:
-            await self.jobs.clean_up_and_annotate(run)
 
     async def _save_job_result(self, run: FinishedJob) -> None:
-        scope, job = self.scope, run.job
+        scope = self.scope
+        job = run.job
         record = self.store.record.add_run(run)
+
         event = describe_run(scope.target, run, self.plans.unfinished)
-        await scope.emit(event, job.name, self.jobs.documents.get(job.name))
+        await scope.emit(event, dedup_key=job.name, related=self.jobs.documents.get(job.name))
         if job.operation is not JobOperation.PLAN:
             is_applied = record.history.applied == job
-            await storage.adopt_state(scope, job.inputs_hash if is_applied else "")
+            await storage.adopt_state(scope, job.inputs_hash if is_applied else None)
+        # Save last: a crash before this line repeats the writes above.
         await self.store.save(record)
+
         metrics.JOBS.labels(scope.target.kind, job.operation, run.outcome).inc()
         if run.error:
             metrics.JOB_ERRORS.labels(scope.target.kind, run.error.get("kind", "unknown")).inc()
         _log.info("job.finished", job=job.name, outcome=str(run.outcome))
 
-    async def _read_snapshot(self, state: Object | None) -> Snapshot:
-        """Collect the target's settings, state and Job history. `_add_inputs` adds the inputs."""
-        scope, history = self.scope, self.store.record.history
+    async def _check_unfinished_job(self) -> str | None:
+        """Handle a Job whose pod doesn't start, for example because its image doesn't exist.
+
+        If the target was edited since, the Job is replaced. That takes several reconciles: one
+        suspends the Job, and a later one deletes it when its pod has stopped.
+
+        Returns:
+            The message for the target's status, or None if there is no problem to report.
+        """
+        job = self.jobs.unfinished
+        if job is None:
+            return None
+        if await self.jobs.is_stuck(job):
+            await self._delete_stuck_job(job)
+            return None
+
+        failure = await self.jobs.find_start_failure(job)
+        if failure is None:
+            return None
+        message = f"Job {job.name} can't start: {failure.reason}: {failure.message}"
+        await self.scope.warn_unless_reported("JobNotStarted", message)
+
+        if self.jobs.is_outdated(job):
+            note = f"Job {job.name} never started, and is stopped because the target changed"
+            await self.scope.emit(
+                Event("JobReplaced", note),
+                dedup_key=job.name,
+                related=self.jobs.documents[job.name],
+            )
+            await self.jobs.suspend(job)
+        return message
+
+    async def _delete_stuck_job(self, job: RunnerJob) -> None:
+        # If the pod started after all, it may have changed something. Then the Job stays active in
+        # the record, and the next reconcile records it as deleted while it ran.
+        if not self.jobs.has_started(job):
+            await self.store.save(self.store.record.discard_stuck_job(self.jobs.last_attempt))
+        await self.jobs.delete(job.name)
+        await release_leases(self.scope, job)
+
+    async def _load_inputs(self) -> _Inputs:
+        scope = self.scope
+        record = self.store.record
+        try:
+            # A destroy uses the saved inputs, because the Secrets, ConfigMaps or MachinePool that
+            # they came from are often deleted already.
+            saved_inputs = record.inputs if scope.is_deleting else None
+            desired = saved_inputs or await build_inputs(scope, record.inputs)
+            desired_hash = hash_inputs(desired)
+        except InvalidRequest as error:
+            blocker = Condition(False, "InputsUnavailable", error.message)
+            if not isinstance(error, InputsPending) and not scope.is_paused:
+                await scope.warn_unless_reported(blocker.reason, blocker.message)
+            return _Inputs(blocker=blocker)
+
+        if EXPORTS not in desired.values:  # only pools get exports
+            return _Inputs(desired, desired_hash)
+
+        exports = Exports(hash_exports(desired.values[EXPORTS]), hash_for_approval(desired))
+        if record.applied_exports is None:
+            return _Inputs(desired, desired_hash, exports=exports)
+
+        held = desired.with_values(**{EXPORTS: record.applied_exports})
+        exports = replace(exports, held_inputs_hash=hash_inputs(held))
+        return _Inputs(desired, desired_hash, held=held, exports=exports)
+
+    def _make_snapshot(self, state: Object | None, inputs: _Inputs) -> Snapshot:
+        """Collect the facts that `decide` needs. `state` is the Secret with the Terraform state."""
+        scope = self.scope
+        history = self.store.record.history
         # After a crash, there can be a Job that the saved history doesn't have.
         active_job = history.active or self.jobs.unfinished
         attempt = max(history.attempt, self.jobs.last_attempt)
+
         refresh_seconds = scope.get_setting("membershipRefreshIntervalSeconds", 0)
         return Snapshot(
             now=scope.now,
-            inputs_hash="",
+            inputs_hash=inputs.desired_hash,
             state_hash=storage.get_inputs_hash(state) if state else None,
             history=msgspec.structs.replace(history, active=active_job, attempt=attempt),
             plan=self.plans.unfinished,
-            is_manual=self.is_manual,
+            exports=inputs.exports,
+            is_manual=scope.is_manual,
             is_paused=scope.is_paused,
             is_deleting=scope.is_deleting,
             should_retain=scope.get_setting("deletionPolicy") == "Retain",
@@ -194,31 +260,21 @@ class _Reconciler:
             failed_jobs_limit=scope.get_setting("jobs.failedJobsHistoryLimit", 3),
         )
 
-    async def _add_inputs(self, snapshot: Snapshot) -> Snapshot:
-        """Set `inputs` and `held_inputs`, and return `snapshot` with their hashes.
+    def _decide(self, snapshot: Snapshot) -> Decision:
+        decision = decide(snapshot)
+        operation = decision.operation or "none"
+        metrics.DECISIONS.labels(self.scope.target.kind, operation, decision.reason).inc()
+        return decision
 
-        If the inputs are unavailable, `blocker` says why.
-        """
-        record = self.store.record
-        try:
-            # A destroy uses the saved inputs, because the Secrets, ConfigMaps or MachinePool that
-            # they came from are often deleted already.
-            saved_inputs = record.inputs if snapshot.is_deleting else None
-            inputs = saved_inputs or await build_inputs(self.scope, record.inputs)
-            snapshot = replace(snapshot, inputs_hash=hash_inputs(inputs))
-        except InvalidRequest as error:
-            self.blocker = Condition(False, "InputsUnavailable", error.message)
-            if not isinstance(error, InputsPending) and not snapshot.is_paused:
-                await self._warn_about_blocker()
-            return snapshot
-        self.inputs = inputs
-        if EXPORTS not in inputs.values:  # only pools get exports
-            return snapshot
-        exports = Exports(hash_exports(inputs.values[EXPORTS]), hash_for_approval(inputs))
-        if record.applied_exports is not None:
-            self.held_inputs = inputs.with_values(**{EXPORTS: record.applied_exports})
-            exports = replace(exports, held_inputs_hash=hash_inputs(self.held_inputs))
-        return replace(snapshot, exports=exports)
+    async def _finalize(self, snapshot: Snapshot) -> None:
+        """Delete or retain the Terraform state of a deleted target, and remove its finalizer."""
+        await self._clean_up_last_job()
+        if snapshot.should_retain:
+            await storage.retain_state(self.scope)
+        else:
+            await storage.delete_state(self.scope)
+        await self.store.delete()
+        await self.scope.update_metadata(has_finalizer=False, blocks_move=False)
 
     async def _adopt_secrets(self, snapshot: Snapshot, state: Object | None) -> None:
         """Make the target own the Secrets with its state and record, for `clusterctl move`."""
@@ -229,125 +285,34 @@ class _Reconciler:
         # If the state is lost, users must be able to delete the record's Secret and start over.
         await self.store.adopt(has_finalizer=not snapshot.is_state_lost)
 
-    async def _try_start(self, job: RunnerJob, snapshot: Snapshot, decision: Decision) -> Snapshot:
-        """Start a Job and return the updated snapshot. If it can't start, `blocker` says why."""
-        inputs = self.held_inputs if job.is_held else self.inputs
-        if inputs is None:
-            return snapshot
-        try:
-            account = await job_spec.read_service_account(self.scope)
-            self.blocker = await self._prepare_start(job)
-            if self.blocker:
-                await self._warn_about_blocker()
-                return snapshot
-            # `clusterctl move` pauses the Cluster, then reads the block-move annotation. To avoid
-            # a race, set the annotation first, then check for a pause.
-            await self._update_metadata(snapshot, blocks_move=True)
-            await self.scope.load_cluster()
-            if self.scope.is_paused:
-                return snapshot
-            await self._emit_start_event(job, snapshot, decision)
-            if snapshot.state_hash is None:
-                await storage.ensure_state_secret(self.scope)
-            await self._start(job, inputs, account)
-        except (Forbidden, InvalidRequest) as error:
-            self.blocker = Condition(False, "JobNotCreated", error.message)
-            await self._warn_about_blocker()
-        return replace(snapshot, history=self.store.record.history)
+    async def _retire_plans(self, snapshot: Snapshot, decision: Decision) -> None:
+        """Supersede a TerraformPlan that is outdated, and delete old finished ones."""
+        if cause := find_supersede_reason(snapshot, decision):
+            await self.plans.supersede_unfinished(cause)
+        if decision.inputs_compared:
+            await self.plans.prune()
 
-    async def _warn_about_blocker(self) -> None:
-        if self.blocker and self.blocker.status is False:
-            await self._warn(self.blocker.reason, self.blocker.message)
+    async def _try_start(
+        self, job: RunnerJob, inputs: _Inputs, snapshot: Snapshot, decision: Decision
+    ) -> Condition | None:
+        """Start a Job with the inputs that it was decided for, or return why it can't start."""
+        job_inputs = inputs.held if job.is_held else inputs.desired
+        if job_inputs is None:
+            return inputs.blocker
+        starter = JobStarter(self.scope, self.store, self.jobs)
+        return await starter.try_start(job, job_inputs, snapshot, decision)
 
-    async def _warn(self, reason: str, message: str) -> None:
-        """Emit a warning for a lasting problem, unless a condition reports it already."""
-        conditions = get_maps(self.scope.document, "status", "conditions")
-        if all(condition["message"] != message for condition in conditions):
-            await self.scope.emit(Event(reason, message, is_warning=True), message)
+    async def _clean_up_last_job(self) -> None:
+        """Delete the last finished Job's Secret, and annotate the Job with its result."""
+        if run := self.store.record.history.last_run:
+            await self.jobs.clean_up_and_annotate(run)
 
-    async def _prepare_start(self, job: RunnerJob) -> Condition | None:
-        """Check that a Job can start and acquire its leases, or return why it can't start."""
-        scope = self.scope
-        if job_spec.get_lock_timeout_seconds(scope) >= job_spec.get_deadline_seconds(scope):
-            message = "spec.jobs.lockTimeoutSeconds must be less than activeDeadlineSeconds"
-            return Condition(False, "JobPolicyInvalid", message)
-        finalizers = scope.document["metadata"].get("finalizers", ())
-        if scope.is_deleting and "foregroundDeletion" in finalizers:
-            message = "Waiting for the garbage collector, which would delete a new Job"
-            return Condition(None, "JobNotCreated", message)
-        if job_name := await acquire_leases(scope, job):
-            scope.subscribe("Job", job_name)
-            return Condition(None, "WaitingForLease", f"Waiting for Job {job_name}")
-        return None
-
-    async def _emit_start_event(
-        self, job: RunnerJob, snapshot: Snapshot, decision: Decision
-    ) -> None:
-        """Emit an event if the Job starts to correct drift, or because the inputs changed.
-
-        A Job that applies a previously computed plan gets no `InputsChanged` event.
-        """
-        scope, history = self.scope, snapshot.history
-        if job.is_remediation:
-            event = Event("DriftRemediationStarted", f"Job {job.name} corrects the drift")
-            await scope.emit(event, job.name)
-        elif decision.reason == "InputsChanged" and not (job.plan or job.expect_plan):
-            event = Event("InputsChanged", f"The inputs hash is now {job.inputs_hash}")
-            last_apply_name = history.applied.name if history.applied else ""
-            if await scope.emit(event, f"{last_apply_name} {job.inputs_hash}"):
-                metrics.INPUT_CHANGES.labels(scope.target.kind).inc()
-
-    async def _start(self, job: RunnerJob, inputs: ModuleInputs, account: Object) -> None:
-        """Create a Job, then save it in the history, then create the Secret that its pod needs.
-
-        This order keeps the pod from starting before the Job is in the history.
-        """
-        scope, image = self.scope, inputs.image
-        record = replace(self.store.record, defaults=scope.defaults)
-        if job_spec.needs_plan_key(scope, job):
-            await storage.ensure_plan_key(scope)
-        if job.operation is JobOperation.APPLY:
-            identity = scope.get_setting("identityRef.name", "")
-            record = replace(
-                record, inputs=inputs, previous_inputs=record.inputs, identity=identity
-            )
-        elif job.operation is not JobOperation.PLAN:
-            # Pin the image to the digest that the last successful apply ran, if it used the same
-            # tag. The tag may point to another image by now.
-            image = record.image_digests.get(image, image)
-        last_run = record.history.last_run
-        lock_was_released = last_run and last_run.outcome is Outcome.SUCCEEDED
-        stale_lock_id = "" if lock_was_released else await storage.find_stale_lock(scope)
-        body = job_spec.build_job(scope, job, record.history, image, stale_lock_id, account)
-        self.jobs.documents[job.name] = document = await scope.client.create("Job", body)
-        await self.store.save(replace(record, history=record_start(record.history, job)))
-        metadata = scope.make_metadata(job_spec.make_run_secret_name(job.name))
-        metadata["ownerReferences"] = [make_owner_reference(document)]
-        data = encode_secret_data(render_root_module(inputs))
-        await scope.client.create("Secret", {"metadata": metadata, "data": data, "immutable": True})
-        _log.info("job.created", job=job.name, plan=job.plan)
-
-    async def _finalize(self, snapshot: Snapshot) -> None:
-        """Delete or retain the Terraform state of a deleted target, and remove its finalizer."""
-        await self._clean_up_last_job()
-        if snapshot.should_retain:
-            await storage.retain_state(self.scope)
-        else:
-            await storage.delete_state(self.scope)
-        await self.store.delete()
-        await self._update_metadata(snapshot, has_finalizer=False, blocks_move=False)
-
-    async def _update_metadata(
-        self, snapshot: Snapshot, *, blocks_move: bool, has_finalizer: bool = True
-    ) -> None:
-        """Set or remove the finalizer, and the annotation that blocks `clusterctl move`."""
-        scope, metadata = self.scope, self.scope.document["metadata"]
-        finalizers = current = metadata.get("finalizers")
-        # Leave the finalizers of a paused target alone. `clusterctl move` removes them in order to
-        # delete the target from the old management cluster, and we must not add ours back.
-        if not snapshot.is_paused:
-            finalizers = make_finalizers(scope.document, has_finalizer=has_finalizer)
-        annotation = "true" if blocks_move else None
-        if (finalizers, annotation) != (current, get_field(metadata, "annotations", BLOCK_MOVE)):
-            changes = {"finalizers": finalizers, "annotations": {BLOCK_MOVE: annotation}}
-            scope.document = await scope.client.patch(scope.document, {"metadata": changes})
+    def _choose_delay(
+        self, decision: Decision, active_job: RunnerJob | None, next_job: RunnerJob | None
+    ) -> timedelta:
+        """Return the time until the next reconcile. It's short while a Job has yet to start."""
+        if active_job and not self.jobs.has_started(active_job):
+            return _START_CHECK_DELAY
+        if next_job and not active_job:
+            return _START_RETRY_DELAY
+        return decision.requeue_after

@@ -1,4 +1,14 @@
-"""The context of one reconcile, and helpers for Kubernetes objects."""
+"""The context of one reconcile (`Scope`), and helpers for Kubernetes objects.
+
+A *target* is the TerraformCluster or TerraformMachinePool (a *pool*) that is reconciled. The
+operator can read Secrets in many namespaces, and users choose the names in a target's spec. Other
+modules rely on three guarantees of `Scope`:
+
+- `get` reads only from the target's namespace, and `make_metadata` puts new objects there.
+- `owns` compares UIDs, so a new target doesn't inherit the Jobs or approved plans of a deleted
+  target with the same name.
+- `is_paused` is true while the target's owning Cluster is missing, unless the target is deleted.
+"""
 
 import base64
 from collections.abc import Callable, Mapping
@@ -13,13 +23,16 @@ from foretell.operator.client.client import KubernetesClient, Object
 from foretell.operator.decisions.messages import Event
 from foretell.operator.decisions.names import CLUSTER, TargetRef, short_hash
 from foretell.operator.decisions.plan import Condition
-from foretell.text.nested import get_dotted, get_field
+from foretell.text.nested import get_dotted, get_field, get_maps
 from foretell.text.wording import truncate
 
 CLUSTER_LABEL: Final = "cluster.x-k8s.io/cluster-name"
 LABEL_PREFIX: Final = "captf.infrastructure.cluster.x-k8s.io/"
 MANAGED_LABEL: Final = "captf.io/managed"
 FINALIZER: Final = "captf.io/infrastructure"
+"""Keeps a target, its state and its saved inputs until the infrastructure is destroyed."""
+BLOCK_MOVE: Final = "clusterctl.cluster.x-k8s.io/block-move"
+"""The annotation that makes `clusterctl move` wait. A target has it while a Job is active."""
 _PAUSING_ANNOTATIONS: Final = frozenset(
     {"cluster.x-k8s.io/paused", "clusterctl.cluster.x-k8s.io/delete-for-move"}
 )
@@ -41,14 +54,15 @@ class Scope:
     """Takes a kind and a name. The target is reconciled when that object changes."""
     runner_image: str
     cluster: Object | None = None
-    """The target's Cluster of Cluster API."""
+    """The target's Cluster of Cluster API. None before `load_cluster`, or if it's missing."""
     terraform_cluster: Object | None = None
-    """The TerraformCluster of a pool."""
+    """The TerraformCluster of a pool, if `load_terraform_cluster` has found it."""
     defaults: Object = field(default_factory=dict)
     """The settings that a pool inherits from its TerraformCluster, unless its spec sets them."""
 
     @property
     def cluster_name(self) -> str:
+        """The name of the target's Cluster, or "" if the target doesn't have the label yet."""
         return str(get_field(self.document, "metadata", "labels", CLUSTER_LABEL) or "")
 
     @property
@@ -56,7 +70,28 @@ class Scope:
         return is_terminating(self.document)
 
     @property
+    def is_paused(self) -> bool:
+        """Whether the target or its Cluster is paused, or its owning Cluster is missing."""
+        metadata = self.document["metadata"]
+        if _PAUSING_ANNOTATIONS.intersection(metadata.get("annotations", ())):
+            return True
+        if self.cluster:
+            return bool(get_field(self.cluster, "spec", "paused"))
+
+        # Treat a missing Cluster as a pause. During `clusterctl move` or a restore, the Terraform
+        # state may be missing too. An apply would then look like the target's first apply, and
+        # would run without approval.
+        owners = {owner["kind"] for owner in metadata.get("ownerReferences", ())}
+        return "Cluster" in owners and not self.is_deleting
+
+    @property
+    def is_manual(self) -> bool:
+        """Whether every change after the first apply needs approval, even a harmless one."""
+        return bool(self.get_setting("applyPolicy") == "Manual")
+
+    @property
     def owner_labels(self) -> dict[str, str]:
+        """The labels that `format_owner_selector` selects. They don't prove ownership."""
         return _make_owner_labels(self.target)
 
     def get_setting(self, path: str, default: Any = None) -> Any:
@@ -81,7 +116,7 @@ class Scope:
             self.defaults = {"identityRef": spec.get("identityRef")} | spec.get("defaults", {})
 
     def make_metadata(self, name: str, labels: Mapping[str, str] | None = None) -> Object:
-        """Return the metadata of an object that the target owns."""
+        """Return the metadata for an object of the target. `labels` replace `owner_labels`."""
         cluster = {CLUSTER_LABEL: self.cluster_name} if self.cluster_name else {}
         return {
             "name": name,
@@ -99,23 +134,40 @@ class Scope:
         """Return an object of the target's namespace, or None."""
         return await self.client.get(kind, self.target.namespace, name)
 
-    @property
-    def is_paused(self) -> bool:
-        """Return whether the target or its Cluster is paused, or its owning Cluster is missing."""
+    async def update_metadata(self, *, blocks_move: bool, has_finalizer: bool = True) -> None:
+        """Set or remove the target's `BLOCK_MOVE` annotation and its finalizer."""
         metadata = self.document["metadata"]
-        if _PAUSING_ANNOTATIONS.intersection(metadata.get("annotations", ())):
-            return True
-        if self.cluster:
-            return bool(get_field(self.cluster, "spec", "paused"))
-        # Treat a missing Cluster as a pause. During `clusterctl move` or a restore, the Terraform
-        # state may be missing too. An apply would then look like the target's first apply, and
-        # would run without approval.
-        owners = {owner["kind"] for owner in metadata.get("ownerReferences", ())}
-        return "Cluster" in owners and not self.is_deleting
+        old_finalizers = metadata.get("finalizers")
+        old_annotation = get_field(metadata, "annotations", BLOCK_MOVE)
 
-    async def emit(self, event: Event, dedup_key: str, related: Object | None = None) -> bool:
-        """Create an event on the target, once per `dedup_key`. Return whether it's new."""
-        namespace, uid = self.target.namespace, self.document["metadata"]["uid"]
+        # Leave the finalizers of a paused target alone. `clusterctl move` removes them in order to
+        # delete the target from the old management cluster, and we must not add ours back.
+        if self.is_paused:
+            finalizers = old_finalizers
+        else:
+            finalizers = make_finalizers(self.document, has_finalizer=has_finalizer)
+        annotation = "true" if blocks_move else None
+
+        if finalizers != old_finalizers or annotation != old_annotation:
+            changes = {"finalizers": finalizers, "annotations": {BLOCK_MOVE: annotation}}
+            self.document = await self.client.patch(self.document, {"metadata": changes})
+
+    async def warn_unless_reported(self, reason: str, message: str) -> None:
+        """Emit a warning for a lasting problem, unless a condition has this message already."""
+        conditions = get_maps(self.document, "status", "conditions")
+        if all(condition["message"] != message for condition in conditions):
+            await self.emit(Event(reason, message, is_warning=True), dedup_key=message)
+
+    async def emit(self, event: Event, *, dedup_key: str, related: Object | None = None) -> bool:
+        """Create a Kubernetes Event on the target. Return False if it exists already.
+
+        Args:
+            dedup_key: Identifies this occurrence among events with the same reason, for example
+                by a Job's name. The Event's name depends on it, so a repeated call is harmless.
+            related: A second object that the event is about.
+        """
+        namespace = self.target.namespace
+        uid = self.document["metadata"]["uid"]
         suffix = short_hash(f"{uid} {event.reason} {event.is_warning} {dedup_key}")
         body = {
             "metadata": {"name": f"{self.target.label}.{suffix}", "namespace": namespace},
@@ -129,6 +181,7 @@ class Scope:
             "reportingController": "captf.io/manager",
             "reportingInstance": "foretell",
         }
+
         try:
             await self.client.create("Event", body)
         except Conflict:
@@ -161,12 +214,21 @@ class Scope:
     async def write_status(
         self, stored: Object, fields: Object, conditions: Mapping[str, Condition]
     ) -> Object:
-        """Write a status unless it's unchanged. Fields that are None are removed."""
+        """Write the status of `stored` unless it's unchanged, and return the current object.
+
+        Args:
+            stored: The target or one of its TerraformPlans, as it was last read or written.
+            fields: The fields of `status` besides `conditions`. A value of None removes a field.
+            conditions: The conditions by type.
+        """
         fields = fields | {"observedGeneration": stored["metadata"]["generation"]}
         entries = self._format_conditions(stored, conditions)
+
         same_fields = all(get_field(stored, "status", key) == fields[key] for key in fields)
-        if same_fields and all(find_condition(stored, entry["type"]) == entry for entry in entries):
+        same_conditions = all(find_condition(stored, entry["type"]) == entry for entry in entries)
+        if same_fields and same_conditions:
             return stored
+
         status = {name: value for name, value in fields.items() if value is not None}
         return await self.client.apply_status(stored, status | {"conditions": entries})
 

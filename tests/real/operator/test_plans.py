@@ -9,8 +9,8 @@ from prometheus_client import REGISTRY
 from foretell.errors import Conflict, InvalidRequest
 from foretell.operator.decisions.decision import MINUTE
 from foretell.operator.decisions.names import CLUSTER
-from foretell.operator.reconcile import BLOCK_MOVE
 from foretell.operator.scope import (
+    BLOCK_MOVE,
     FINALIZER,
     encode_secret_data,
     find_condition,

@@ -25,7 +25,7 @@ import yaml
 
 from foretell.operator.client.client import API_VERSIONS, Object
 from foretell.operator.client.config import Context, load_context
-from foretell.operator.jobs import find_final_condition
+from foretell.operator.job_result import find_final_condition
 from foretell.operator.scope import decode_secret_data, make_owner_reference
 from foretell.system.api_server import CERTIFICATE_FILE
 from tests.support.kubernetes.api_server import (
