@@ -1,6 +1,17 @@
-"""Render Jinja templates of an inventory in child processes with limits.
+"""Render the Jinja templates in an inventory, such as `live/{{ environment.name }}`.
 
-docs/reference/templates.md has examples of the rules:
+A pull request can edit templates, so they are untrusted. A template must not read files, reach
+Python's internals, or exhaust the calling process. `Templates.render` has two ways to ensure that:
+
+- If all templates only copy short variables, `_render_without_jinja` fills them in. It evaluates
+  nothing and limits its input, so it is safe in this process.
+- Otherwise, `template_child.py` renders them in Jinja's sandbox, which restricts access. It runs in
+  a child process with `LIMITS`, because Jinja's sandbox doesn't limit time or memory.
+
+Both must give the same result. `template_child` is imported only inside functions, because Jinja is
+slow to import.
+
+docs/reference/templates.md has examples of the language's rules:
 
 - A string with exactly one `{{ expression }}` and nothing else keeps the type of the value. Any
   other string becomes text, with maps and lists as JSON and null as nothing.
@@ -11,7 +22,7 @@ docs/reference/templates.md has examples of the rules:
 """
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from datetime import timedelta
 from typing import Any, Final, Self
 
@@ -30,6 +41,7 @@ VARIABLES: Final = frozenset(
 )
 """The variables of every template."""
 _PLAIN_VARIABLE: Final = re.compile(r"\{\{ *+\.?([a-z]++(?>\.[a-zA-Z]\w*+)++) *+\}\}", re.ASCII)
+"""A lookup such as `{{ resource.name }}`. See `_render_without_jinja` for examples."""
 _MAX_PLAIN_LENGTH: Final = 1000
 _MAX_PLAIN_ITEMS: Final = 100
 LIMITS: Final = Limits(
@@ -59,16 +71,25 @@ class Templates:
     async def render(self, value: Any, variables: Mapping[str, Any], *, where: str = "") -> Any:
         """Return a copy of `value` with every string in it rendered.
 
-        Each result is limited to 1 MiB. Raises AgentRejected with the path of the template and the
-        reason. `where` is a prefix for that path: with `values`, it becomes `values.image.tag`.
+        Each result is limited to 1 MiB.
+
+        Args:
+            where: A prefix for paths in errors. With `values`, `tag` is reported as `values.tag`.
+
+        Raises:
+            AgentRejected: A template is invalid or exceeds a limit. The message has its path.
+            AgentUnavailable: The child process died.
         """
         templates = {_format_path(where, path): text for path, text in _find_templates(value, ())}
         if not templates:
             return value
-        rendered = {path: _substitute(text, variables) for path, text in templates.items()}
-        if None in rendered.values():
-            rendered = await self._render_in_sandbox(templates, variables)
-        return _replace_templates(value, where, rendered.__getitem__)
+
+        results = {path: _render_without_jinja(text, variables) for path, text in templates.items()}
+        needs_jinja = None in results.values()
+        if needs_jinja:
+            results = await self._render_in_sandbox(templates, variables)
+
+        return _replace_templates(value, where, results)
 
     async def _render_in_sandbox(
         self, templates: Mapping[str, str], variables: Mapping[str, Any]
@@ -101,42 +122,67 @@ def render_in_process(value: Any, variables: Mapping[str, Any]) -> Any:
 
     Raises InvalidRequest with the path of the template and the reason.
     """
-    rendered = {}
+    results = {}
     for key_path, text in _find_templates(value, ()):
         path = _format_path("", key_path)
-        rendered[path] = _substitute(text, variables)
-        if rendered[path] is None:
-            from foretell.inventory.template_child import InvalidTemplate, render  # loads slowly
+        result = _render_without_jinja(text, variables)
+        if result is None:
+            result = _render_with_jinja(path, text, variables)
+        results[path] = result
 
-            try:
-                (rendered[path],) = render({"templates": [(path, text)], "variables": variables})
-            except InvalidTemplate as error:
-                raise InvalidRequest(f"template {error}") from error
-    return _replace_templates(value, "", rendered.__getitem__)
+    return _replace_templates(value, "", results)
 
 
-def _substitute(text: str, variables: Mapping[str, Any]) -> Any:
-    """Render a short template that only copies short strings or a list of them, or return None.
+def _render_with_jinja(path: str, text: str, variables: Mapping[str, Any]) -> Any:
+    from foretell.inventory.template_child import InvalidTemplate, render
 
-    Most templates are like `live/{{ environment.name }}`, and need neither Jinja nor a process.
+    try:
+        (result,) = render({"templates": [(path, text)], "variables": variables})
+    except InvalidTemplate as error:
+        raise InvalidRequest(f"template {error}") from error
+    return result
+
+
+def _render_without_jinja(text: str, variables: Mapping[str, Any]) -> Any:
+    """Render a short template that only copies variables. Return None if it needs Jinja.
+
+    Filters, statements, missing keys and values such as numbers are all left to Jinja.
+
+    >>> variables = {"resource": {"name": "eu", "zones": ["a", "b"], "nodes": 3}}
+    >>> _render_without_jinja("live/{{ resource.name }}", variables)
+    'live/eu'
+    >>> _render_without_jinja("{{ .resource.zones }}", variables)
+    ['a', 'b']
+    >>> for text in ("{{ resource.name | upper }}", "{{ resource._a }}", "{{ resource.nodes }}"):
+    ...     assert _render_without_jinja(text, variables) is None
     """
     if len(text) > _MAX_PLAIN_LENGTH:
         return None
+
+    # Literal text and names alternate: `a/{{ b.c }}` is split into ["a/", "b.c", ""].
     parts: list[Any] = _PLAIN_VARIABLE.split(text)
-    if any("{" in part or "\r" in part for part in parts):  # Jinja rewrites line endings
+    # A remaining `{` may start other Jinja syntax, and Jinja rewrites line endings.
+    if any("{" in part or "\r" in part for part in parts):
         return None
-    parts[1::2] = (get_dotted(variables, name) for name in parts[1::2])
+
+    for index in range(1, len(parts), 2):
+        parts[index] = get_dotted(variables, parts[index])
+
+    # A variable with no text around it keeps its type.
     match parts:
         case ["", dict(mapping), ""] if not mapping:
             return {}
-        case ["", list(items), ""] if len(items) <= _MAX_PLAIN_ITEMS and _are_plain(items):
+        case ["", list(items), ""] if len(items) <= _MAX_PLAIN_ITEMS and _are_short_ascii(items):
             return list(items)
         case _:
-            return "".join(parts) if _are_plain(parts) else None
+            return "".join(parts) if _are_short_ascii(parts) else None
 
 
-def _are_plain(values: list[Any]) -> bool:
-    return all(type(x) is str and len(x) <= _MAX_PLAIN_LENGTH and x.isascii() for x in values)
+def _are_short_ascii(values: list[Any]) -> bool:
+    return all(
+        type(value) is str and len(value) <= _MAX_PLAIN_LENGTH and value.isascii()
+        for value in values
+    )
 
 
 def find_template_problems(value: Any) -> Iterator[tuple[KeyPath, str]]:
@@ -159,48 +205,55 @@ def find_undefined_template_keys(
     A variable that isn't in `keys_by_variable` may have any keys.
     """
     for path, text in _find_templates(value, ()):
-        from foretell.inventory.template_child import find_undefined_keys  # Jinja loads slowly
+        from foretell.inventory import template_child
 
-        yield from ((path, problem) for problem in find_undefined_keys(text, keys_by_variable))
+        for problem in template_child.find_undefined_keys(text, keys_by_variable):
+            yield path, problem
+
+
+def _is_template(text: str) -> bool:
+    return any(delimiter in text for delimiter in _START_DELIMITERS)
 
 
 def _find_templates(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, str]]:
     match value:
-        case str() if any(delimiter in value for delimiter in _START_DELIMITERS):
+        case str() if _is_template(value):
             yield path, value
         case Mapping():
-            for key, item in value.items():
-                yield from _find_templates(item, (*path, key))
+            for key, child in value.items():
+                yield from _find_templates(child, (*path, key))
         case list() | tuple():
-            for index, item in enumerate(value):
-                yield from _find_templates(item, (*path, index))
+            for index, child in enumerate(value):
+                yield from _find_templates(child, (*path, index))
         case _:
             pass
 
 
-def _format_path(prefix: str, path: KeyPath) -> str:
-    for step in path:
-        prefix = f"{prefix}[{step}]" if isinstance(step, int) else _append_key(prefix, step)
-    return prefix
-
-
-def _replace_templates(value: Any, path: str, get_rendered: Callable[[str], Any]) -> Any:
-    """Return a copy of `value` with each template replaced by `get_rendered(its path)`."""
+def _replace_templates(value: Any, path: str, results: Mapping[str, Any]) -> Any:
+    """Return a copy of `value` with its templates replaced. `_format_path` keys the `results`."""
     match value:
-        case str() if any(delimiter in value for delimiter in _START_DELIMITERS):
-            return get_rendered(path)
+        case str() if _is_template(value):
+            return results[path]
         case Mapping():
             return {
-                key: _replace_templates(item, _append_key(path, key), get_rendered)
-                for key, item in value.items()
+                key: _replace_templates(child, _append_key(path, key), results)
+                for key, child in value.items()
             }
         case list() | tuple():
             return [
-                _replace_templates(item, f"{path}[{index}]", get_rendered)
-                for index, item in enumerate(value)
+                _replace_templates(child, f"{path}[{index}]", results)
+                for index, child in enumerate(value)
             ]
         case _:
             return value
+
+
+def _format_path(prefix: str, path: KeyPath) -> str:
+    """Return a path such as `values.hosts[0]`."""
+    text = prefix
+    for step in path:
+        text = f"{text}[{step}]" if isinstance(step, int) else _append_key(text, step)
+    return text
 
 
 def _append_key(path: str, key: object) -> str:
