@@ -1,5 +1,18 @@
 """Find the fields of its variables that a CEL selector uses.
 
+`selectors.py` passes only these fields to the CEL engine, and caches results by their values. So a
+mask may select too much, but never too little: a dropped field would look like a missing key, and
+change the result. Where a chain of keys can't be read from the text, the whole value is selected:
+
+>>> def select(text, resource):
+...     masks = find_used_fields(tokenize(text), frozenset({"resource"}))
+...     return masks["resource"].select(resource)
+>>> resource = {"name": "a", "metadata": {"region": "eu", "tier": "1"}}
+>>> select('resource.metadata.region == "resource.name"', resource)
+{'metadata': {'region': 'eu'}}
+>>> select('resource.metadata["reg" + "ion"] == "eu"', resource)
+{'metadata': {'region': 'eu', 'tier': '1'}}
+
 The CEL engine doesn't give access to the syntax tree, so this module splits the text into tokens
 itself, following the section "Syntax" of the CEL specification.
 """
@@ -11,7 +24,10 @@ from typing import Any, Final
 
 from foretell.errors import InvalidRequest
 
+# Macros are CEL's loops, as in `zones.all(zone, zone != "a")`.
 _MACROS: Final = frozenset(("all", "exists", "exists_one", "existsOne", "filter", "map"))
+# A string is in single, double or triple quotes, with the prefix `b` for bytes. A raw string has
+# the prefix `r`, and no escapes.
 _TOKEN: Final = re.compile(
     r"""
       (?P<skip> \s+ | //[^\n]* )
@@ -28,7 +44,12 @@ _TOKEN: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class SelectorToken:
-    """A token of a selector. `offset` is the index of its first character."""
+    """A token of a selector.
+
+    Attributes:
+        kind: The name of the group in `_TOKEN` that matched, such as `name` or `string`.
+        offset: The index of its first character.
+    """
 
     kind: str
     text: str
@@ -70,8 +91,15 @@ def _format_position(text: str, offset: int) -> str:
 
 
 def tokenize(text: str) -> list[SelectorToken]:
-    """Return the tokens of a selector. Raises InvalidRequest for an unterminated string."""
-    tokens, offset = [], 0
+    r"""Return the tokens of a selector. Raises InvalidRequest for an unterminated string.
+
+    >>> [token.text for token in tokenize(r"a.b == 'c\'d' // e")]
+    ['a', '.', 'b', '==', "'c\\'d'"]
+    >>> [token.kind for token in tokenize(r"r'\' + resource")]
+    ['raw', 'operator', 'name']
+    """
+    tokens = []
+    offset = 0
     while offset < len(text):
         match = _TOKEN.match(text, offset)
         if match is None:
@@ -88,16 +116,19 @@ def is_call(tokens: Sequence[SelectorToken], index: int) -> bool:
     return tokens[index].kind == "name" and following == "("
 
 
+def _follows_dot(tokens: Sequence[SelectorToken], index: int) -> bool:
+    return index > 0 and tokens[index - 1].text == "."
+
+
 def _is_macro(tokens: Sequence[SelectorToken], index: int) -> bool:
     """Return whether the token at `index` calls a CEL macro, as in `list.exists(...)`."""
-    follows_dot = index > 0 and tokens[index - 1].text == "."
-    return follows_dot and tokens[index].text in _MACROS and is_call(tokens, index)
+    return _follows_dot(tokens, index) and tokens[index].text in _MACROS and is_call(tokens, index)
 
 
 def find_loop_variables(tokens: Sequence[SelectorToken]) -> frozenset[str]:
     """Return the loop variables of macros, such as `x` in `items.all(x, x > 1)`."""
     macros = (index for index in range(len(tokens) - 2) if _is_macro(tokens, index))
-    return frozenset(tokens[index + 2].text for index in macros)
+    return frozenset(tokens[index + 2].text for index in macros)  # skip the name and `(`
 
 
 def find_used_fields(
@@ -106,8 +137,7 @@ def find_used_fields(
     """Return a mask of the used fields for each of `names` that appears in the selector."""
     field_masks: dict[str, FieldMask] = {}
     for index, token in enumerate(tokens):
-        follows_dot = index > 0 and tokens[index - 1].text == "."
-        if token.kind == "name" and token.text in names and not follows_dot:
+        if token.kind == "name" and token.text in names and not _follows_dot(tokens, index):
             mask = field_masks.setdefault(token.text, FieldMask())
             for key in _read_accessed_keys(tokens, index + 1):
                 mask = mask.children.setdefault(key, FieldMask())

@@ -1,11 +1,16 @@
-"""Selectors: CEL expressions over `deployment`, `environment`, `resource` and `jobAgent`.
+"""Selectors: CEL expressions that choose targets, such as `resource.metadata.region == "eu"`.
+
+CEL is the Common Expression Language, which Kubernetes uses too. The variables are `deployment`,
+`environment`, `resource` and `jobAgent`. docs/reference/selectors.md has more examples.
 
 If the result depends on a key that doesn't exist, the selector doesn't match, even with `!=` and
-`!`. A policy's selector is the exception: it matches, so that a typo can't switch the policy off.
+`!`. A policy's selector is the exception: callers pass `on_missing_key=True`, so that a typo can't
+switch the policy off.
 
-The CEL engine can't be interrupted, and a short selector can need any amount of time and memory. So
-a server evaluates selectors only in a sandbox, through `Selectors`. See
-docs/reference/selectors.md.
+Selectors are untrusted. The CEL engine can't be interrupted, and a short selector can need any
+amount of time and memory. So a server must use them only through `Selectors`, which runs in a
+sandbox. `make_matcher`, `check_selector` and `compile_selector` have no limits. That includes
+compiling, which evaluates the selector once to check its type.
 """
 
 import asyncio
@@ -51,10 +56,11 @@ KEYS_BY_VARIABLE: Final[Mapping[str, frozenset[str]]] = {
 }
 """The keys of each variable, as returned by `to_dict()` in `model/inventory.py`."""
 VARIABLES: Final = frozenset(KEYS_BY_VARIABLE)
-_TYPES: Final = {"bool", "bytes", "double", "duration", "int", "list", "map", "null_type"} | {
-    *("string", "timestamp", "type", "uint")
-}
-_CONVERSIONS: Final = _TYPES - {"list", "map", "null_type"} | {"dyn"}
+
+# The other names that a selector may use: CEL's types and functions.
+_SCALAR_TYPES: Final = {"bool", "bytes", "double", "duration", "int", "string", "timestamp", "uint"}
+_TYPES: Final = _SCALAR_TYPES | {"list", "map", "null_type", "type"}
+_CONVERSIONS: Final = _SCALAR_TYPES | {"dyn", "type"}
 _STRING_FUNCTIONS: Final = {"contains", "endsWith", "matches", "size", "startsWith"}
 _EXTENSIONS: Final = {"lowerAscii", "trim", "upperAscii"}
 _TIME_FUNCTIONS: Final = {
@@ -62,10 +68,12 @@ _TIME_FUNCTIONS: Final = {
     *("getHours", "getMilliseconds", "getMinutes", "getMonth", "getSeconds"),
 }
 _FUNCTIONS: Final = _CONVERSIONS | _STRING_FUNCTIONS | _EXTENSIONS | _TIME_FUNCTIONS
+
 _CEL_TYPE_NAMES: Final = {"str": "string", "float": "double", "dict": "map", "NoneType": "null"}
 _RE2_MATCHES: Final = "matchesWithRe2"
 """Replaces `matches`: the built-in function can take seconds to compile a pattern on each call."""
 _MAX_TEXT_BYTES: Final = 4096
+_MAX_EXCERPT_LENGTH: Final = 120
 _SYNTAX_ERROR: Final = re.compile(r"ERROR: <input>:(\d+):(\d+): (?:Syntax error: )?([^\n]*)")
 
 
@@ -89,8 +97,9 @@ class Selectors:
     ) -> T:
         """Return `function(*arguments, make_matcher(on_missing_key=on_missing_key))`.
 
-        If the call exceeds a limit, it's repeated with a matcher that raises InvalidRequest for
-        every non-empty selector. So `function` handles an expensive selector like an invalid one.
+        If the call exceeds a limit, it's repeated in this process, without limits, with a matcher
+        that raises InvalidRequest for every non-empty selector. So `function` handles an expensive
+        selector like an invalid one. Its other work must be cheap: if not, use `run_untrusted`.
         """
         try:
             return await self._isolation.run(
@@ -108,8 +117,11 @@ class Selectors:
 
         Use it if even the work without selectors may be too much for this process.
         """
+        on_missing_key = False
         with reject_expensive_input("the inventory"):
-            return await self._isolation.run(_call_with_matcher, function, arguments, False)
+            return await self._isolation.run(
+                _call_with_matcher, function, arguments, on_missing_key
+            )
 
 
 def _call_with_matcher(
@@ -119,6 +131,7 @@ def _call_with_matcher(
 
 
 def _reject_selector(text: str, _scope: Mapping[str, Any]) -> bool:
+    """A matcher that never calls CEL. An empty selector still matches everything."""
     if text:
         raise InvalidRequest(
             "the selectors take too much time or memory: look for nested loops, such as `exists` "
@@ -156,29 +169,33 @@ def check_selector(text: str | None, available: frozenset[str] = VARIABLES) -> N
     Raises InvalidRequest as `compile_selector` does.
     """
     selector = compile_selector(text)
-    for name in sorted(selector.references - available):
-        _raise_invalid_selector(
-            selector.text, f"{name} is not available here; use {' or '.join(sorted(available))}"
-        )
-    for name, mask in sorted(selector._field_masks.items()):
-        for key in sorted(mask.children.keys() - KEYS_BY_VARIABLE[name]):
-            _raise_invalid_selector(
-                selector.text,
-                f"{name} has no {key!r}; {suggest(key, sorted(KEYS_BY_VARIABLE[name]))}",
-            )
+
+    if unavailable := selector.references - available:
+        choices = " or ".join(sorted(available))
+        reason = f"{min(unavailable)} is not available here; use {choices}"
+        _raise_invalid_selector(selector.text, reason)
+
+    for name, mask in sorted(selector.field_masks.items()):
+        if unknown_keys := mask.children.keys() - KEYS_BY_VARIABLE[name]:
+            key = min(unknown_keys)
+            hint = suggest(key, sorted(KEYS_BY_VARIABLE[name]))
+            _raise_invalid_selector(selector.text, f"{name} has no {key!r}; {hint}")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Selector:
     """A compiled selector. Call it with the four variables as maps.
 
-    `references` are the variables that its result can depend on.
+    Attributes:
+        references: The variables that its result can depend on.
+        program: None for the empty selector, which matches everything.
+        field_masks: The fields that it uses of each of those variables.
     """
 
     text: str
     references: frozenset[str]
-    _program: "cel.Program | None"
-    _field_masks: Mapping[str, FieldMask]
+    program: "cel.Program | None"
+    field_masks: Mapping[str, FieldMask]
 
     def __call__(self, variables: Mapping[str, Any], *, on_missing_key: bool = False) -> bool:
         """Return whether the selector matches the variables.
@@ -187,16 +204,16 @@ class Selector:
 
         Raises InvalidRequest if the values can't be compared, or the result isn't true or false.
         """
-        if self._program is None:
+        if self.program is None:
             return True
-        result = _evaluate(self.text, self._program, self.select_fields(variables))
+        result = _evaluate(self.text, self.program, self.select_fields(variables))
         return on_missing_key if result is None else result
 
     def select_fields(self, variables: Mapping[str, Any]) -> dict[str, Any]:
         """Return the fields that it uses. Raises InvalidRequest for a missing variable."""
-        for name in self.references - variables.keys():
-            _raise_invalid_selector(self.text, f"{name} is not available here")
-        return {name: mask.select(variables[name]) for name, mask in self._field_masks.items()}
+        if missing := self.references - variables.keys():
+            _raise_invalid_selector(self.text, f"{next(iter(missing))} is not available here")
+        return {name: mask.select(variables[name]) for name, mask in self.field_masks.items()}
 
 
 @lru_cache(maxsize=4096)
@@ -210,49 +227,62 @@ def compile_selector(text: str | None) -> Selector:
         return Selector("", frozenset(), None, {})
     if len(text.encode()) > _MAX_TEXT_BYTES and not is_target_list(text):
         _raise_invalid_selector(text, f"longer than {_MAX_TEXT_BYTES:,} bytes")
+
     try:
         tokens = tokenize(text)
     except InvalidRequest as error:
         _raise_invalid_selector(text, error.message)
+
     program = _compile(text)
-    names = VARIABLES | find_loop_variables(tokens) | _TYPES
-    for name in sorted(set(program.variables()) - names):
-        _raise_invalid_selector(text, f"unknown name {name!r}; {suggest(name, sorted(VARIABLES))}")
-    for name in program.functions():
-        if name[0].isalpha() and name not in _FUNCTIONS:
-            _raise_invalid_selector(text, f"unknown function {name!r}")
+    _check_names(text, program, tokens)
+
+    # Check the names first: `_RE2_MATCHES` isn't a function that a selector may call.
     if "matches" in program.functions():
         program = _compile(_redirect_matches_calls(text, tokens))
+
     field_masks = find_used_fields(tokens, VARIABLES)
-    selector = Selector(text, frozenset(field_masks), program, field_masks)
-    _check_result_type(selector)
-    return selector
+    _check_result_type(text, program)
+    return Selector(text, frozenset(field_masks), program, field_masks)
+
+
+def _check_names(text: str, program: "cel.Program", tokens: Sequence[SelectorToken]) -> None:
+    """Raise InvalidRequest for an unknown variable or function."""
+    known_names = VARIABLES | find_loop_variables(tokens) | _TYPES
+    if unknown_names := set(program.variables()) - known_names:
+        name = min(unknown_names)
+        _raise_invalid_selector(text, f"unknown name {name!r}; {suggest(name, sorted(VARIABLES))}")
+
+    for function in program.functions():
+        is_operator = not function[0].isalpha()  # CEL lists `a == b` as a call of `_==_`
+        if not is_operator and function not in _FUNCTIONS:
+            _raise_invalid_selector(text, f"unknown function {function!r}")
 
 
 def _redirect_matches_calls(text: str, tokens: Sequence[SelectorToken]) -> str:
     """Rename calls of CEL's `matches` so that they use Foretell's implementation."""
+    # Go backward, so that a replacement doesn't shift the offsets of the remaining tokens.
     for index, token in reversed(list(enumerate(tokens))):
         if token.text == "matches" and is_call(tokens, index):
             text = text[: token.offset] + _RE2_MATCHES + text[token.offset + len(token.text) :]
     return text
 
 
-def _check_result_type(selector: Selector) -> None:
+def _check_result_type(text: str, program: "cel.Program") -> None:
     """Raise InvalidRequest if the selector returns a non-boolean when its variables are empty.
 
     Missing keys are ignored, and so are errors that depend on values, such as a division by zero.
     """
     empty: dict[str, Any] = {name: {} for name in VARIABLES}
-    assert selector._program is not None
     try:
-        _evaluate(selector.text, selector._program, empty)
+        _evaluate(text, program, empty)
     except InvalidRequest as error:
         if not isinstance(error.__cause__, (TypeError, ArithmeticError)):
             raise
 
 
 def _compile(text: str) -> "cel.Program":
-    # The package would import its interactive shell, which takes 0.2 s in each process.
+    # Importing `cel` also imports its interactive shell, which takes 0.2 s in each process.
+    # An empty module under that name prevents it.
     sys.modules.setdefault("cel.cli", ModuleType("cel.cli"))
     import cel
 
@@ -263,7 +293,7 @@ def _compile(text: str) -> "cel.Program":
         if match is None:
             _raise_invalid_selector(text, "syntax error", error)
         line, column, reason = match.groups()
-        reason = reason.split(" expecting {")[0]
+        reason = reason.split(" expecting {")[0]  # drop the parser's list of tokens
         _raise_invalid_selector(
             text, f"syntax error in line {line}, column {column}: {reason}", error
         )
@@ -286,6 +316,7 @@ def _evaluate(text: str, program: "cel.Program", variables: Mapping[str, Any]) -
         if type(error).__name__ != "PanicException":
             raise
         _raise_invalid_selector(text, "the CEL engine can't evaluate it", error)
+
     if not isinstance(result, bool):
         kind = type(result).__name__
         _raise_invalid_selector(
@@ -309,5 +340,5 @@ def _make_extensions() -> dict[str, Any]:
 
 
 def _raise_invalid_selector(text: str, reason: str, cause: BaseException | None = None) -> NoReturn:
-    excerpt = text if len(text) <= 120 else f"{text[:117]}..."
+    excerpt = text if len(text) <= _MAX_EXCERPT_LENGTH else f"{text[: _MAX_EXCERPT_LENGTH - 3]}..."
     raise InvalidRequest(f"selector {excerpt!r}: {reason}") from cause
