@@ -1,6 +1,16 @@
 """Resolve secret references, `{env: NAME}` and `{file: PATH}`, on the machine that runs a plan.
 
-The values stay in memory. Only the reference is stored, shown or logged.
+    config:    {token: {env: API_TOKEN}}
+    resolved:  {token: "s3cret"}, with the secrets {"s3cret"}, so that callers can mask them
+
+Whoever writes an inventory chooses the references, so they must not reach the machine's own
+credentials. `SecretResolver` checks each reference before it reads anything:
+
+- A variable that begins with `FORETELL_` is never allowed.
+- On a server, a file must be in an allowed directory after resolving `..` and symbolic links.
+
+The values stay in memory. Only the reference is stored, shown or logged, so keep values out of
+error messages and `repr`. `engine/targets/authority.py` limits the references of a pull request.
 """
 
 import os
@@ -35,7 +45,9 @@ class MaskedSecret:
 class ResolvedValue:
     """A value with resolved references, and the secrets that it now contains.
 
-    `placeholders` maps each placeholder that the value may contain to the secret that it replaces.
+    Attributes:
+        placeholders: The secret behind each placeholder that the value may contain.
+            `SecretResolver` leaves this empty: it inserts the real secrets.
     """
 
     value: Any
@@ -61,7 +73,8 @@ class SecretResolver:
         reference isn't allowed.
         """
         secrets: set[str] = set()
-        return ResolvedValue(self._replace_references(value, secrets), frozenset(secrets))
+        resolved = self._replace_references(value, secrets)
+        return ResolvedValue(resolved, frozenset(secrets))
 
     def is_set(self, name: str) -> bool:
         """Return whether an environment variable has a value."""
@@ -75,7 +88,7 @@ class SecretResolver:
         """Replace each reference in `value` with its secret, and add that secret to `secrets`."""
         if isinstance(value, Mapping):
             if reference := read_secret_reference(value):
-                secret = self._read_secret(*reference)
+                secret = self._read_secret(reference.kind, reference.name)
                 secrets.add(secret)
                 return secret
             return {key: self._replace_references(item, secrets) for key, item in value.items()}
@@ -90,6 +103,11 @@ class SecretResolver:
         return text
 
     def _read_env_var(self, name: str) -> str:
+        """Return the value of an allowed environment variable.
+
+        >>> [bool(_ENV_VAR_NAME.match(name)) for name in ("API_TOKEN", " FORETELL_KEY", "A=B", "")]
+        [True, False, False, False]
+        """
         if not _ENV_VAR_NAME.match(name) or name.startswith(_RESERVED_PREFIX):
             raise AgentRejected(
                 f"the secret {{env: {name}}} is not allowed: expected the name of an environment "
@@ -109,21 +127,24 @@ class SecretResolver:
                 f"the secret {{file: {name}}} is not allowed: expected an absolute path, and on a "
                 "server a file in one of the directories of FORETELL_SECRET_ROOTS"
             )
+
         try:
             with path.open("rb") as file:
-                content = file.read(_MAX_FILE_BYTES + 1)
+                content = file.read(_MAX_FILE_BYTES + 1)  # one more byte reveals a larger file
             if len(content) > _MAX_FILE_BYTES:
                 raise AgentRejected(
                     f"the secret {{file: {name}}} is larger than {_MAX_FILE_BYTES:,} bytes"
                 )
             text = content.decode("utf-8")
         except UnicodeDecodeError:
+            # Drop the cause, which holds the file's bytes.
             raise AgentRejected(f"the secret {{file: {name}}} isn't UTF-8 text") from None
         except OSError as error:
             raise AgentRejected(
                 f"cannot read the secret {{file: {name}}} on the machine that runs the plan: "
                 f"{os.strerror(error.errno or 0)}"
             ) from error
+
         return text.removesuffix("\n").removesuffix("\r")
 
     def _is_allowed(self, path: Path) -> bool:

@@ -1,4 +1,10 @@
-"""Read the Rego files that the rules of an inventory refer to."""
+"""Read the Rego files that the rules of an inventory refer to.
+
+A rule names one `file`, or a `conftest` directory of policies for the tool Conftest. A pull request
+can edit these paths and add symbolic links, so `FilesOnDisk` checks the real path of every file
+before reading it: it must be inside the inventory's directory. An inventory that was sent to a
+server uses `FilesInMemory`, which never reads the disk.
+"""
 
 import posixpath
 import re
@@ -103,7 +109,13 @@ def read_conftest_directory(
 
 
 def _is_test(path: str, text: str) -> bool:
-    """Return whether a file is named like a test, and has no `deny` or `warn` rule of its own."""
+    """Return whether a file is named like a test, and has no `deny` or `warn` rule of its own.
+
+    >>> _is_test("limits_test.rego", "test_limits if { count(deny) == 1 }")
+    True
+    >>> _is_test("load_test.rego", "deny contains message if { ... }")
+    False
+    """
     return path.endswith("_test.rego") and not _POLICY_RULE.search(text)
 
 
