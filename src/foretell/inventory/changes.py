@@ -62,8 +62,10 @@ def _find_changes(
             yield ItemChange(kind, ref, ItemAction.ADD)
         elif ref not in new:
             yield ItemChange(kind, ref, ItemAction.DELETE)
-        elif changed := tuple(sorted(_find_differing_keys(_flatten(old[ref]), _flatten(new[ref])))):
-            yield ItemChange(kind, ref, ItemAction.MODIFY, changed)
+        else:
+            changed_keys = _find_differing_keys(_flatten(old[ref]), _flatten(new[ref]))
+            if changed_keys:
+                yield ItemChange(kind, ref, ItemAction.MODIFY, tuple(sorted(changed_keys)))
 
 
 def _find_differing_keys(old: Mapping[str, Any], new: Mapping[str, Any]) -> set[str]:
@@ -88,6 +90,7 @@ _FILE_KEY_BY_FIELD: Mapping[str, str] = {
     "overrides_count": "overrides.count",
     "warns_if_incomplete": "onIncomplete",
 }
+"""The fields whose key in an inventory file isn't just their name in camelCase."""
 
 
 def _flatten(item: InventoryItem) -> dict[str, Any]:
@@ -99,10 +102,9 @@ def _flatten(item: InventoryItem) -> dict[str, Any]:
     for field in fields(item):
         if field.name == "id":
             continue
-        key, value = (
-            _FILE_KEY_BY_FIELD.get(field.name) or to_camel(field.name),
-            getattr(item, field.name),
-        )
+
+        key = _FILE_KEY_BY_FIELD.get(field.name) or to_camel(field.name)
+        value = getattr(item, field.name)
         children = _index_by_name(value)
         if children is None:
             flat[key] = value

@@ -1,4 +1,7 @@
-"""Find out whether a deployment's config refers to a git repository.
+"""Find the git repositories that a deployment's config refers to.
+
+`refers_to` searches a rendered config. For a config with templates, `find_url_templates` extracts
+the few that could be a repository's URL, so that the caller only has to render those.
 
 The accepted URLs are those of git-clone(1) "GIT URLS", of Terraform's module sources
 (`git::https://host/owner/name.git//path?ref=main`, `host/owner/name`), and GitHub's second host for
@@ -37,7 +40,11 @@ _ONE_EXPRESSION = re.compile(r"\s*\{\{[^{}]*\}\}\s*")
 
 @dataclass(frozen=True, slots=True)
 class Repository:
-    """A repository with its parts in lower case, because GitHub ignores case."""
+    """A repository with its parts in lower case, because GitHub ignores case.
+
+    Attributes:
+        host: Empty if it is unknown, as for a config that only has `owner` and `repo`.
+    """
 
     host: str
     owner: str
@@ -45,11 +52,9 @@ class Repository:
 
     def is_same(self, other: "Repository | None") -> bool:
         """Return whether `other` is the same repository. An empty host matches any host."""
-        return (
-            other is not None
-            and (self.owner, self.name) == (other.owner, other.name)
-            and (self.host == other.host or not (self.host and other.host))
-        )
+        if other is None or (self.owner, self.name) != (other.owner, other.name):
+            return False
+        return not self.host or not other.host or self.host == other.host
 
 
 def make_repository(host: str, owner: str, name: str) -> Repository:
@@ -59,7 +64,13 @@ def make_repository(host: str, owner: str, name: str) -> Repository:
 
 
 def parse_repository_url(url: str) -> Repository | None:
-    """Return the repository that a URL points into, or None."""
+    """Return the repository that a URL points into, or None.
+
+    >>> parse_repository_url("git::https://github.com/Acme/infra.git//modules/db?ref=main")
+    Repository(host='github.com', owner='acme', name='infra')
+    >>> parse_repository_url("charts/acme/web") is None
+    True
+    """
     text = url.strip().removeprefix("git::")
     try:
         parsed = parse_url_or_path(text if ":" in text else f"https://{text}")
@@ -67,6 +78,7 @@ def parse_repository_url(url: str) -> Repository | None:
         return None
     if not isinstance(parsed, Url) or parsed.scheme == "oci" or "." not in parsed.host:
         return None
+
     owner, _, remainder = parsed.path.lstrip("/").partition("/")
     name = _END_OF_NAME.split(remainder, maxsplit=1)[0].removesuffix(".git")
     return make_repository(parsed.host, owner, name) if owner and name else None
@@ -85,11 +97,15 @@ def refers_to(config: Any, repository: Repository) -> bool:
 def find_repositories(config: Any) -> Iterator[Repository]:
     """Yield the repositories that a config refers to, as `refers_to` describes."""
     for node in _find_maps(config):
-        owner, name = node.get("owner"), node.get("repo")
+        owner = node.get("owner")
+        name = node.get("repo")
         if isinstance(owner, str) and isinstance(name, str):
             yield make_repository("", owner, name)
+
         for key, value in node.items():
-            yield from filter(None, map(parse_repository_url, _find_urls(key, value)))
+            for url in _find_urls(key, value):
+                if repository := parse_repository_url(url):
+                    yield repository
 
 
 def find_url_templates(config: Any) -> list[dict[str, str]]:
@@ -119,15 +135,16 @@ def _find_templates(mapping: Mapping[str, Any]) -> Iterator[dict[str, str]]:
     owner_and_repo = {
         key: mapping[key] for key in ("owner", "repo") if isinstance(mapping.get(key), str)
     }
+    # `owner` and `repo` only name a repository together, so they are yielded as one template.
     has_owner_and_repo = len(owner_and_repo) == 2
     if has_owner_and_repo and any(_EXPRESSION_START in text for text in owner_and_repo.values()):
         yield owner_and_repo
+
     for key, value in mapping.items():
         if has_owner_and_repo and key in owner_and_repo:
             continue
-        values = value if isinstance(value, list | tuple) else [value]
-        for text in values:
-            if isinstance(text, str) and _EXPRESSION_START in text:
+        for text in _list_strings(value):
+            if _EXPRESSION_START in text:
                 yield from _find_templates_in_text(key, text)
 
 
@@ -140,21 +157,24 @@ def _find_templates_in_text(key: str, text: str) -> Iterator[dict[str, str]]:
     if key.lower() in _URL_KEYS or (key == "template" and _ONE_EXPRESSION.fullmatch(text)):
         yield {key: text}
         return
-    lines = (
-        line.strip()
-        for line in text.splitlines()
-        if "repoURL" in line and _EXPRESSION_START in line
-    )
-    yield from ({key: line} for line in lines)
+
+    for line in text.splitlines():
+        if "repoURL" in line and _EXPRESSION_START in line:
+            yield {key: line.strip()}
 
 
 def _find_urls(key: str, value: Any) -> Iterator[str]:
     """Yield the strings in `value` if `key` is in `_URL_KEYS`, or else the `repoURL`s in them."""
-    values = value if isinstance(value, list | tuple) else [value]
-    strings = [item for item in values if isinstance(item, str)]
+    strings = _list_strings(value)
     if key.lower() in _URL_KEYS:
         yield from strings
         return
     for text in strings:
         if "repoURL" in text:
             yield from (match["url"] for match in _REPO_URL.finditer(text))
+
+
+def _list_strings(value: Any) -> list[str]:
+    """Return the strings of a value that may be a single string or a list."""
+    entries = value if isinstance(value, list | tuple) else [value]
+    return [entry for entry in entries if isinstance(entry, str)]
