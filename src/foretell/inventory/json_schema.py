@@ -2,6 +2,10 @@
 
 The descriptions are the docstrings of the models' fields. The schema accepts every valid inventory,
 but only `load` finds all errors.
+
+It starts from pydantic's schema of `InventoryModel`, and adds a definition for the config of each
+installed agent. Any value in such a config may also be *dynamic*: a template, a secret reference or
+null. So `{"type": "integer"}` becomes `{"anyOf": [{"type": "integer"}, _DYNAMIC]}`.
 """
 
 import ast
@@ -21,23 +25,6 @@ from foretell.model.inventory import TYPES_WITHOUT_PLAN
 
 Schema = dict[str, Any]
 _DYNAMIC: Final = {"$ref": "#/definitions/dynamic"}
-_DYNAMIC_VALUES: Final = [
-    {"type": "string", "pattern": r"\{\{|\{%", "description": "A template."},
-    *(
-        {
-            "type": "object",
-            "properties": {
-                kind: {"type": "string", "description": f"The {source} that has the secret."},
-                "placeholder": {"description": "The format of the text that charts get instead."},
-            },
-            "required": [kind],
-            "additionalProperties": False,
-        }
-        for kind, source in (("env", "environment variable"), ("file", "file"))
-    ),
-    {"type": "null"},
-]
-"""What can take the place of any value in an agent's config. Null removes a key."""
 
 
 class _ConfigReader(Protocol):
@@ -52,25 +39,61 @@ class _HasConfigReader(Protocol):
 
 def make_inventory_schema(agents: InstalledAgents) -> Schema:
     """Return the schema (draft 7), with the config of each installed agent."""
-    schema, configs = make_model_schema(InventoryModel), dict(_make_config_schemas(agents))
+    schema = make_model_schema(InventoryModel)
+    configs = dict(_make_config_schemas(agents))
     references = {name: {"$ref": f"#/definitions/{name}"} for name in configs}
-    agent = schema["properties"]["jobAgents"]["items"]
-    agent["properties"]["type"]["enum"] = sorted({*configs, *TYPES_WITHOUT_PLAN})
-    agent["allOf"] = [
+
+    # A job agent's `type` determines the schema of its `config`.
+    job_agent = schema["properties"]["jobAgents"]["items"]
+    job_agent["properties"]["type"]["enum"] = sorted({*configs, *TYPES_WITHOUT_PLAN})
+    job_agent["allOf"] = [
         {"if": _match_types([name]), "then": {"properties": {"config": reference}}}
         for name, reference in references.items()
     ]
-    # Selectors choose a deployment's agent, so its config can be that of any type.
-    any_config = {"properties": {"jobAgentConfig": {"anyOf": list(references.values())}}}
-    overrides = {"properties": {"overrides": {"additionalProperties": any_config}}}
-    has_unknown_config = {"contains": _match_types(TYPES_WITHOUT_PLAN)}
+
     return {
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "Foretell inventory",
         **schema,
+        **_constrain_deployment_configs(list(references.values())),
+        "definitions": {"dynamic": _make_dynamic_schema(), **configs},
+    }
+
+
+def _constrain_deployment_configs(agent_configs: list[Schema]) -> Schema:
+    """Require each `jobAgentConfig` to fit some agent, since only selectors determine which one.
+
+    If the file has an agent that can't plan, its config has no schema, so anything is allowed.
+    """
+    any_config = {"properties": {"jobAgentConfig": {"anyOf": agent_configs}}}
+    overrides = {"properties": {"overrides": {"additionalProperties": any_config}}}
+    has_unknown_config = {"contains": _match_types(TYPES_WITHOUT_PLAN)}
+    return {
         "if": {"properties": {"jobAgents": has_unknown_config}, "required": ["jobAgents"]},
         "else": {"properties": {"deployments": {"items": any_config}, "discovery": overrides}},
-        "definitions": {"dynamic": {"anyOf": _DYNAMIC_VALUES}, **configs},
+    }
+
+
+def _make_dynamic_schema() -> Schema:
+    return {
+        "anyOf": [
+            {"type": "string", "pattern": r"\{\{|\{%", "description": "A template."},
+            _make_secret_reference_schema("env", source="environment variable"),
+            _make_secret_reference_schema("file", source="file"),
+            {"type": "null"},  # removes a key when configs are merged
+        ]
+    }
+
+
+def _make_secret_reference_schema(key: str, source: str) -> Schema:
+    return {
+        "type": "object",
+        "properties": {
+            key: {"type": "string", "description": f"The {source} that has the secret."},
+            "placeholder": {"description": "The format of the text that charts get instead."},
+        },
+        "required": [key],
+        "additionalProperties": False,
     }
 
 
@@ -88,25 +111,32 @@ def _make_config_schemas(agents: InstalledAgents) -> Iterator[tuple[str, Schema]
 
 
 def _allow_dynamic_values(schema: Schema, secret_paths: Sequence[tuple[str, ...]]) -> Schema:
-    """Allow templates and references below `schema`, and missing keys, because configs merge."""
+    """Modify `schema` to allow dynamic values below it, and missing keys, because configs merge.
 
-    def widen(value: Schema, key: str = "") -> Schema:
-        paths = [path[1:] for path in secret_paths if path[:1] == (key,)]
-        notes: Schema = {
-            name: value.pop(name) for name in ("description", "default") if name in value
-        }
-        literals = [] if () in paths else [_allow_dynamic_values(value, paths)]
-        return {**notes, "anyOf": [*literals, _DYNAMIC]}
-
+    Args:
+        secret_paths: The keys that lead from `schema` to each field that can't be a literal value.
+    """
     schema.pop("required", None)
     for key, value in schema.get("properties", {}).items():
-        schema["properties"][key] = widen(value, key)
+        schema["properties"][key] = _widen_field(value, secret_paths, key)
     for keyword in ("items", "additionalProperties"):
         if isinstance(schema.get(keyword), dict):
-            schema[keyword] = widen(schema[keyword])
+            schema[keyword] = _widen_field(schema[keyword], secret_paths)
     for option in schema.get("anyOf", ()):
         _allow_dynamic_values(option, secret_paths)
     return schema
+
+
+def _widen_field(field: Schema, secret_paths: Sequence[tuple[str, ...]], key: str = "") -> Schema:
+    """Return a schema for `field` or a dynamic value. List items and map values have no `key`."""
+    # These describe the field as a whole, so they move out of the `anyOf`.
+    notes: Schema = {name: field.pop(name) for name in ("description", "default") if name in field}
+
+    if (key,) in secret_paths:
+        return {**notes, "anyOf": [_DYNAMIC]}
+
+    nested_paths = [path[1:] for path in secret_paths if path[:1] == (key,)]
+    return {**notes, "anyOf": [_allow_dynamic_values(field, nested_paths), _DYNAMIC]}
 
 
 def make_model_schema(model: type[BaseModel]) -> Schema:
@@ -126,6 +156,8 @@ def make_model_schema(model: type[BaseModel]) -> Schema:
 
 
 class _Generator(GenerateJsonSchema):
+    """Overrides pydantic's hooks. Their `schema` is pydantic's core schema, not a JSON Schema."""
+
     def field_title_should_be_set(self, schema: Any) -> bool:
         return False
 
@@ -133,47 +165,65 @@ class _Generator(GenerateJsonSchema):
         return {"type": "string", "pattern": r"^(\d+h)?(\d+m)?(\d+s)?$"}
 
     def default_schema(self, schema: Any) -> Schema:
-        """Keep only the defaults that tell something, and that an editor can insert as they are."""
-        default, result = schema.get("default"), self.generate_inner(schema["schema"])
+        """Keep a default only if an editor can insert it: a non-empty string, integer or bool."""
+        default = schema.get("default")
+        result = self.generate_inner(schema["schema"])
         is_useful = default != "" and isinstance(default, str | int)
         return {**result, "default": default} if is_useful else result
 
     def model_schema(self, schema: Any) -> Schema:
-        result, model = super().model_schema(schema), schema["cls"]
-        for keyword in ("title", "description"):  # a class is described for developers
+        result = super().model_schema(schema)
+        for keyword in ("title", "description"):  # a class's docstring is for developers
             result.pop(keyword, None)
+
         properties = result["properties"]
-        for owner in reversed(model.__mro__[: model.__mro__.index(BaseModel)]):
-            for name, text in read_docstrings(owner).items():
-                properties[model.model_fields[name].alias or name]["description"] = text
+        _add_descriptions(properties, schema["cls"])
         if "checks" in properties:
-            severity = properties["checks"]["additionalProperties"]
-            severities = {"enum": [*severity["enum"], False]}  # YAML 1.1 reads `off` as false
-            properties["checks"]["properties"] = {check.value: severities for check in Check}
-            properties["checks"]["additionalProperties"] = False
+            _list_check_names(properties["checks"])
         return result
 
 
-def read_docstrings(owner: type) -> dict[str, str]:
+def _add_descriptions(properties: Schema, model: type[BaseModel]) -> None:
+    """Describe each property with its field's docstring. A subclass overrides its bases."""
+    classes = model.__mro__[: model.__mro__.index(BaseModel)]
+    for cls in reversed(classes):
+        for name, text in read_docstrings(cls).items():
+            key = model.model_fields[name].alias or name
+            properties[key]["description"] = text
+
+
+def _list_check_names(checks: Schema) -> None:
+    """Restrict the keys of the `checks` setting to the names of the built-in checks."""
+    severities = checks["additionalProperties"]["enum"]
+    severity = {"enum": [*severities, False]}  # YAML 1.1 reads `off` as false
+    checks["properties"] = {check.value: severity for check in Check}
+    checks["additionalProperties"] = False
+
+
+def read_docstrings(cls: type) -> dict[str, str]:
     """Return the docstring of each attribute that the class itself defines, in one line.
 
     pydantic can do this too, but it would parse the source whenever a model is imported.
     """
-    return {name: " ".join(texts) for name, texts in read_docstring_paragraphs(owner).items()}
+    return {name: " ".join(texts) for name, texts in read_docstring_paragraphs(cls).items()}
 
 
-def read_docstring_paragraphs(owner: type) -> dict[str, list[str]]:
+def read_docstring_paragraphs(cls: type) -> dict[str, list[str]]:
     """Return the paragraphs of each attribute's docstring, each in one line."""
-    body = _parse_classes(inspect.getmodule(owner)).get(owner.__name__, [])
-    return {
-        ast.unparse(field.target if isinstance(field, ast.AnnAssign) else field.targets[0]): [
-            " ".join(paragraph.split()) for paragraph in str(text.value.value).split("\n\n")
-        ]
-        for field, text in pairwise(body)
-        if isinstance(field, ast.AnnAssign | ast.Assign)
-        and isinstance(text, ast.Expr)
-        and isinstance(text.value, ast.Constant)
-    }
+    body = _parse_classes(inspect.getmodule(cls)).get(cls.__name__, [])
+
+    paragraphs_by_name = {}
+    for statement, following in pairwise(body):
+        match statement:
+            case ast.AnnAssign(target=target) | ast.Assign(targets=[target, *_]):
+                name = ast.unparse(target)
+            case _:
+                continue
+
+        if isinstance(following, ast.Expr) and isinstance(following.value, ast.Constant):
+            paragraphs = str(following.value.value).split("\n\n")
+            paragraphs_by_name[name] = [" ".join(text.split()) for text in paragraphs]
+    return paragraphs_by_name
 
 
 @cache
