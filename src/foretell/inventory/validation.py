@@ -3,6 +3,7 @@
 pydantic finds the problems. This module describes them for people who write YAML.
 """
 
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
@@ -10,7 +11,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, ValidationError
 from pydantic.alias_generators import to_camel
-from pydantic_core import PydanticCustomError
+from pydantic_core import ErrorDetails, PydanticCustomError
 
 from foretell.text.durations import EXPECTED_DURATION, parse_duration
 from foretell.text.invalid_values import describe_invalid_value
@@ -71,23 +72,27 @@ def format_path(path: Sequence[str | int]) -> str:
 
 def describe_field_errors(error: ValidationError, model: type[BaseModel]) -> list[FieldError]:
     """Return pydantic's errors in plain words. They omit values, which may be secrets."""
-    return [
-        FieldError(
-            path=tuple(step for step in detail["loc"] if step != "[key]"),  # pydantic's marker
-            message=_describe_error(detail, detail["loc"], model),
-            is_missing=detail["type"] == "missing",
-            is_unknown_key=detail["type"] == "extra_forbidden",
-        )
-        for detail in error.errors(include_url=False)
-    ]
+    return [_make_field_error(detail, model) for detail in error.errors(include_url=False)]
 
 
-def _describe_error(detail: Any, path: Sequence[str | int], model: type[BaseModel]) -> str:
+def _make_field_error(detail: ErrorDetails, model: type[BaseModel]) -> FieldError:
+    # pydantic appends "[key]" to the path if a map's key is invalid, and not its value.
+    return FieldError(
+        path=tuple(step for step in detail["loc"] if step != "[key]"),
+        message=_describe_error(detail, model),
+        is_missing=detail["type"] == "missing",
+        is_unknown_key=detail["type"] == "extra_forbidden",
+    )
+
+
+def _describe_error(detail: ErrorDetails, model: type[BaseModel]) -> str:
     kind = detail["type"]
     if kind == "extra_forbidden":
-        return f"unknown key; {suggest(str(path[-1]), _list_keys(model, path[:-1]))}"
+        *parent_path, key = detail["loc"]
+        return f"unknown key; {suggest(str(key), _list_keys(model, parent_path))}"
+
     message = describe_invalid_value(detail)
-    if kind.endswith("_type"):
+    if kind.endswith("_type"):  # a wrong type, such as `string_type` or `list_type`
         needs_quotes = kind == "string_type" and isinstance(detail["input"], bool | int | float)
         hint = " (quote it to make it a string)" if needs_quotes else ""
         return f"{message}, found {_describe_type(detail['input'])}{hint}"
@@ -116,25 +121,32 @@ def suggest(word: str, choices: Sequence[str]) -> str:
     """Return "did you mean …?" with the closest choice. If none is close, list all choices."""
     from rapidfuzz import fuzz, process  # slow to import
 
-    # Compare whole words first: `tga` should suggest `tag`, not a partial match in `metadata`.
     names = [name for name in choices if len(name) > 2]  # `id` partially matches too many words
+    # Compare whole words first: `tga` should suggest `tag`, not a partial match in `metadata`.
     best = process.extractOne(
         word, names, scorer=fuzz.ratio, score_cutoff=_MIN_WHOLE_WORD_SIMILARITY
-    ) or process.extractOne(word, names, score_cutoff=_MIN_PARTIAL_SIMILARITY)
+    )
+    if not best:
+        best = process.extractOne(word, names, score_cutoff=_MIN_PARTIAL_SIMILARITY)
+
     if best:
         return f"did you mean {best[0]!r}?"
     return f"expected one of {', '.join(sorted(choices))}"
 
 
-def find_places(model: type[BaseModel], key: str) -> Iterator[str]:
-    """Yield the path of each map that can have this key, the outermost first."""
-    pending = [("", model)]
-    for path, inner in pending:
-        keys = _list_keys(inner, ())
+def find_key_parents(model: type[BaseModel], key: str) -> Iterator[str]:
+    """Yield the path of each map that can have this key, the outermost first.
+
+    A path looks like `deployments.plan`, and is empty for the top of the model.
+    """
+    pending = deque([("", model)])
+    while pending:
+        path, parent = pending.popleft()
+        keys = _list_keys(parent, ())
         if key in keys:
             yield path
         for name in keys:
-            if nested := _find_nested_model(inner, name):
+            if nested := _find_nested_model(parent, name):
                 pending.append((f"{path}.{name}".removeprefix("."), nested))
 
 
@@ -153,6 +165,7 @@ def _find_nested_model(model: type[BaseModel], key: str) -> type[BaseModel] | No
     """Return the pydantic model of the field `key`, or None if it has none."""
     for name, field in model.model_fields.items():
         if key in (name, field.alias):
+            # The model may be wrapped once, as in `list[Model]` or `Model | None`.
             annotation = field.annotation
             for option in [annotation, *getattr(annotation, "__args__", ())]:
                 if isinstance(option, type) and issubclass(option, BaseModel):

@@ -36,7 +36,7 @@ from foretell.inventory.load.schema import (
     DiscoveryModel,
     InventoryModel,
 )
-from foretell.inventory.validation import FieldError, describe_field_errors, find_places
+from foretell.inventory.validation import FieldError, describe_field_errors, find_key_parents
 from foretell.model.approvers import ApproverRule
 from foretell.model.inventory import COMPARE_ALL, CompareSettings, Guesses, Inventory
 from foretell.system.isolation.sandbox import Isolation, reject_expensive_input
@@ -313,7 +313,7 @@ def _advise(error: FieldError) -> str:
             "unknown key; list the chart's values files under `discovery.apps`, as in "
             "`{paths: {charts/web: [{name: prod, valuesFiles: [base.yaml, prod.yaml]}]}}`"
         )
-    match list(find_places(InventoryModel, key)):
+    match list(find_key_parents(InventoryModel, key)):
         case [""]:
             return "unknown key here; it belongs at the top of the file"
         case [place]:
