@@ -3,6 +3,9 @@
 The default file is `foretell.yaml`. Its former name, `inventory.yaml`, is still read, because
 ignoring it would drop its rules. Each checkout resolves the name on its own, so a pull request that
 only renames the file has the same inventory in both revisions.
+
+The inventory holds the policies, so a pull request must not be able to hide or replace it. A
+checkout with both names is an error, and a broken inventory is still found, so that loading fails.
 """
 
 import os
@@ -13,8 +16,8 @@ from pathlib import Path
 from typing import Final, Self
 
 from foretell.errors import InvalidRequest
-from foretell.inventory.load.build import LIMITS
 from foretell.inventory.load.schema import DEFAULT_FILE, InventoryModel
+from foretell.inventory.load.source_file import LIMITS
 from foretell.system.tree import safe_join_tree
 from foretell.text.yaml import load_documents
 
@@ -63,7 +66,8 @@ class InventoryLocator:
 
     def list_paths(self, *checkouts: Path) -> tuple[str, ...]:
         """Return the distinct paths that the checkouts use, or else the first candidate."""
-        paths = list(filter(None, map(self.find_relative, checkouts))) or self.paths[:1]
+        used_paths = [path for path in map(self.find_relative, checkouts) if path is not None]
+        paths = used_paths or self.paths[:1]
         return tuple(dict.fromkeys(path.as_posix() for path in paths))
 
     def list_warnings(self, checkout: Path) -> list[str]:
@@ -74,6 +78,7 @@ class InventoryLocator:
         return [f"the name {path} is deprecated: rename it to {path.with_name(DEFAULT_FILE)}"]
 
     def _resolve_name(self, checkout: Path, path: Path) -> Path | None:
+        """Return the candidate under the name that the checkout uses, or None if it's missing."""
         if path.name not in DEFAULT_NAMES:
             return path if os.path.exists(checkout / path) else None
 
@@ -98,6 +103,7 @@ def _follow_links(checkout: Path, path: Path) -> Path:
 
 
 def _has_inventory_at(checkout: Path, path: Path) -> bool:
+    """Return whether `path` exists, and isn't another tool's file with the same name."""
     if not os.path.exists(checkout / path):
         return False
 
@@ -114,6 +120,8 @@ def _is_inventory_format(text: str) -> bool:
     False
     >>> _is_inventory_format("polices: []")
     True
+    >>> _is_inventory_format("policies: ["), _is_inventory_format("hosts: [")
+    (True, False)
     """
     try:
         documents = load_documents(text, source=OLD_FILE, limits=LIMITS)

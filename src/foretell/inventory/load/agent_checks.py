@@ -1,7 +1,13 @@
 """Let the installed agents check their configs in an inventory.
 
-These checks are separate from parsing, because a server parses the YAML in a child process that has
-no agents.
+An *agent* is the code that plans with one tool, such as Helm. A *job agent* is an entry of the
+inventory that names an agent's `type` and gives it a `config`.
+
+A server parses the YAML in a child process that has no agents, so the check has three steps:
+
+1. `collect_configs`, in the child, extracts the configs as plain data.
+2. `check_configs`, in the server, passes them to the agents.
+3. `add_line_numbers` runs in a child again, because it parses the untrusted YAML once more.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -9,8 +15,9 @@ from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
 from foretell.errors import Problem
-from foretell.inventory.load.build import KeyPath, ParsedInventory, SourceFile, get_slug
 from foretell.inventory.load.check import TargetsBySlug
+from foretell.inventory.load.parsed import ParsedInventory, get_slug
+from foretell.inventory.load.source_file import KeyPath, SourceFile
 from foretell.inventory.validation import FieldError, suggest
 from foretell.model.config_merge import merge_config
 from foretell.model.inventory import TYPES_WITHOUT_PLAN, AgentSpec, Inventory
@@ -54,15 +61,30 @@ class ConfigProblem:
 
 
 @dataclass(frozen=True, slots=True)
+class _JobAgent:
+    """A job agent, with its file and its path in that file."""
+
+    file: str
+    path: KeyPath
+    spec: AgentSpec
+
+
+@dataclass(frozen=True, slots=True)
+class _DeploymentConfig:
+    """A deployment's `jobAgentConfig`, with its location and the job agents that it applies to."""
+
+    file: str
+    path: KeyPath
+    config: JsonObject
+    selected_agents: Sequence[AgentSpec]
+
+
+@dataclass(frozen=True, slots=True)
 class AgentConfigs:
-    """The configs that agents have to check, with their locations.
+    """The configs that agents have to check."""
 
-    Each item of `job_agents` is (file name, path in the file, job agent). Each item of
-    `deployments` is (file name, path in the file, `jobAgentConfig`, selected job agents).
-    """
-
-    job_agents: Sequence[tuple[str, KeyPath, AgentSpec]]
-    deployments: Sequence[tuple[str, KeyPath, JsonObject, Sequence[AgentSpec]]]
+    job_agents: Sequence[_JobAgent]
+    deployments: Sequence[_DeploymentConfig]
 
 
 def collect_configs(
@@ -70,14 +92,25 @@ def collect_configs(
 ) -> AgentConfigs:
     """Return the configs for the agents to check, in the order of the files."""
     specs = {spec.name: spec for spec in inventory.agents}
-    return AgentConfigs(
-        [(source.name, path, specs[model.name]) for source, path, model in parsed.agents],
-        [
-            (source.name, (*path, "jobAgentConfig"), model.job_agent_config, selection.agents)
-            for source, path, model in parsed.deployments
-            if (selection := targets_by_slug.get(get_slug(model)))
-        ],
-    )
+    job_agents = [
+        _JobAgent(entry.source.name, entry.path, specs[entry.model.name]) for entry in parsed.agents
+    ]
+
+    deployments = []
+    for entry in parsed.deployments:
+        selection = targets_by_slug.get(get_slug(entry.model))
+        if selection is None:  # its selectors fail, so its agents are unknown
+            continue
+        deployments.append(
+            _DeploymentConfig(
+                file=entry.source.name,
+                path=(*entry.path, "jobAgentConfig"),
+                config=entry.model.job_agent_config,
+                selected_agents=selection.agents,
+            )
+        )
+
+    return AgentConfigs(job_agents, deployments)
 
 
 def check_configs(
@@ -92,22 +125,37 @@ def check_configs(
 def add_line_numbers(problems: Sequence[ConfigProblem], files: Mapping[str, str]) -> list[Problem]:
     """Return the problems with line numbers. `files` maps file names to their contents."""
     sources = {name: SourceFile(name, None, text) for name, text in files.items()}
-    return [sources[item.file].make_problem(item.path, item.message) for item in problems]
+    return [
+        sources[problem.file].make_problem(problem.path, problem.message) for problem in problems
+    ]
 
 
 def _find_errors(configs: AgentConfigs, agents: InstalledAgents) -> Iterator[ConfigProblem]:
-    for file, path, spec in configs.job_agents:
-        agent = agents.find(spec.type)
-        if agent is not None:
-            yield from _find_config_errors(agent, spec.config, file, (*path, "config"))
-            yield from _find_request_key_errors(agent, spec, file, (*path, "requestKeys"))
-        elif spec.type not in TYPES_WITHOUT_PLAN:
-            suggestion = suggest(spec.type, agents.list_types())
-            message = f"no agent of type {spec.type!r} is installed; {suggestion}"
-            yield ConfigProblem(file, (*path, "type"), message)
-    for file, path, config, specs in configs.deployments:
-        for type_name in sorted({spec.type for spec in specs}):
-            yield from _find_config_errors(agents.find(type_name), config, file, path)
+    """Yield the errors in each config on its own, where required keys may still be missing."""
+    for job_agent in configs.job_agents:
+        yield from _find_job_agent_errors(job_agent, agents)
+
+    for deployment in configs.deployments:
+        for type_name in sorted({spec.type for spec in deployment.selected_agents}):
+            agent = agents.find(type_name)
+            yield from _find_config_errors(
+                agent, deployment.config, deployment.file, deployment.path
+            )
+
+
+def _find_job_agent_errors(
+    job_agent: _JobAgent, agents: InstalledAgents
+) -> Iterator[ConfigProblem]:
+    spec = job_agent.spec
+    agent = agents.find(spec.type)
+    if agent is not None:
+        config_path = (*job_agent.path, "config")
+        yield from _find_config_errors(agent, spec.config, job_agent.file, config_path)
+        yield from _find_request_key_errors(agent, job_agent)
+    elif spec.type not in TYPES_WITHOUT_PLAN:
+        suggestion = suggest(spec.type, agents.list_types())
+        message = f"no agent of type {spec.type!r} is installed; {suggestion}"
+        yield ConfigProblem(job_agent.file, (*job_agent.path, "type"), message)
 
 
 def _find_config_errors(
@@ -119,30 +167,36 @@ def _find_config_errors(
 
 
 def _find_request_key_errors(
-    agent: InstalledAgent, spec: AgentSpec, file: str, path: KeyPath
+    agent: InstalledAgent, job_agent: _JobAgent
 ) -> Iterator[ConfigProblem]:
     """Yield a problem for each entry of `requestKeys` that the agent never lets requests set."""
+    spec = job_agent.spec
     allowed_keys = agent.request_keys | agent.optional_request_keys
     choices = f"allowed keys: {', '.join(sorted(allowed_keys))}" if allowed_keys else "remove it"
+
     for index, key in enumerate(spec.request_keys or ()):
         if key not in allowed_keys:
             message = (
                 f"a request can't set {key!r} of the {spec.type} agent, because URLs, paths "
                 f"and credentials come only from the inventory; {choices}"
             )
-            yield ConfigProblem(file, (*path, index), message)
+            yield ConfigProblem(job_agent.file, (*job_agent.path, "requestKeys", index), message)
 
 
 def _find_warnings(configs: AgentConfigs, agents: InstalledAgents) -> Iterator[ConfigProblem]:
     """Yield a warning for each job agent that can't plan, and each error in a merged config."""
-    for file, path, spec in configs.job_agents:
-        if agents.find(spec.type) is None:
-            message = f"{spec.type} agents can't plan: their targets are unsupported"
-            yield ConfigProblem(file, (*path, "type"), message)
-    for file, path, config, specs in configs.deployments:
-        for spec in specs:
-            if not isinstance(agent := agents.find(spec.type), SupportsConfigCheck):
+    for job_agent in configs.job_agents:
+        if agents.find(job_agent.spec.type) is None:
+            message = f"{job_agent.spec.type} agents can't plan: their targets are unsupported"
+            yield ConfigProblem(job_agent.file, (*job_agent.path, "type"), message)
+
+    for deployment in configs.deployments:
+        for spec in deployment.selected_agents:
+            agent = agents.find(spec.type)
+            if not isinstance(agent, SupportsConfigCheck):
                 continue
-            for error in agent.find_config_errors(merge_config(spec.config, config), partial=False):
+
+            merged = merge_config(spec.config, deployment.config)
+            for error in agent.find_config_errors(merged, partial=False):
                 message = f"with job agent {spec.name!r}: {error.field}: {error.message}"
-                yield ConfigProblem(file, path, message)
+                yield ConfigProblem(deployment.file, deployment.path, message)

@@ -1,4 +1,12 @@
-"""Load an inventory from files, directories or strings."""
+"""Load an inventory from files, directories or strings.
+
+`load_inventory` reads from disk, and `parse_inventory` from strings. Both run in this process,
+without limits. YAML, selectors and templates can need any amount of time and memory, so a server
+uses `parse_untrusted_inventory`, which does that work in a sandbox.
+
+An inventory either lists its deployments, or leaves them to *discovery*, which finds them in the
+repository. `add_items` adds the discovered ones. The package's docstring lists the loading steps.
+"""
 
 import asyncio
 import re
@@ -6,8 +14,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
-
-from pydantic import ValidationError
 
 from foretell.errors import InvalidRequest, Problem
 from foretell.inventory.load.agent_checks import (
@@ -17,18 +23,11 @@ from foretell.inventory.load.agent_checks import (
     check_configs,
     collect_configs,
 )
-from foretell.inventory.load.build import (
-    ParsedInventory,
-    SourceFile,
-    build_inventory,
-    parse_source_file,
-)
-from foretell.inventory.load.check import (
-    TargetsBySlug,
-    find_problems,
-    find_targets,
-    find_warnings,
-)
+from foretell.inventory.load.build import build_inventory
+from foretell.inventory.load.check import TargetsBySlug, find_targets, find_warnings
+from foretell.inventory.load.errors import find_problems
+from foretell.inventory.load.files import YAML_EXTENSIONS, find_inventory_files
+from foretell.inventory.load.parsed import ParsedInventory
 from foretell.inventory.load.rule_files import FilesInMemory, FilesOnDisk, RuleFiles, read_text
 from foretell.inventory.load.schema import (
     OLD_DIRECTORY_VARIABLE,
@@ -36,21 +35,14 @@ from foretell.inventory.load.schema import (
     DiscoveryModel,
     InventoryModel,
 )
-from foretell.inventory.validation import FieldError, describe_field_errors, find_key_parents
+from foretell.inventory.load.schema_errors import validate_files
+from foretell.inventory.load.source_file import SourceFile, parse_source_file
 from foretell.model.approvers import ApproverRule
 from foretell.model.inventory import COMPARE_ALL, CompareSettings, Guesses, Inventory
 from foretell.system.isolation.sandbox import Isolation, reject_expensive_input
 from foretell.text.nested import find_strings, get_map
 
 DEFAULT_WORKSPACE = "default"
-_EXTENSIONS = (".yaml", ".yml")
-_AGENT_KEYS = frozenset(
-    {
-        *("apiVersions", "backendConfig", "images", "kubeVersion", "namespace", "releaseName"),
-        *("substitute", "valuesFiles", "varFiles"),
-    }
-)
-"""The keys of agents' configs that people tend to write elsewhere."""
 _MAX_PROBLEMS = 1_000
 _OLD_VARIABLE = re.compile(rf"(?<![\w./]){OLD_DIRECTORY_VARIABLE}\.(?:name|path)\b")
 
@@ -82,12 +74,18 @@ class PackedDiscovery:
 class LoadedInventory:
     """An inventory with its workspace and the results of its checks.
 
-    `workspace` is a slug. `jq_expressions` has the jq expressions of the ignore rules with their
-    locations. They aren't checked yet: pass them to `check_jq`. If the inventory was loaded
-    without `agents`, `targets` is empty, and `warnings` only lists deprecated keys.
+    The defaults describe a repository without an inventory.
 
-    Unless the inventory `lists_deployments`, they're discovered with the settings in `discovery`,
-    and compared as `compare` says. The defaults describe a repository without an inventory.
+    Attributes:
+        workspace: The slug of the workspace on a server.
+        warnings: If the inventory was loaded without `agents`, only deprecated keys.
+        jq_expressions: The jq expressions of the ignore rules, each with its location as a Problem
+            without a message. They aren't checked yet: pass them to `check_jq`.
+        targets: Only filled by `load_inventory` and `parse_inventory` with `agents`.
+        lists_deployments: Whether a file has the key `deployments`. If not, they are discovered.
+        has_discovery_key: Whether a file has the key `discovery`, even without settings.
+        compare: The ignore rules, masks and check severities for all deployments.
+        environment_order: The names of the environments as listed. `inventory` has them sorted.
     """
 
     workspace: str = DEFAULT_WORKSPACE
@@ -100,7 +98,6 @@ class LoadedInventory:
     has_discovery_key: bool = False
     compare: CompareSettings = COMPARE_ALL
     environment_order: tuple[str, ...] = ()
-    """The names of the listed environments, as they're written. `inventory` has them sorted."""
     approvers: tuple[ApproverRule, ...] = ()
 
     @property
@@ -122,21 +119,6 @@ class DiscoveredItems:
     guesses: Mapping[str, Guesses]
 
 
-def add_items(loaded: LoadedInventory, items: DiscoveredItems) -> LoadedInventory:
-    """Return `loaded` with the discovered items. Their selectors and templates aren't checked."""
-    parsed = ParsedInventory(loaded.compare)
-    model = InventoryModel.model_validate(items.content)
-    parsed.add(SourceFile("discovery", items.content, ""), model)
-    inventory = build_inventory(loaded.workspace, parsed, FilesInMemory({}))
-
-    resources = tuple(
-        replace(resource, guesses=items.guesses[resource.identifier])
-        for resource in inventory.resources
-    )
-    inventory = replace(inventory, resources=resources, policies=loaded.inventory.policies)
-    return replace(loaded, inventory=inventory)
-
-
 def load_inventory(
     paths: Sequence[Path], *, agents: InstalledAgents | None = None
 ) -> LoadedInventory:
@@ -148,16 +130,6 @@ def load_inventory(
     contents = {str(file): read_text(file) for file in find_inventory_files(paths)}
     roots = [path if path.is_dir() else path.parent for path in paths]
     return parse_inventory(contents, agents=agents, rule_files=FilesOnDisk(roots))
-
-
-def find_inventory_files(paths: Sequence[Path]) -> list[Path]:
-    """Return the files that `load_inventory` reads. Raises InvalidRequest if there are none."""
-    return list(dict.fromkeys(file for path in paths for file in _find_yaml_files(path)))
-
-
-def has_inventory(directory: Path) -> bool:
-    """Return whether the directory contains a file that `load_inventory` would read."""
-    return any(_walk_inventory_directory(directory))
 
 
 def parse_inventory(
@@ -173,6 +145,7 @@ def parse_inventory(
     loaded, parsed = _parse_files(files, rule_files)
     if agents is None:
         return loaded
+
     loaded, configs = _add_targets(loaded, parsed)
     errors, warnings = check_configs(configs, agents)
     _raise_for_problems(add_line_numbers(errors, files))
@@ -192,15 +165,33 @@ async def parse_untrusted_inventory(
         errors, warnings = await asyncio.to_thread(check_configs, configs, agents)
         if errors:
             _raise_for_problems(await isolation.run(add_line_numbers, errors, files))
-        located_warnings = (
-            await isolation.run(add_line_numbers, warnings, files) if warnings else []
-        )
+
+        located_warnings = []
+        if warnings:
+            located_warnings = await isolation.run(add_line_numbers, warnings, files)
+
     return replace(loaded, warnings=(*located_warnings, *loaded.warnings))
+
+
+def add_items(loaded: LoadedInventory, items: DiscoveredItems) -> LoadedInventory:
+    """Return `loaded` with the discovered items. Their selectors and templates aren't checked."""
+    parsed = ParsedInventory(loaded.compare)
+    model = InventoryModel.model_validate(items.content)
+    parsed.add(SourceFile("discovery", items.content, ""), model)
+    inventory = build_inventory(loaded.workspace, parsed, FilesInMemory({}))
+
+    resources = tuple(
+        replace(resource, guesses=items.guesses[resource.identifier])
+        for resource in inventory.resources
+    )
+    inventory = replace(inventory, resources=resources, policies=loaded.inventory.policies)
+    return replace(loaded, inventory=inventory)
 
 
 def _parse_without_agents(files: Mapping[str, str]) -> tuple[LoadedInventory, AgentConfigs]:
     """Return the inventory without targets, and the configs that agents still have to check."""
-    loaded, configs = _add_targets(*_parse_files(files))
+    loaded, parsed = _parse_files(files)
+    loaded, configs = _add_targets(loaded, parsed)
     # There can be too many targets to send from this child process to the parent.
     return replace(loaded, targets={}), configs
 
@@ -208,30 +199,39 @@ def _parse_without_agents(files: Mapping[str, str]) -> tuple[LoadedInventory, Ag
 def _parse_files(
     files: Mapping[str, str], rule_files: RuleFiles | None = None
 ) -> tuple[LoadedInventory, ParsedInventory]:
-    # Without `rule_files`, the rules are among `files`, and only the extension tells them apart.
-    names = [name for name in files if rule_files is not None or name.endswith(_EXTENSIONS)]
-    rule_files = rule_files or FilesInMemory(files)
+    """Return the inventory without targets, and its items with their locations for later checks."""
+    names = list(files)
+    if rule_files is None:
+        # The rules are among `files`, and only the extension distinguishes them.
+        names = [name for name in files if name.endswith(YAML_EXTENSIONS)]
+        rule_files = FilesInMemory(files)
     sources = [parse_source_file(name, files[name], default={}) for name in names]
 
-    parsed, workspace = _validate_schema(sources)
+    validated = validate_files(sources)
+    _raise_for_problems(validated.problems)
+    parsed = validated.parsed
     _raise_for_problems(find_problems(parsed, rule_files))
-    inventory = build_inventory(workspace, parsed, rule_files)
-    jq_expressions = tuple(_list_jq_expressions(parsed))
+
+    workspace = validated.workspace or DEFAULT_WORKSPACE
     loaded = LoadedInventory(
         workspace,
-        inventory,
+        build_inventory(workspace, parsed, rule_files),
+        jq_expressions=tuple(_list_jq_expressions(parsed)),
         warnings=tuple(_find_old_keys(sources)),
-        jq_expressions=jq_expressions,
         lists_deployments=parsed.lists_deployments,
-        packed_discovery=next(
-            (PackedDiscovery.pack(model) for *_, model in parsed.discovery), PackedDiscovery()
-        ),
+        packed_discovery=_pack_discovery(parsed),
         has_discovery_key=bool(parsed.discovery),
         compare=parsed.compare,
-        environment_order=tuple(model.name for *_, model in parsed.environments),
-        approvers=tuple(sorted(rule for *_, rule in parsed.approvers)),
+        environment_order=tuple(entry.model.name for entry in parsed.environments),
+        approvers=tuple(sorted(entry.model for entry in parsed.approvers)),
     )
     return loaded, parsed
+
+
+def _pack_discovery(parsed: ParsedInventory) -> PackedDiscovery:
+    if not parsed.discovery:
+        return PackedDiscovery()
+    return PackedDiscovery.pack(parsed.discovery[0].model)
 
 
 def _find_old_keys(sources: Sequence[SourceFile]) -> Iterator[Problem]:
@@ -240,7 +240,8 @@ def _find_old_keys(sources: Sequence[SourceFile]) -> Iterator[Problem]:
             path = "discovery", "stacks", OLD_STACK_PATHS_KEY
             yield source.make_problem(path, "this key is deprecated: use `discovery.stacks.paths`")
 
-        if any(map(_OLD_VARIABLE.search, find_strings(get_map(source.value, "discovery")))):
+        texts = find_strings(get_map(source.value, "discovery"))
+        if any(_OLD_VARIABLE.search(text) for text in texts):
             message = f"the variable `{OLD_DIRECTORY_VARIABLE}` is deprecated: use `directory`"
             yield source.make_problem(("discovery",), message)
 
@@ -257,114 +258,12 @@ def _add_targets(
 
 def _list_jq_expressions(parsed: ParsedInventory) -> Iterator[tuple[str, Problem]]:
     """Yield each jq expression with its location, which is a Problem without a message."""
-    for source, item_path, model in parsed.list_ignore_entries():
-        for i, expression in enumerate(model.jq):
-            yield expression, source.make_problem((*item_path, "jq", i), "")
+    for entry in parsed.list_ignore_entries():
+        for index, expression in enumerate(entry.model.jq):
+            yield expression, entry.make_problem("", "jq", index)
 
 
 def _raise_for_problems(problems: Sequence[Problem]) -> None:
     if problems:
         count = "a problem" if len(problems) == 1 else f"{len(problems)} problems"
         raise InvalidRequest(f"the inventory has {count}", problems[:_MAX_PROBLEMS])
-
-
-def _validate_schema(sources: Sequence[SourceFile]) -> tuple[ParsedInventory, str]:
-    """Return the items of all files, and the slug of their workspace."""
-    parsed, problems = ParsedInventory(), []
-    file_by_workspace: dict[str, str] = {}
-    for source in sources:
-        try:
-            model = InventoryModel.model_validate(source.value)
-        except ValidationError as error:
-            errors = describe_field_errors(error, InventoryModel)
-            if len(sources) > 1 and _has_only_unknown_keys(source, errors):
-                message = (
-                    "not an inventory file, but Foretell reads every YAML file in the directory. "
-                    "Pass only inventory files, or move this file"
-                )
-                problems.append(source.make_problem((), message))
-            else:
-                problems += [source.make_problem(error.path, _advise(error)) for error in errors]
-            continue
-        parsed.add(source, model)
-        if model.workspace is not None:
-            file_by_workspace.setdefault(model.workspace, source.name)
-            first_workspace, first_file = next(iter(file_by_workspace.items()))
-            if model.workspace != first_workspace:
-                message = (
-                    f"{model.workspace!r} differs from {first_workspace!r} in {first_file}; "
-                    "an inventory has one workspace"
-                )
-                problems.append(source.make_problem(("workspace",), message))
-    _raise_for_problems(problems)
-    return parsed, next(iter(file_by_workspace), DEFAULT_WORKSPACE)
-
-
-def _advise(error: FieldError) -> str:
-    """Return the error's message, or where its key belongs if only one place has such a key."""
-    key = str(error.path[-1]) if error.is_unknown_key else ""
-    if error.path == ("discovery", "workspaces"):
-        return (
-            "unknown key; list the workspaces under `discovery.stacks`, as in "
-            '`{workspace: "{{ environment.name }}", paths: {db: [staging, prod]}}`'
-        )
-    if error.path == ("discovery", "sharedValues"):
-        return (
-            "unknown key; list the chart's values files under `discovery.apps`, as in "
-            "`{paths: {charts/web: [{name: prod, valuesFiles: [base.yaml, prod.yaml]}]}}`"
-        )
-    match list(find_key_parents(InventoryModel, key)):
-        case [""]:
-            return "unknown key here; it belongs at the top of the file"
-        case [place]:
-            return f"unknown key here; it belongs under `{place}`"
-        case [] if key in _AGENT_KEYS:
-            return (
-                "unknown key here; it belongs in the `config` of a job agent, or under "
-                "`discovery.overrides.DEPLOYMENT.jobAgentConfig`"
-            )
-        case _:
-            return error.message
-
-
-def _has_only_unknown_keys(source: SourceFile, errors: Sequence[FieldError]) -> bool:
-    """Return whether all top-level keys are unknown, and none looks like a typo."""
-    unknown = {
-        error.path[0]
-        for error in errors
-        if error.is_unknown_key and len(error.path) == 1 and "did you mean" not in error.message
-    }
-    return bool(unknown) and unknown == set(source.value)
-
-
-def _find_yaml_files(path: Path) -> list[Path]:
-    if path.is_file():
-        return [path]
-    if not path.is_dir():
-        raise InvalidRequest(
-            f"{path} not found: expected the YAML file or directory of an inventory"
-        )
-    files = sorted(_walk_inventory_directory(path))
-    if not files:
-        raise InvalidRequest(f"the directory {path} contains no .yaml or .yml file of an inventory")
-    return files
-
-
-def _walk_inventory_directory(directory: Path) -> Iterator[Path]:
-    for file in directory.rglob("*"):
-        if file.suffix in _EXTENSIONS and file.is_file() and not _is_excluded(file, directory):
-            yield file
-
-
-def _is_excluded(file: Path, root: Path) -> bool:
-    """Return whether the file is hidden, belongs to a chart, or is a rule's test input.
-
-    A test input is named after a rule in the same directory: `limits.denied.yaml` for
-    `limits.rego`.
-    """
-    directories = [directory for directory in file.parents if directory.is_relative_to(root)]
-    return (
-        any(part.startswith(".") for part in file.relative_to(root).parts)
-        or any((directory / "Chart.yaml").exists() for directory in directories)
-        or (file.parent / f"{file.name.partition('.')[0]}.rego").exists()
-    )

@@ -1,6 +1,18 @@
-"""The schema of inventory files, as docs/reference/inventory.md describes it.
+"""The schema of inventory files. Start at `InventoryModel`, at the end, which is a whole file.
 
-The API takes the same models for single items.
+    jobAgents:    [{name: helm, type: helm}]     AgentModel: the tool that plans
+    environments: [{name: prod}]                 EnvironmentModel: a group of resources
+    resources:    [{identifier: eu-1}]           ResourceModel: a cluster, for example
+    deployments:  [{name: web}]                  DeploymentModel: an application
+
+Without `deployments`, Foretell discovers all four in the repository, guided by `DiscoveryModel`.
+
+Keys are camelCase in YAML: `job_agents` is `jobAgents`. The API takes the same models for single
+items. Users read the docstrings of the models and fields, in their editors, in the API's
+description and in the generated reference. docs/reference/inventory.md explains the format.
+
+A model only validates its own fields. `errors.py` has the checks across items, and `build.py`
+copies the fields into the classes that the rest of Foretell uses.
 """
 
 import re
@@ -66,6 +78,7 @@ def _check_path_pattern(value: str) -> str:
 
 
 def _check_glob(value: str) -> str:
+    """Reject a pattern for `maskNames` or `showNames` that consists only of wildcards."""
     if not value.strip("*? \t"):
         raise PydanticCustomError(
             "glob", "expected a pattern such as *password*, not only wildcards"
@@ -307,6 +320,17 @@ class DeploymentOverrideModel(StrictModel):
     """How the deployment is planned. `enabled: true` plans Terraform without a list of stacks."""
 
 
+# `discovery.stacks` lists Terraform stacks. Options can be set at three levels, and the innermost
+# one wins. `discovery.apps`, further down, has the same levels for Kubernetes.
+#
+#   stacks:                                      StackListModel
+#     varFiles: [common.tfvars]
+#     paths:
+#       db:                                      StackPathModel
+#         environments:
+#           - {name: prod, workspace: live}      StackEnvironmentModel
+
+
 class StackOptionsModel(StrictModel):
     """How Terraform runs. Values can be templates. Lists replace, and maps are merged."""
 
@@ -330,6 +354,7 @@ class StackEnvironmentModel(StackOptionsModel):
 
 
 def _expand_environment(value: Any) -> Any:
+    """Read the short form `prod` as `{name: prod}`."""
     return {"name": value} if isinstance(value, str) else value
 
 
@@ -340,7 +365,7 @@ StackEnvironment = Annotated[
 
 
 def _reject_duplicates(environments: list[Any]) -> list[Any]:
-    if len({item.name for item in environments}) < len(environments):
+    if len({environment.name for environment in environments}) < len(environments):
         raise ValueError("an environment is listed twice")
     return environments
 
@@ -353,6 +378,7 @@ class StackPathModel(StackOptionsModel):
 
 
 def _expand_path(value: Any) -> Any:
+    """Read the short form `[dev, prod]` as `{environments: [dev, prod]}`."""
     return {"environments": value} if isinstance(value, list) else value
 
 
@@ -461,12 +487,22 @@ class DiscoveryModel(StrictModel):
 
 
 def _check_user(value: str) -> str:
+    """Return the user name in lower case, without a leading `@`.
+
+    >>> _check_user("@Kim"), _USER.fullmatch("acme/sre")
+    ('kim', None)
+    """
     if not _USER.fullmatch(value):
         raise ValueError("expected a user name such as kim. List a team under `teams`")
     return value.removeprefix("@").lower()
 
 
 def _check_team(value: str) -> str:
+    """Return the team's path in lower case, without a leading `@`.
+
+    >>> _check_team("@Acme/SRE"), _TEAM.fullmatch("acme/../sre")
+    ('acme/sre', None)
+    """
     if not _TEAM.fullmatch(value):
         raise ValueError("expected a team with its organization, such as acme/sre")
     return value.removeprefix("@").lower()
