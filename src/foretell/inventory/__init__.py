@@ -1,7 +1,15 @@
-"""Inventory files, selectors, templates and secret references.
+"""Foretell's configuration, the *inventory*: how it is loaded and evaluated.
 
-The *inventory* is Foretell's configuration: the deployments, environments, resources, agents and
-policies. Start reading at `load/schema.py`, which defines the files. `selectors.py` decides which
-resources a deployment reaches, `template.py` fills in the config of each target, and `secrets.py`
-resolves its secrets.
+An inventory lists deployments, environments, resources (such as clusters), job agents (the tools
+that plan, such as Helm) and policies. A *target* is a deployment on one resource in one
+environment. Start reading at `load/schema.py`, which defines the files.
+
+- `locator.py` finds the inventory in a checkout, and `load/` reads and checks it.
+- `selectors.py` evaluates the CEL expressions that choose a deployment's targets.
+- `template.py` fills in the config of each target, and `secrets.py` resolves its secrets.
+- `changes.py` compares two inventories, and `repository.py` finds the git repositories in a config.
+- `validation.py` words pydantic's errors, and `json_schema.py` exports the schema for editors.
+
+A pull request can edit the inventory, so selectors, templates and secret references are untrusted.
+Each of their modules starts with the rules that contain them.
 """
