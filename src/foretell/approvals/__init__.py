@@ -4,7 +4,7 @@ The apply job plans each Terraform stack again, and applies that plan only if so
 write access has approved the same plan, and no earlier run has used the approval. The author may
 be hostile, and can push, start jobs, and edit or delete comments (ADRs 35, 37, 53 and 56).
 
-To audit this, read these modules in order:
+To audit this, start reading at the top of this list:
 
     records       Plans are kept in signed comments. Receipts make an approval single-use.
     discussion    Which comments of a merged pull request are valid.

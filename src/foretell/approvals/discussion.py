@@ -25,7 +25,7 @@ from foretell.approvals.records import (
 from foretell.model.pull_request_history import MergedPullRequest, PullRequestComment
 
 
-class PlanComment(NamedTuple):
+class SignedPlanComment(NamedTuple):
     """A comment of the plan job, and its verified record."""
 
     record: PlanRecord
@@ -45,7 +45,7 @@ class Discussion:
 
     pull: MergedPullRequest
     comments: Sequence[PullRequestComment]
-    plan_comments: Sequence[PlanComment]
+    plan_comments: Sequence[SignedPlanComment]
     posted_plans: Mapping[int, Sequence[Approval]]
     progress: ApplyRecord | None
     report_id: int | None
@@ -65,7 +65,7 @@ class Discussion:
         }
         # A plan that passed only through an override for another branch approves nothing here.
         plan_comments = [
-            PlanComment(record, comment)
+            SignedPlanComment(record, comment)
             for record, comment in signer.find(PlanRecord, unedited)
             if record.override_branch in (None, branch)
         ]

@@ -24,7 +24,7 @@ from msgspec import structs
 
 from foretell.approvals.conversation import Conversation
 from foretell.approvals.decisions import explain_void_review, list_effective_reviews
-from foretell.approvals.discussion import PlanComment
+from foretell.approvals.discussion import SignedPlanComment
 from foretell.approvals.records import (
     NO_CHANGES,
     PlanRecord,
@@ -153,7 +153,7 @@ def _list_removed(stacks: Mapping[str, _PlannedStack]) -> list[str]:
 
 def find_same_plans(
     record: PlanRecord, signer: RecordSigner, comments: Sequence[PullRequestComment]
-) -> PlanComment | None:
+) -> SignedPlanComment | None:
     """Return the only plan comment and its record, if it's unedited and has the same plans."""
 
     def list_approvals(plans: PlanRecord) -> dict[str, bytes | None]:
@@ -166,7 +166,7 @@ def find_same_plans(
     previous, comment = signed[0]
     if comment.is_edited or list_approvals(previous) != list_approvals(record):
         return None
-    return PlanComment(previous, comment)
+    return SignedPlanComment(previous, comment)
 
 
 def continue_record(

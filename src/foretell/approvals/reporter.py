@@ -70,7 +70,7 @@ class RunState:
 
 
 @dataclass(slots=True)
-class Reporter:
+class ApplyReporter:
     """Writes the current `state` to the comments of pull requests."""
 
     client: RepositoryClient

@@ -26,7 +26,7 @@ from typing import Final
 from foretell.approvals.comments import WaitingPlan, make_code, shorten_error
 from foretell.approvals.finder import Merge
 from foretell.approvals.records import NO_CHANGES, Approval, FailedApply
-from foretell.approvals.reporter import Reporter, RunState
+from foretell.approvals.reporter import ApplyReporter, RunState
 from foretell.approvals.resume import ApplyJob
 from foretell.approvals.schedule import (
     Graph,
@@ -74,14 +74,14 @@ class ApplyRun:
     job: ApplyJob
     concurrency: int = 1
     _state: RunState = field(default_factory=RunState)
-    _reporter: Reporter = field(init=False)
+    _reporter: ApplyReporter = field(init=False)
     _started: dict[str, PlanDigests] = field(default_factory=dict)
     """By stack: the approved plan whose apply this run has started."""
     _keeping_outputs: set[str] = field(default_factory=set)
     """The stacks that aren't applied yet, but whose plans change no output."""
 
     def __post_init__(self) -> None:
-        self._reporter = Reporter(self.client, self._state, self.log)
+        self._reporter = ApplyReporter(self.client, self._state, self.log)
 
     async def execute(self) -> dict[int, Mapping[str, StackProgress]]:
         """Return the outcome of each stack, by pull request number.

@@ -61,7 +61,8 @@ from foretell.terraform.execution.summary import describe_apply_counts
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner
 from foretell.terraform.local.side import PreparedSide, prepare_side, reject_forge_tokens
-from foretell.terraform.local.stacks import TargetStack, read_stacks
+from foretell.terraform.local.stacks import read_stacks
+from foretell.terraform.local.target_stack import TargetStack
 from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import make_plan_result

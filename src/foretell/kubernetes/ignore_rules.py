@@ -20,8 +20,8 @@ from typing import Final, Self
 from pydantic import ValidationError
 
 from foretell.errors import AgentRejected, InvalidRequest, Problem
-from foretell.inventory.load.build import SourceFile, parse_source_file
 from foretell.inventory.load.schema import IgnoreModel
+from foretell.inventory.load.source_file import SourceFile, parse_source_file
 from foretell.inventory.validation import describe_field_errors
 from foretell.kubernetes.diff import CompareOptions, IgnoreRule
 from foretell.kubernetes.diff.identity import KubeObject

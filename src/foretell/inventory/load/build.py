@@ -20,7 +20,7 @@ from foretell.inventory.load.schema import (
     ResourceModel,
     VariableModel,
 )
-from foretell.inventory.load.source_file import SourceFile, parse_source_file
+from foretell.inventory.load.source_file import SourceFile
 from foretell.model.inventory import (
     AgentSpec,
     Deployment,
@@ -37,9 +37,6 @@ from foretell.model.inventory import (
     VariableValue,
 )
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, ResourceId
-
-# `kubernetes/ignore_rules.py` imports the first and the last name from this module.
-__all__ = ["SourceFile", "build_inventory", "parse_source_file"]
 
 Item = TypeVar("Item", bound=InventoryItem)
 

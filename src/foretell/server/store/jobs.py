@@ -11,7 +11,7 @@ from foretell.model.plan import PlanId
 from foretell.server.store.session import Session
 
 
-class Jobs(Session):
+class QueuedJobs(Session):
     """Database operations on the job queue."""
 
     async def enqueue(self, jobs: Sequence[Job]) -> None:

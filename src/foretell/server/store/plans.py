@@ -39,7 +39,7 @@ from foretell.server.metrics import record_plan
 from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, decode_all, dump, dump_jsonb
 from foretell.server.store.inventory import decode_plan_inputs
-from foretell.server.store.jobs import Jobs
+from foretell.server.store.jobs import QueuedJobs
 from foretell.server.store.overrides import Overrides
 from foretell.server.store.rows import decode_plan, decode_report, decode_targets
 from foretell.server.store.session import Row
@@ -50,8 +50,8 @@ HISTORY_RETENTION = timedelta(days=90)
 """How long a pull request's last planned commits and the "Reviewed" marks are kept."""
 
 
-class Plans(Overrides, Jobs):
-    """Database operations on plans. Reports need `Overrides`, and failing a plan needs `Jobs`."""
+class Plans(Overrides, QueuedJobs):
+    """Database operations on plans. Reports need overrides, and failing a plan enqueues jobs."""
 
     # Submitting a plan
 

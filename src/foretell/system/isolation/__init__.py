@@ -23,7 +23,7 @@ Choose the mechanism by the code that has to run:
 4. **A trusted server that has to keep running**, such as the embedded PostgreSQL. Call
    `daemon.spawn`, which sets no limits.
 
-The other modules support these. `child_process` and `process_tree` start and kill processes.
+Start reading at `process.py`. It uses `child_process` and `process_tree` to start and kill tools.
 `scratch` removes processes and temporary files after a crash. `links` makes a directory safe to
 read after confined code has written to it. Each `*_child` module runs inside the new process.
 """
