@@ -80,21 +80,23 @@ class Templates:
             AgentRejected: A template is invalid or exceeds a limit. The message has its path.
             AgentUnavailable: The child process died.
         """
-        templates = {_format_path(where, path): text for path, text in _find_templates(value, ())}
+        templates = dict(_find_templates(value, ()))
         if not templates:
             return value
 
         results = {path: _render_without_jinja(text, variables) for path, text in templates.items()}
         needs_jinja = None in results.values()
         if needs_jinja:
-            results = await self._render_in_sandbox(templates, variables)
+            results = await self._render_in_sandbox(templates, variables, where)
 
-        return _replace_templates(value, where, results)
+        return _replace_templates(value, (), results)
 
     async def _render_in_sandbox(
-        self, templates: Mapping[str, str], variables: Mapping[str, Any]
-    ) -> dict[str, Any]:
-        request = {"templates": list(templates.items()), "variables": variables}
+        self, templates: Mapping[KeyPath, str], variables: Mapping[str, Any], where: str
+    ) -> dict[KeyPath, Any]:
+        labels = [_format_path(where, path) for path in templates]
+        labeled = list(zip(labels, templates.values(), strict=True))
+        request = {"templates": labeled, "variables": variables}
         try:
             values = await self._sandbox.call(request)
         except FunctionFailed as error:
@@ -102,7 +104,7 @@ class Templates:
         except ChildDied as error:
             raise AgentUnavailable(f"cannot render templates: {error.message}") from error
         except ProcessError as error:
-            raise AgentRejected(self._describe_exceeded_limit(list(templates))) from error
+            raise AgentRejected(self._describe_exceeded_limit(labels)) from error
         return dict(zip(templates, values, strict=True))
 
     def _describe_exceeded_limit(self, paths: list[str]) -> str:
@@ -123,14 +125,13 @@ def render_in_process(value: Any, variables: Mapping[str, Any]) -> Any:
     Raises InvalidRequest with the path of the template and the reason.
     """
     results = {}
-    for key_path, text in _find_templates(value, ()):
-        path = _format_path("", key_path)
+    for path, text in _find_templates(value, ()):
         result = _render_without_jinja(text, variables)
         if result is None:
-            result = _render_with_jinja(path, text, variables)
+            result = _render_with_jinja(_format_path("", path), text, variables)
         results[path] = result
 
-    return _replace_templates(value, "", results)
+    return _replace_templates(value, (), results)
 
 
 def _render_with_jinja(path: str, text: str, variables: Mapping[str, Any]) -> Any:
@@ -229,19 +230,19 @@ def _find_templates(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, str]]:
             pass
 
 
-def _replace_templates(value: Any, path: str, results: Mapping[str, Any]) -> Any:
-    """Return a copy of `value` with its templates replaced. `_format_path` keys the `results`."""
+def _replace_templates(value: Any, path: KeyPath, results: Mapping[KeyPath, Any]) -> Any:
+    """Return a copy of `value` with its templates replaced."""
     match value:
         case str() if _is_template(value):
             return results[path]
         case Mapping():
             return {
-                key: _replace_templates(child, _append_key(path, key), results)
+                key: _replace_templates(child, (*path, key), results)
                 for key, child in value.items()
             }
         case list() | tuple():
             return [
-                _replace_templates(child, f"{path}[{index}]", results)
+                _replace_templates(child, (*path, index), results)
                 for index, child in enumerate(value)
             ]
         case _:

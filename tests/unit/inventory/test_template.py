@@ -12,7 +12,7 @@ import pytest_asyncio
 
 from foretell.errors import AgentRejected
 from foretell.inventory import template as templating
-from foretell.inventory.template import LIMITS, Templates
+from foretell.inventory.template import LIMITS, Templates, render_in_process
 from foretell.testing.agents import make_side
 from tests.support.paths import ROOT
 from tests.support.waiting import skip_time
@@ -127,6 +127,18 @@ async def test_errors_name_the_path_of_the_template(templates: Templates) -> Non
     del value["image"]["tag"]
     with pytest.raises(AgentRejected, match=r'image\["a\.b"\]: no key \'nope\''):
         await templates.render(value, VARIABLES)
+
+
+@pytest.mark.parametrize("template", ["{{ a.NAME }}", "{{ a.NAME | lower }}"])
+async def test_a_key_cannot_take_the_result_of_another(templates: Templates, template: str) -> None:
+    """Both paths are written as `["a.b"]["c.d"]`."""
+    first, second = (template.replace("NAME", name) for name in ("x", "y"))
+    value = {"a.b": {"c.d": first}, 'a.b"]["c.d': second}
+    variables = {"a": {"x": "first", "y": "second"}}
+
+    expected = {"a.b": {"c.d": "first"}, 'a.b"]["c.d': "second"}
+    assert await templates.render(value, variables) == expected
+    assert render_in_process(value, variables) == expected
 
 
 async def test_errors_contain_names_and_no_values(templates: Templates) -> None:
