@@ -135,12 +135,23 @@ def _explain_error(error: Exception) -> str:
             return f"line {error.lineno}: {error.message} ({_SYNTAX_HINT})"
         case SecurityError():
             return f"not allowed in a template: {error}"
+        case TemplateRuntimeError() if _has_computed_name(str(error)):
+            return "uses a filter or a test that doesn't exist"
         case UndefinedError() | TemplateRuntimeError() | TypeError() | OverflowError():
             return str(error)
         case MemoryError():
             return "needs too much memory"
         case _:
             return f"fails with {type(error).__name__}"
+
+
+def _has_computed_name(message: str) -> bool:
+    """Return whether Jinja's error quotes a filter or test from a value, as in `map(name)`."""
+    for prefix in ("No filter named ", "No test named "):
+        if message.startswith(prefix):
+            name = message.removeprefix(prefix).removesuffix(".").removesuffix(" found").strip("'")
+            return name not in _Undefined.template_text
+    return False
 
 
 def find_syntax_or_name_error(text: str, variable_names: frozenset[str]) -> str | None:
