@@ -14,7 +14,8 @@ from foretell.engine.store.inventory import Workspace
 from foretell.engine.store.tokens import RequestContext, Token
 from foretell.model.plan import Plan
 from foretell.model.roles import Role
-from foretell.server.auth.oidc import InvalidToken, Oidc, OidcCaller, is_jwt
+from foretell.server.auth.issuer import InvalidToken
+from foretell.server.auth.oidc import Oidc, OidcCaller, is_jwt
 from foretell.server.auth.tokens import (
     Caller,
     check_role,

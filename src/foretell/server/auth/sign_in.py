@@ -1,12 +1,25 @@
 """Sign people in at an identity provider, with the authorization code flow and PKCE.
 
-Authlib builds the requests and validates the claims. The provider's tokens exist only during
-`IdentityProvider.identify`. Sources: OpenID Connect Core 1.0 sections 3.1 and 5.3, and RFC 7636.
+1. The browser gets a random *secret* in a cookie, and goes to `make_authorization_url`.
+2. The person signs in there, and the provider redirects the browser back with a *code*.
+3. `identify` exchanges the code for an *ID token*, which has the person's name and groups.
+
+Only the browser that started an attempt can finish it. Three values, each a different hash of the
+secret, ensure that:
+
+- The *state* comes back in the redirect, and is compared before the code is used.
+- The *code verifier* (PKCE) is needed to exchange the code, so a stolen code is useless.
+- The *nonce* comes back in the ID token, so a token from another attempt is rejected.
+
+The server stores nothing about an attempt, so any server can finish it. The provider's tokens exist
+only during `identify`. Authlib builds the requests and validates the claims.
+
+Sources: OpenID Connect Core 1.0 sections 3.1 and 5.3, and RFC 7636.
 """
 
 import hmac
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Literal
 from uuid import NAMESPACE_URL, uuid5
 
 from authlib.oauth2.auth import ClientAuth
@@ -19,16 +32,16 @@ from joserfc.errors import ClaimError
 
 from foretell.engine.store.tokens import UserIdentity
 from foretell.errors import Forbidden, Unavailable
-from foretell.server.auth.oidc import (
+from foretell.server.auth.issuer import (
     ALGORITHM,
     MAX_CLOCK_SKEW,
     Connect,
     InvalidToken,
     Issuer,
-    OidcCaller,
     connect,
     quote_claim,
 )
+from foretell.server.auth.oidc import OidcCaller
 from foretell.server.auth.sessions import CALLBACK_PATH
 from foretell.server.auth.tokens import hash_token
 from foretell.system.clock import Clock
@@ -41,11 +54,7 @@ _MAX_NAME_LENGTH = 100
 
 
 class IdentityProvider:
-    """The provider at which people sign in.
-
-    Each attempt to sign in has a random `secret`, which only the browser keeps. The state, the
-    nonce and the code verifier are derived from it, so any server can finish the attempt.
-    """
+    """The provider at which people sign in. `secret` is always that of the browser's attempt."""
 
     def __init__(self, settings: Settings, clock: Clock, connect: Connect = connect) -> None:
         self._settings = settings
@@ -57,13 +66,14 @@ class IdentityProvider:
 
     async def make_authorization_url(self, secret: str) -> str:
         """Return the provider's page for signing in. Raises Unavailable."""
+        scopes = dict.fromkeys(("openid", *self._settings.sign_in_scopes))  # without duplicates
         return prepare_grant_uri(
             await self._issuer.find_endpoint("authorization_endpoint"),
-            self._settings.sign_in_client_id,
-            "code",
-            self._redirect_uri,
-            " ".join(dict.fromkeys(("openid", *self._settings.sign_in_scopes))),
-            _derive("state", secret),
+            client_id=self._settings.sign_in_client_id,
+            response_type="code",
+            redirect_uri=self._redirect_uri,
+            scope=" ".join(scopes),
+            state=_derive("state", secret),
             nonce=_derive("nonce", secret),
             code_challenge=create_s256_code_challenge(_derive("verifier", secret)),
             code_challenge_method="S256",
@@ -79,19 +89,25 @@ class IdentityProvider:
             raise Forbidden("This sign-in has expired, or was started in another tab. Try again.")
         if "error" in query or "code" not in query:
             raise Forbidden(f"{self.host} didn't sign you in: {quote_claim(query.get('error'))}.")
+
         tokens = await self._redeem_code(query["code"], secret)
         try:
             claims = await self._verify_id_token(tokens, secret)
         except InvalidToken as error:
             raise Forbidden(f"The ID token from {self.host} is invalid: {error}.") from None
-        return self._make_identity(await self._add_user_info(claims, tokens))
+
+        claims = await self._add_user_info(claims, tokens)
+        return self._make_identity(claims)
 
     def find_caller(self, identity: UserIdentity) -> OidcCaller | None:
         """Return the person with the roles that the current settings grant, or None without any."""
-        grants = [g for g in self._settings.sign_in_grants if g.group in identity.groups]
+        grants = [
+            grant for grant in self._settings.sign_in_grants if grant.group in identity.groups
+        ]
         return OidcCaller(identity.id, identity.name, tuple(grants)) if grants else None
 
     async def _redeem_code(self, code: str, secret: str) -> Mapping[str, Any]:
+        """Return the response of the token endpoint, with `id_token` and `access_token`."""
         client_secret = self._settings.sign_in_client_secret
         client = ClientAuth(
             self._settings.sign_in_client_id,
@@ -104,11 +120,13 @@ class IdentityProvider:
             code=code,
             code_verifier=_derive("verifier", secret),
         )
+
         endpoint = await self._issuer.find_endpoint("token_endpoint")
         url, headers, body = client.prepare("POST", endpoint, dict(DEFAULT_HEADERS), form)
         return await self._issuer.fetch_json(url, headers, body.encode())
 
     async def _choose_auth_method(self) -> str:
+        """Return how to send the client secret: in a header, unless only the form is supported."""
         if self._settings.sign_in_client_secret is None:
             return "none"
         configuration = await self._issuer.get_configuration()
@@ -127,8 +145,9 @@ class IdentityProvider:
             "nonce": _derive("nonce", secret),
             "access_token": tokens.get("access_token"),
         }
-        signed = await self._issuer.verify_signature(str(tokens.get("id_token")))
-        claims = CodeIDToken(dict(signed), {"alg": ALGORITHM}, options, expected)
+
+        signed_claims = await self._issuer.verify_signature(str(tokens.get("id_token")))
+        claims = CodeIDToken(dict(signed_claims), {"alg": ALGORITHM}, options, expected)
         try:
             claims.validate(int(self._clock.now().timestamp()), MAX_CLOCK_SKEW.seconds)
         except ClaimError as error:
@@ -138,11 +157,12 @@ class IdentityProvider:
     async def _add_user_info(
         self, claims: Mapping[str, Any], tokens: Mapping[str, Any]
     ) -> Mapping[str, Any]:
-        """Ask for the name and the groups if the ID token lacks them, as that of Okta can."""
+        """Fetch the name and the groups if the ID token lacks them, which can happen with Okta."""
         needed = {self._settings.sign_in_name_claim, self._settings.sign_in_groups_claim}
         configuration = await self._issuer.get_configuration()
         if needed <= claims.keys() or "userinfo_endpoint" not in configuration:
             return claims
+
         access_token = str(tokens.get("access_token"))
         if not (access_token.isascii() and access_token.isprintable()):
             raise Unavailable("the access token is invalid")  # httpx's error would quote it
@@ -150,34 +170,48 @@ class IdentityProvider:
             await self._issuer.find_endpoint("userinfo_endpoint"),
             {"Authorization": f"Bearer {access_token.strip()}"},
         )
+
         if user_info.get("sub") != claims["sub"]:
             raise Forbidden(f"{self.host} sent the user info of another account.")
-        return {**user_info, **claims}
+        return {**user_info, **claims}  # the signed claims take precedence
 
     def _make_identity(self, claims: Mapping[str, Any]) -> UserIdentity:
-        settings = self._settings
-        name, groups = (
-            claims.get(claim)
-            for claim in (settings.sign_in_name_claim, settings.sign_in_groups_claim)
-        )
-        if not isinstance(name, str) or not name.strip():
-            raise Forbidden(
-                f"{self.host} sent no `{settings.sign_in_name_claim}` for your account. "
-                "Ask an admin to check FORETELL_SIGN_IN_NAME_CLAIM."
-            )
-        name = shorten(escape_invisible(" ".join(name.split())), _MAX_NAME_LENGTH)
-        groups = groups if isinstance(groups, list) else [groups] if groups else []
-        granted = {grant.group for grant in settings.sign_in_grants if grant.group in groups}
-        if not granted:
+        """Return the person, with only the groups that have a role. Raises Forbidden for none."""
+        name = self._read_name(claims)
+        groups = self._read_groups(claims)
+
+        grants = self._settings.sign_in_grants
+        granted_groups = {grant.group for grant in grants if grant.group in groups}
+        if not granted_groups:
             listed = quote_claim(groups) if groups else "none"
             raise Forbidden(
                 f"{name} is in no group that has a role in Foretell. Ask an admin for access. "
                 f"Your groups: {listed}."
             )
+
         # Only `sub` is stable. At many providers, people can change their name and email.
-        id = uuid5(NAMESPACE_URL, f"{settings.sign_in_issuer} {claims['sub']!a}")
-        return UserIdentity(str(id), name, tuple(sorted(granted)))
+        id = uuid5(NAMESPACE_URL, f"{self._settings.sign_in_issuer} {claims['sub']!a}")
+        return UserIdentity(str(id), name, tuple(sorted(granted_groups)))
+
+    def _read_name(self, claims: Mapping[str, Any]) -> str:
+        """Return the person's name as one short line, with invisible characters escaped."""
+        claim = self._settings.sign_in_name_claim
+        name = claims.get(claim)
+        if not isinstance(name, str) or not name.strip():
+            raise Forbidden(
+                f"{self.host} sent no `{claim}` for your account. "
+                "Ask an admin to check FORETELL_SIGN_IN_NAME_CLAIM."
+            )
+        return shorten(escape_invisible(" ".join(name.split())), _MAX_NAME_LENGTH)
+
+    def _read_groups(self, claims: Mapping[str, Any]) -> list[Any]:
+        """Return the groups. The claim can be a list, a single group, or missing."""
+        groups = claims.get(self._settings.sign_in_groups_claim)
+        if isinstance(groups, list):
+            return groups
+        return [groups] if groups else []
 
 
-def _derive(purpose: str, secret: str) -> str:
+def _derive(purpose: Literal["state", "nonce", "verifier"], secret: str) -> str:
+    """Return a value that reveals neither the secret nor the values for the other purposes."""
     return hash_token(f"{purpose} {secret}")

@@ -23,16 +23,14 @@ from foretell.engine.store.inventory import Workspace
 from foretell.errors import Forbidden, NotFound, Unavailable
 from foretell.model.plan import WorkspaceId
 from foretell.model.roles import Role
-from foretell.server.auth.oidc import (
+from foretell.server.auth.issuer import (
     KEYS_TTL,
     MIN_FETCH_INTERVAL,
     STALE_KEYS_TTL,
     InvalidToken,
-    Oidc,
-    is_jwt,
-    matches_pattern,
     select_usable_keys,
 )
+from foretell.server.auth.oidc import Oidc, is_jwt, matches_pattern
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.network import Network
 from foretell.system.settings import GITHUB_ISSUER, OidcGrant
