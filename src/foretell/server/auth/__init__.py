@@ -1,6 +1,11 @@
 """Authentication and authorization: tokens, roles and OpenID Connect.
 
-Start reading at `dependencies.py`, which finds the caller of each request and checks its role. The
-caller has one of Foretell's tokens (`tokens.py`), the token of a CI job (`oidc.py`), or a browser
-session (`sessions.py`, after `sign_in.py`).
+Start reading at `dependencies.py`, which finds the caller of each API request and checks its role.
+`foretell.server.web.access` does the same for pages.
+
+- `tokens.py`: Foretell's own tokens, and the roles.
+- `oidc.py`: tokens that an identity provider gives to CI jobs.
+- `sign_in.py`: signing people in at an identity provider.
+- `issuer.py`: the provider's keys and the signature check, for both of the above.
+- `sessions.py`: browser sessions and one-time sign-in links.
 """

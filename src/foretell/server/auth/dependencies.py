@@ -1,7 +1,19 @@
-"""FastAPI dependencies that authenticate the caller and check its role."""
+"""FastAPI dependencies that authenticate the caller of an API route and check its role.
+
+A route declares the role that it needs with the type of a parameter. Without one, it's public:
+
+    async def list_things(access: Viewer): ...   # needs the role `viewer` in the URL's workspace
+    async def get_status(caller: AnyViewer): ...  # the URL has no workspace
+
+The only accepted credential is `Authorization: Bearer TOKEN`, with one of Foretell's tokens
+(`tokens.py`) or a CI job's (`oidc.py`). The API never accepts the session cookie (ADR 20).
+
+The order of the checks keeps a caller from learning which other workspaces exist: first the token
+(401), then the workspace (404, whether it's missing or hidden), and only then the role (403).
+"""
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import TYPE_CHECKING, Annotated
 
 import structlog
 from fastapi import HTTPException, Request, Security
@@ -37,8 +49,22 @@ _INVALID_TOKEN_CHALLENGE = 'Bearer realm="foretell", error="invalid_token"'
 
 
 @dataclass(frozen=True, slots=True)
+class PathRefs:
+    """The UUIDs or slugs in a URL's path, or "" for those that it doesn't have."""
+
+    workspace: str = ""
+    deployment: str = ""
+    plan: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Authentication:
-    """The services for authentication, stored in `app.state.authentication`."""
+    """The services for authentication, stored in `app.state.authentication`.
+
+    Attributes:
+        oidc: Authenticates CI jobs. If None, their tokens aren't accepted.
+        provider: Signs people in to the web UI. If None, they sign in with a token.
+    """
 
     store: Store
     clock: Clock
@@ -46,29 +72,25 @@ class Authentication:
     provider: "IdentityProvider | None" = None
 
     async def read_context(
-        self, digest: str, *refs: str, is_session: bool = False
+        self, digest: str, refs: PathRefs, *, is_session: bool = False
     ) -> RequestContext:
-        """Look up a request's token, workspace and plan. See `Tx.get_request_context`.
+        """Look up a request's credentials and the records in its URL, without checking them.
 
-        `digest` is the hash of the token or session. `refs` are the URL's `PathRefs`.
+        `digest` is the hash of an API token or, if `is_session`, of a session cookie.
         """
         async with self.store.begin() as tx:
-            return await tx.get_request_context(digest, *refs, is_session=is_session)
-
-
-class PathRefs(NamedTuple):
-    """The UUIDs or slugs in a URL's path, or "" for those that it doesn't have."""
-
-    workspace: str
-    deployment: str
-    plan: str
+            return await tx.get_request_context(
+                digest, refs.workspace, refs.deployment, refs.plan, is_session=is_session
+            )
 
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """A caller with the required role, and the workspace in the URL.
+    """A caller that has the required role in the URL's workspace, and the records in that URL.
 
-    `plan` is the plan in the URL if it belongs to the URL's deployment.
+    Attributes:
+        deployment_slug: None unless the URL names a deployment of the workspace.
+        plan: None unless the URL names a plan of that deployment. The plan may have expired.
     """
 
     caller: Caller
@@ -78,10 +100,28 @@ class Access:
     plan: Plan | None = None
 
 
-class _RequireRole(SecurityBase):
-    """A dependency that the OpenAPI description shows as bearer authentication.
+def require_access(
+    caller: Caller | OidcCaller, role: Role, refs: PathRefs, context: RequestContext
+) -> Access:
+    """Check that an authenticated caller has `role` in the URL's workspace.
 
-    It reads the header and the path itself, because FastAPI is slow to resolve declared parameters.
+    Raises:
+        NotFound: The workspace doesn't exist, or the caller has no role in it.
+        Forbidden: The caller's role is too low.
+    """
+    if isinstance(caller, OidcCaller):
+        caller = caller.to_workspace_caller(context.workspace, refs.workspace)
+    workspace = require_workspace(caller, context.workspace, refs.workspace)
+    check_role(caller, role)
+    return Access(
+        caller, refs, workspace, deployment_slug=context.deployment_slug, plan=context.plan
+    )
+
+
+class _RequireRole(SecurityBase):
+    """The base of the dependencies, which the OpenAPI description shows as bearer authentication.
+
+    They read the header and the path directly, because FastAPI resolves declared parameters slowly.
     """
 
     model = _bearer.model
@@ -92,22 +132,22 @@ class _RequireRole(SecurityBase):
 
 
 class _RequireAccess(_RequireRole):
-    """The dependency for routes of a workspace. Responds with 401, 404 or 403, in that order."""
+    """The dependency for routes of a workspace."""
 
     async def __call__(self, request: Request) -> Access:
         authentication: Authentication = request.app.state.authentication
-        bearer_token, path = _read_bearer_token(request), request.path_params
+        bearer_token = _read_bearer_token(request)
+        path = request.path_params
         refs = PathRefs(path["workspaceId"], path.get("deploymentId", ""), path.get("planId", ""))
+
         oidc_caller = await _find_oidc_caller(authentication, bearer_token)
-        context = await authentication.read_context(hash_token(bearer_token), *refs)
-        if oidc_caller:
-            caller = oidc_caller.to_workspace_caller(context.workspace, refs.workspace)
-        else:
-            caller = _authenticate_token(authentication, bearer_token, context.token)
-        workspace = require_workspace(caller, context.workspace, refs.workspace)
-        check_role(caller, self._role)
-        structlog.contextvars.bind_contextvars(workspace=workspace.slug)
-        return Access(caller, refs, workspace, context.deployment_slug, context.plan)
+        # A CI job's token isn't stored, but the same query also finds the records in the URL.
+        context = await authentication.read_context(hash_token(bearer_token), refs)
+        caller = oidc_caller or _authenticate_token(authentication, bearer_token, context.token)
+
+        access = require_access(caller, self._role, refs, context)
+        structlog.contextvars.bind_contextvars(workspace=access.workspace.slug)
+        return access
 
 
 class _RequireCaller(_RequireRole):
@@ -127,12 +167,13 @@ class _RequireCaller(_RequireRole):
 
 
 def _read_bearer_token(request: Request) -> str:
+    """Return the token in the `Authorization` header, or "" if there is none."""
     scheme, token = get_authorization_scheme_param(request.headers.get("authorization"))
     return token if scheme.lower() == "bearer" else ""
 
 
 async def _find_oidc_caller(authentication: Authentication, bearer_token: str) -> OidcCaller | None:
-    """Return the caller if the token comes from an identity provider.
+    """Return the CI job that owns the token, or None if it isn't an identity provider's token.
 
     Call it outside a transaction: the provider may be slow to respond.
     """

@@ -1,4 +1,13 @@
-"""Browser sessions. That of a token has the token's permissions, and never outlives it."""
+"""Browser sessions, and the one-time codes of sign-in links.
+
+A session is a random secret in a cookie. The database stores only the secret's hash and the
+session's owner: an API token, or a person who has signed in at the identity provider.
+
+A session has no permissions of its own. `foretell.server.web.access` checks the owner on each
+request, so revoking a token also ends its sessions (ADR 20).
+
+A one-time code is stored like a session, but with `is_code` set, so it doesn't work as a cookie.
+"""
 
 import secrets
 from datetime import datetime, timedelta
@@ -13,6 +22,7 @@ SESSION_TTL = timedelta(hours=12)
 LOGIN_CODE_TTL = timedelta(minutes=30)
 CALLBACK_PATH = "/login/callback"
 """Where the identity provider sends the browser back to."""
+_SECRET_BYTES = 32
 
 
 async def exchange_token(tx: Tx, plaintext: str, now: datetime) -> str:
@@ -34,6 +44,7 @@ async def create_login_code(tx: Tx, token_id: str, now: datetime) -> str:
 
 async def exchange_login_code(tx: Tx, code: str, now: datetime) -> str:
     """Redeem a code, start a session and return its secret. Raises Forbidden."""
+    # Looking the code up by deleting it ensures that it works only once.
     record = await tx.delete_session(hash_token(code), is_code=True)
     if record is None or record.expires_at <= now:
         raise Forbidden("This link was already used, or has expired. Sign in with a token.")
@@ -43,7 +54,10 @@ async def exchange_login_code(tx: Tx, code: str, now: datetime) -> str:
 async def create_session(
     tx: Tx, owner: str | UserIdentity, expires_at: datetime, *, is_code: bool = False
 ) -> str:
-    """Start a session for a token's id or a person, and return the session's secret."""
-    secret = secrets.token_urlsafe(32)
+    """Store a session or a one-time code, and return its secret.
+
+    `owner` is the id of a token, or a person. The caller must have authenticated it.
+    """
+    secret = secrets.token_urlsafe(_SECRET_BYTES)
     await tx.insert_session(BrowserSession(hash_token(secret), owner, expires_at, is_code))
     return secret

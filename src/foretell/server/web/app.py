@@ -31,5 +31,6 @@ _ROUTES = (
 def add_pages(app: FastAPI) -> None:
     """Add the web UI's routes to `app`, which must come from `create_app`."""
     app.state.plan_views = plan.PlanViewCache(app.state.services.store)
+    # Routes are tried in order: the pages, then the API, and last the page for unknown URLs.
     app.router.routes[:0] = _ROUTES
     app.router.routes.append(NotFoundRoute())

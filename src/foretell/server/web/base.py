@@ -1,16 +1,25 @@
-"""Shared by all pages: sessions, CSRF protection, security headers, error pages and assets."""
+"""Shared by all pages: CSRF protection, security headers, error pages and static files.
+
+Pages show untrusted text from pull requests to people who can override policy denials (ADR 20).
+Each page is therefore a `PageRoute`, which:
+
+- rejects a POST from another site before the view runs. Forms need no CSRF token, but a GET isn't
+  checked, so actions must use POST.
+- sends a Content-Security-Policy that allows no inline script or style, and no other host.
+- forbids caching, unless the view sets `Cache-Control`.
+
+`PageRoute` doesn't authenticate. Each view does that itself, with `access.py`.
+"""
 
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 from urllib.parse import parse_qsl, quote, urlencode
 
-import structlog
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse, RedirectResponse
 from starlette.routing import Match, Route
 from starlette.types import Receive, Scope, Send
 
-from foretell.engine.store.tokens import RequestContext
 from foretell.errors import (
     Expired,
     Forbidden,
@@ -19,25 +28,15 @@ from foretell.errors import (
     NotFound,
     OutcomeUnknown,
 )
-from foretell.model.roles import Role
 from foretell.report.html.render import load_assets
 from foretell.server.api.problems import handle_foretell_error
 from foretell.server.api.requests import read_chunks
 from foretell.server.api.services import get_services
-from foretell.server.auth.dependencies import Access, Authentication, PathRefs
-from foretell.server.auth.oidc import OidcCaller
-from foretell.server.auth.tokens import (
-    Caller,
-    check_role,
-    find_caller,
-    hash_token,
-    require_workspace,
-)
+from foretell.server.web.access import SignInRequired
 from foretell.server.web.render import render
 
-SESSION_COOKIE = "foretell_session"
 _MEDIA_TYPES = {"css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}
-
+_ASSET_CACHE_CONTROL = "public, max-age=31536000, immutable"  # one year
 _MAX_FORM_BYTES = 64 * 1024
 _SECURITY_HEADERS = (
     (
@@ -47,10 +46,6 @@ _SECURITY_HEADERS = (
     ),
     (b"referrer-policy", b"same-origin"),
 )
-
-
-class SignInRequired(Exception):
-    """The request has no valid session."""
 
 
 class PageRoute(Route):
@@ -74,6 +69,7 @@ class PageRoute(Route):
             response = _redirect_to_login(request)
         except ForetellError as error:
             response = await _render_error(request, error)
+
         response.headers.setdefault("Cache-Control", "no-store")
         response.raw_headers += _SECURITY_HEADERS
         await response(scope, receive, send)
@@ -96,27 +92,6 @@ async def _raise_not_found(request: Request) -> Response:
     raise NotFound("this page doesn't exist. Check the URL")
 
 
-async def authenticate(request: Request) -> Caller | OidcCaller:
-    """Return the signed-in caller. Raises SignInRequired."""
-    caller, _ = await _authenticate_session(request, PathRefs("", "", ""))
-    return caller
-
-
-async def authorize(request: Request, role: Role = Role.VIEWER) -> Access:
-    """Check that the caller has `role` in the URL's workspace, and resolve the URL's parameters.
-
-    Raises SignInRequired, NotFound or Forbidden, in that order.
-    """
-    path = request.path_params
-    refs = PathRefs(path["workspace"], path.get("deployment", ""), path.get("plan", ""))
-    caller, context = await _authenticate_session(request, refs)
-    if isinstance(caller, OidcCaller):
-        caller = caller.to_workspace_caller(context.workspace, refs.workspace)
-    workspace = require_workspace(caller, context.workspace, refs.workspace)
-    check_role(caller, role)
-    return Access(caller, refs, workspace, context.deployment_slug, context.plan)
-
-
 def render_response(
     request: Request, template: str, status: int = 200, **values: object
 ) -> Response:
@@ -136,41 +111,6 @@ async def read_form(request: Request) -> dict[str, str]:
     return dict(parse_qsl(body.decode(errors="replace")))
 
 
-def uses_https(request: Request) -> bool:
-    """Return whether browsers reach the server over HTTPS, directly or through a proxy."""
-    public_url = get_services(request).public_url
-    return request.scope["scheme"] == "https" or public_url.startswith("https:")
-
-
-def choose_cookie_name(request: Request, name: str = SESSION_COOKIE) -> str:
-    """Return a cookie's name. `__Host-` stops other subdomains from setting it."""
-    return f"__Host-{name}" if uses_https(request) else name
-
-
-def hash_session_cookie(request: Request) -> str:
-    """Return the hash of the session cookie, which is the session's key in the database."""
-    return hash_token(request.cookies.get(choose_cookie_name(request), ""))
-
-
-async def _authenticate_session(
-    request: Request, refs: PathRefs
-) -> tuple[Caller | OidcCaller, RequestContext]:
-    """Return the caller and the records for the URL's parameters. Raises SignInRequired."""
-    authentication: Authentication = request.app.state.authentication
-    context = await authentication.read_context(
-        hash_session_cookie(request), *refs, is_session=True
-    )
-    now, provider = authentication.clock.now(), authentication.provider
-    caller: Caller | OidcCaller | None = find_caller(context.token, now)
-    if provider and context.identity and now < (context.identity_expires_at or now):
-        caller = provider.find_caller(context.identity)
-    if caller is None:
-        raise SignInRequired
-    structlog.contextvars.bind_contextvars(token=caller.token_id)
-    request.state.caller = caller
-    return caller, context
-
-
 def _check_origin(request: Request) -> None:
     """Raise Forbidden unless the request is a GET or comes from the server's own origin.
 
@@ -179,6 +119,7 @@ def _check_origin(request: Request) -> None:
     """
     if request.method == "GET":
         return
+
     if fetch_site := request.headers.get("sec-fetch-site"):
         is_same_origin = fetch_site == "same-origin"
     else:
@@ -194,35 +135,50 @@ def _check_origin(request: Request) -> None:
 
 def _redirect_to_login(request: Request) -> Response:
     if "hx-request" in request.headers:
+        # htmx requested only a part of the page. Have it reload the whole page, which redirects.
         return Response(status_code=HTTPStatus.UNAUTHORIZED, headers={"HX-Refresh": "true"})
-    path = quote(request.scope["path"])
-    # After signing in, return to the form's page: `…/plans/ID` for a POST to `…/plans/ID/retries`.
-    page = path if request.method == "GET" else path.rpartition("/")[0]
+
+    page = quote(request.scope["path"])
+    if request.method != "GET":
+        # After signing in, return to the form's page: `…/plans/ID` for `…/plans/ID/retries`.
+        page = page.rpartition("/")[0]
     next_url = f"{page}?{request.query_params}".rstrip("?")
     return redirect(f"/login?{urlencode({'next': next_url})}")
 
 
 async def _render_error(request: Request, error: ForetellError) -> Response:
-    status = HTTPStatus((await handle_foretell_error(request, error)).status_code)
-    is_internal = status >= HTTPStatus.INTERNAL_SERVER_ERROR
-    message = "the database is unavailable. Reload the page" if is_internal else error.message
-    heading = "This plan has expired" if isinstance(error, Expired) else status.phrase.capitalize()
-    if isinstance(error, OutcomeUnknown) and request.method != "GET":
-        message = (
-            "the connection to the database broke, so the change may have been saved. Check for"
-            " the change before you send the form again"
-        )
-    if isinstance(error, InvalidRequest):
-        heading = "Invalid request"
-        message = "; ".join(f"{item.field}: {item.message}" for item in error.problems) or message
+    """Show an error page, with the HTTP status that the API uses for the same error."""
+    api_response = await handle_foretell_error(request, error)
+    status = HTTPStatus(api_response.status_code)
     return render_response(
         request,
         "error.html",
         status,
-        heading=heading,
-        message=message,
+        heading=_choose_error_heading(error, status),
+        message=_choose_error_message(error, status, request.method),
         path_params=request.path_params,
     )
+
+
+def _choose_error_heading(error: ForetellError, status: HTTPStatus) -> str:
+    if isinstance(error, InvalidRequest):
+        return "Invalid request"
+    if isinstance(error, Expired):
+        return "This plan has expired"
+    return status.phrase.capitalize()
+
+
+def _choose_error_message(error: ForetellError, status: HTTPStatus, method: str) -> str:
+    if isinstance(error, InvalidRequest) and error.problems:
+        return "; ".join(f"{problem.field}: {problem.message}" for problem in error.problems)
+    if isinstance(error, OutcomeUnknown) and method != "GET":
+        return (
+            "the connection to the database broke, so the change may have been saved. Check for"
+            " the change before you send the form again"
+        )
+    if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        return "the database is unavailable. Reload the page"
+    return error.message
 
 
 async def get_asset(request: Request) -> Response:
@@ -230,5 +186,9 @@ async def get_asset(request: Request) -> Response:
     name = request.path_params["name"]
     if name not in load_assets():
         raise NotFound(f"file {name!r} not found")
-    headers = {"Cache-Control": "public, max-age=31536000, immutable"}
-    return Response(load_assets()[name], 200, headers, _MEDIA_TYPES[name.rpartition(".")[2]])
+    extension = name.rpartition(".")[2]
+    return Response(
+        load_assets()[name],
+        headers={"Cache-Control": _ASSET_CACHE_CONTROL},
+        media_type=_MEDIA_TYPES[extension],
+    )

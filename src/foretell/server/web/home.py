@@ -18,7 +18,8 @@ from foretell.report.html.query import Query
 from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.server.api.services import get_services
-from foretell.server.web.base import authenticate, render_response
+from foretell.server.web.access import authenticate
+from foretell.server.web.base import render_response
 
 _PAGE_SIZE = 25
 _STATUS_LABELS = {

@@ -22,7 +22,8 @@ from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.documents import DeployedTargetDocument
 from foretell.server.api.routes.deployments import load_deployed_targets
 from foretell.server.api.services import get_services, require_deployment, require_uuid
-from foretell.server.web.base import authorize, render_response
+from foretell.server.web.access import authorize
+from foretell.server.web.base import render_response
 from foretell.text.stages import rank_rollout
 
 PAGE_SIZE = 50

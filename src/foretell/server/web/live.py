@@ -21,7 +21,7 @@ from foretell.report.html.query import Query
 from foretell.server.api.routes.plans import EVENT_STREAM, STREAM_HEADERS
 from foretell.server.api.services import get_services
 from foretell.server.web import plan
-from foretell.server.web.base import SignInRequired
+from foretell.server.web.access import SignInRequired
 from foretell.server.web.render import render
 
 _RELOAD, _END, _HEARTBEAT = "event: reload\n\nevent: end\n\n", "event: end\n\n", ": computing\n\n"

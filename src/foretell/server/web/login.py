@@ -16,17 +16,15 @@ from foretell.errors import Forbidden, ForetellError, NotFound
 from foretell.server.api.services import get_services
 from foretell.server.auth.dependencies import Authentication
 from foretell.server.auth.sessions import create_session, exchange_login_code, exchange_token
-from foretell.server.web.base import (
+from foretell.server.web.access import (
     SESSION_COOKIE,
     SignInRequired,
     authenticate,
     choose_cookie_name,
     hash_session_cookie,
-    read_form,
-    redirect,
-    render_response,
     uses_https,
 )
+from foretell.server.web.base import read_form, redirect, render_response
 
 if TYPE_CHECKING:
     from foretell.server.auth.sign_in import IdentityProvider

@@ -28,7 +28,8 @@ from foretell.server.api.requests import validate
 from foretell.server.api.routes.overrides import require_person
 from foretell.server.api.services import Services, get_services, require_plan
 from foretell.server.auth.dependencies import Access
-from foretell.server.web.base import authorize, read_form, redirect
+from foretell.server.web.access import authorize
+from foretell.server.web.base import read_form, redirect
 from foretell.server.web.render import render
 
 _MAX_CACHED_VIEWS = 4
