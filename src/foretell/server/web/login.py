@@ -1,10 +1,22 @@
-"""Sign in at the identity provider, with a token or with a one-time code, and sign out."""
+"""Sign in and out. There are three ways to get a session cookie.
+
+    API token          POST /login
+    one-time link      GET /login?code=…
+    identity provider  GET /login/start, then the provider's page, then GET /login/callback
+
+Each ends in `_replace_session`, which deletes the browser's earlier session, sets a cookie with a
+new secret, and redirects to the page that the person wanted: the *next path*. An attacker can
+choose that path (`/login?next=…`), so it always passes through `_restrict_to_local_path`.
+
+`auth/sessions.py` and `auth/sign_in.py` check the credentials. This module handles the HTTP side.
+"""
 
 import re
 import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
+from http import HTTPStatus
 from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote
 
@@ -30,22 +42,29 @@ if TYPE_CHECKING:
     from foretell.server.auth.sign_in import IdentityProvider
 
 _ATTEMPT_COOKIE = "foretell_sign_in"
-"""Holds the secret of an attempt to sign in at the provider, and the page to return to."""
+"""Holds `SECRET.NEXT_PATH` while the person signs in at the provider. The path is URL-encoded."""
 _ATTEMPT_SECONDS = 15 * 60
-_log = structlog.get_logger()
+_ATTEMPT_SECRET_BYTES = 32
+_MAX_COOKIE_PATH_LENGTH = 3000
+"""A longer next path is left out of the cookie, because browsers drop cookies above 4 KB."""
 _LOCAL_PATH = re.compile(r"/[a-z][!-~]*")
-"""Paths that are safe to redirect to. Browsers would read `//host` or `/\\host` as another site."""
+"""A slash, a letter, and then printable ASCII characters other than the space."""
+_log = structlog.get_logger()
 
 
 async def show_login(request: Request) -> Response:
-    """Show the form, or sign in with a one-time code."""
+    """Show the form, or sign in with a one-time code. Redirect a browser that is signed in."""
+    next_path = _read_next_path(request)
     with suppress(SignInRequired):
         await authenticate(request)
-        return redirect(_read_next_path(request))
+        return redirect(next_path)
+
     if code := request.query_params.get("code"):
         return await _start_session(request, exchange_login_code, code)
-    has_ended = choose_cookie_name(request) in request.cookies
-    return _render_form(request, 200, "Your session has ended. Sign in again." if has_ended else "")
+
+    has_stale_cookie = choose_cookie_name(request) in request.cookies
+    problem = "Your session has ended. Sign in again." if has_stale_cookie else None
+    return _render_form(request, HTTPStatus.OK, problem, next_path)
 
 
 async def sign_in(request: Request) -> Response:
@@ -56,33 +75,42 @@ async def sign_in(request: Request) -> Response:
 
 async def redirect_to_provider(request: Request) -> Response:
     """Start to sign in at the identity provider. Nothing is stored on the server yet."""
-    provider, secret = _require_provider(request), secrets.token_urlsafe(32)
+    provider = _require_provider(request)
+    secret = secrets.token_urlsafe(_ATTEMPT_SECRET_BYTES)
+    next_path = _read_next_path(request)
     try:
         response = redirect(await provider.make_authorization_url(secret))
     except ForetellError as error:
-        return _render_provider_error(request, error)
-    path = quote(_read_next_path(request), safe="")
-    # Browsers drop a cookie of more than 4 KB.
-    value = f"{secret}.{path if len(path) < 3000 else ''}"
-    _set_cookie(request, response, _ATTEMPT_COOKIE, value, _ATTEMPT_SECONDS)
+        return _render_provider_error(request, error, next_path)
+
+    encoded_path = quote(next_path, safe="")
+    if len(encoded_path) >= _MAX_COOKIE_PATH_LENGTH:
+        encoded_path = ""
+    attempt = f"{secret}.{encoded_path}"
+    _set_cookie(request, response, _ATTEMPT_COOKIE, attempt, max_age=_ATTEMPT_SECONDS)
     return response
 
 
 async def finish_at_provider(request: Request) -> Response:
     """Start a session for the person that the identity provider has sent back."""
-    services, provider = get_services(request), _require_provider(request)
+    services = get_services(request)
+    provider = _require_provider(request)
+
+    # Without the cookie, the secret is empty, which `identify` rejects.
     attempt = request.cookies.get(choose_cookie_name(request, _ATTEMPT_COOKIE), "")
-    secret, _, path = attempt.partition(".")
-    request.state.next_path = unquote(path)
+    attempt_secret, _, encoded_path = attempt.partition(".")
+    next_path = _restrict_to_local_path(unquote(encoded_path))
     try:
-        identity = await provider.identify(secret, request.query_params)
+        identity = await provider.identify(attempt_secret, request.query_params)
     except ForetellError as error:
-        return _render_provider_error(request, error)
+        return _render_provider_error(request, error, next_path)
+
     async with services.store.begin() as tx:
-        session = await create_session(tx, identity, services.clock.now() + provider.session_ttl)
-        response = await _replace_session(request, tx, session)
+        expires_at = services.clock.now() + provider.session_ttl
+        session_secret = await create_session(tx, identity, expires_at)
+        response = await _replace_session(request, tx, session_secret, next_path)
     _log.info("sign_in", person=identity.name, id=identity.id, groups=identity.groups)
-    _set_cookie(request, response, _ATTEMPT_COOKIE, "", max_age=0)
+    _set_cookie(request, response, _ATTEMPT_COOKIE, "", max_age=0)  # deletes the cookie
     return response
 
 
@@ -100,30 +128,33 @@ async def _start_session(
 ) -> Response:
     """Exchange a token or one-time code for a session cookie. If it's invalid, show the form."""
     services = get_services(request)
+    next_path = _read_next_path(request)
     try:
         async with services.store.begin() as tx:
-            secret = await exchange(tx, credential, services.clock.now())
-            return await _replace_session(request, tx, secret)
+            session_secret = await exchange(tx, credential, services.clock.now())
+            return await _replace_session(request, tx, session_secret, next_path)
     except Forbidden as error:
-        return _render_form(request, 403, error.message)
+        return _render_form(request, HTTPStatus.FORBIDDEN, error.message, next_path)
 
 
-async def _replace_session(request: Request, tx: Tx, secret: str) -> Response:
-    """End the browser's earlier session, and send it to the next page with the new cookie."""
+async def _replace_session(
+    request: Request, tx: Tx, session_secret: str, next_path: str
+) -> Response:
+    """End the browser's earlier session, and redirect it to `next_path` with the new cookie."""
     await tx.delete_session(hash_session_cookie(request), is_code=False)
-    response = redirect(_read_next_path(request))
-    _set_cookie(request, response, SESSION_COOKIE, secret)
+    response = redirect(next_path)
+    _set_cookie(request, response, SESSION_COOKIE, session_secret)
     return response
 
 
 def _set_cookie(
-    request: Request, response: Response, name: str, value: str, max_age: int | None = None
+    request: Request, response: Response, name: str, value: str, *, max_age: int | None = None
 ) -> None:
     # With SameSite=Strict, each link from a pull request would lead to the sign-in page.
     response.set_cookie(
         choose_cookie_name(request, name),
         value,
-        max_age,
+        max_age=max_age,
         secure=uses_https(request),
         httponly=True,
         samesite="lax",
@@ -137,30 +168,45 @@ def _require_provider(request: Request) -> "IdentityProvider":
     return authentication.provider
 
 
-def _render_provider_error(request: Request, error: ForetellError) -> Response:
+def _render_provider_error(request: Request, error: ForetellError, next_path: str) -> Response:
+    """Show why the person was refused. For other failures, the details go only to the log."""
     _log.warning("sign_in.failed", error=error.message)
     if isinstance(error, Forbidden):
-        return _render_form(request, 403, error.message)
+        return _render_form(request, HTTPStatus.FORBIDDEN, error.message, next_path)
     host = _require_provider(request).host
     problem = f"The request to {host} failed. Try again, or ask an admin to check the server's log."
-    return _render_form(request, 502, problem)
+    return _render_form(request, HTTPStatus.BAD_GATEWAY, problem, next_path)
 
 
-def _render_form(request: Request, status: int, problem: str) -> Response:
-    services, provider = get_services(request), request.app.state.authentication.provider
+def _render_form(
+    request: Request, status: HTTPStatus, problem: str | None, next_path: str
+) -> Response:
     return render_response(
         request,
         "login.html",
         status,
         problem=problem,
-        next=_read_next_path(request),
-        provider=provider,
+        next=next_path,
+        provider=request.app.state.authentication.provider,
         # The provider returns to the public URL, so the attempt's cookie must be set there.
-        public_url=services.public_url,
-        uses_token=request.method == "POST",
+        public_url=get_services(request).public_url,
+        uses_token=request.method == "POST",  # keeps the token form open after a failed attempt
     )
 
 
 def _read_next_path(request: Request) -> str:
-    path = getattr(request.state, "next_path", request.query_params.get("next", ""))
+    return _restrict_to_local_path(request.query_params.get("next", ""))
+
+
+def _restrict_to_local_path(path: str) -> str:
+    r"""Return `path` if a redirect to it stays on this server, and otherwise the home page.
+
+    >>> _restrict_to_local_path("/w/shop?page=2")
+    '/w/shop?page=2'
+
+    Browsers would read each of these as another site:
+
+    >>> [_restrict_to_local_path(path) for path in ("https://evil", "//evil", "/\\evil")]
+    ['/', '/', '/']
+    """
     return path if _LOCAL_PATH.fullmatch(path) else "/"
