@@ -9,24 +9,47 @@ import asyncio
 import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from dataclasses import dataclass
+from typing import NamedTuple
 
 from fastapi import Request, Response
 from fastapi.responses import StreamingResponse
 
 from foretell.errors import NotFound, Unavailable
-from foretell.model.plan import PlanId
+from foretell.model.plan import Plan, PlanId
 from foretell.report.html.paging import ROWS_PER_PAGE, select_page
+from foretell.report.html.plan_rows import TargetRow
 from foretell.report.html.plan_view import PlanView
 from foretell.report.html.query import Query
 from foretell.server.api.routes.plans import EVENT_STREAM, STREAM_HEADERS
 from foretell.server.api.services import get_services
-from foretell.server.web import plan
 from foretell.server.web.access import SignInRequired
+from foretell.server.web.plan import authorize_plan, load_view
 from foretell.server.web.render import render
 
-_RELOAD, _END, _HEARTBEAT = "event: reload\n\nevent: end\n\n", "event: end\n\n", ": computing\n\n"
 _PAUSE_FACTOR = 4
 """After an update, pause this many times as long as it took, so large plans update less often."""
+_END_EVENT = "event: end\n\n"
+
+
+@dataclass(frozen=True, slots=True)
+class _Update:
+    """Encoded events for the browser. If `is_last`, they finish with the event `end`."""
+
+    events: str
+    is_last: bool = False
+
+
+_HEARTBEAT = _Update(": computing\n\n")  # a comment, which browsers ignore
+_RELOAD = _Update(f"event: reload\n\n{_END_EVENT}", is_last=True)
+
+
+class _RowKey(NamedTuple):
+    """One version of a row. Rules can change the title and the icon after a target has settled."""
+
+    target_id: str
+    title: str
+    icon: str
 
 
 async def follow_plan(request: Request) -> Response:
@@ -35,49 +58,36 @@ async def follow_plan(request: Request) -> Response:
     A page that was rendered before the plan had targets sends the parameter `is_empty`. That page
     is reloaded once the targets are known.
     """
-    _, stored_plan = await plan.authorize_plan(request)
-    updater = _PageUpdater(Query.parse(request.query_params), "is_empty" in request.query_params)
-    events = _stream_events(request, stored_plan.id, updater)
+    _, plan = await authorize_plan(request)
+    query = Query.parse(request.query_params)
+    updater = _PageUpdater(query, is_page_empty="is_empty" in request.query_params)
+    events = _stream_events(request, plan.id, updater)
     return StreamingResponse(events, media_type=EVENT_STREAM, headers=STREAM_HEADERS)
 
 
 class _PageUpdater:
-    """Tracks the rows that one browser has received."""
+    """Renders the updates for one browser, and tracks the rows that it has received."""
 
-    def __init__(self, query: Query, is_page_empty: bool) -> None:
+    def __init__(self, query: Query, *, is_page_empty: bool) -> None:
         self._query = query
         self._is_page_empty = is_page_empty
-        self._sent_keys: set[tuple[str, str, str]] = set()
+        self._sent_keys: set[_RowKey] = set()
 
-    def render_update(self, view: PlanView, newer_plan: PlanId | None) -> str:
+    def render_update(self, view: PlanView, newer_plan: PlanId | None) -> _Update:
         """Return the events that bring the page up to date."""
         if self._is_page_empty:
             return _HEARTBEAT if view.is_computing and not view.targets else _RELOAD
-        # The page has no rows for applications, because they appear while the plan runs.
-        # It also has rows for targets that turn out to be unaffected, or that get replaced.
-        targets = view.report.targets
-        if not view.is_computing and any(
-            row.target.parent_id or row.target.deployment or not row.is_affected for row in targets
-        ):
+        if not view.is_computing and _has_different_final_rows(view):
             return _RELOAD
-        shown = set(view.targets)
-        if len(shown) > ROWS_PER_PAGE:
-            if not view.is_computing:
-                return _RELOAD  # the worst targets now come first, so each page has other rows
-            page = select_page(view.select_targets(self._query), self._query.page)
-            shown = {row.id for row in page.rows}
-        # The key includes title and icon, because rules can change them after a target ends.
-        rows = {
-            (id, row.group_row.title, row.group_row.icon): row
-            for id, row in view.targets.items()
-            if id in shown
-            and (row.rollup.settled or row.rollup.is_stopped)
-            and not row.rollup.target.parent_id
-        }
+
+        settled_rows = self._select_settled_rows(view)
         rows_to_send = [
-            row for key, row in rows.items() if key not in self._sent_keys or row.rollup.is_stopped
+            row
+            for key, row in settled_rows.items()
+            if key not in self._sent_keys or row.rollup.is_stopped
         ]
-        self._sent_keys = set(rows)
+        self._sent_keys = set(settled_rows)
+
         markup = render(
             "plan/update.html",
             plan=view,
@@ -85,32 +95,77 @@ class _PageUpdater:
             link=self._query.link,
             newer_plan=newer_plan,
         )
-        data = markup.replace("\n", "\ndata: ")
-        return f"data: {data}\n\n{'' if view.is_computing else _END}"
+        event = _encode_event(markup)
+        return _Update(event) if view.is_computing else _Update(event + _END_EVENT, is_last=True)
+
+    def _select_settled_rows(self, view: PlanView) -> dict[_RowKey, TargetRow]:
+        """Return the top-level rows on the browser's page whose targets are settled or stopped."""
+        shown_ids = set(view.targets)
+        if len(shown_ids) > ROWS_PER_PAGE:
+            page = select_page(view.select_targets(self._query), self._query.page)
+            shown_ids = {row.id for row in page.rows}
+
+        return {
+            _RowKey(id, row.group_row.title, row.group_row.icon): row
+            for id, row in view.targets.items()
+            if id in shown_ids
+            and (row.rollup.settled or row.rollup.is_stopped)
+            and not row.rollup.target.parent_id
+        }
+
+
+def _has_different_final_rows(view: PlanView) -> bool:
+    """Return whether an ended plan needs other rows than the page got while it was computing.
+
+    An update can only replace rows. Adding, removing or reordering them takes a reload.
+    """
+    for rollup in view.report.targets:
+        # Some targets appear only while the plan runs: a cluster's applications (`parent_id`), and
+        # the targets of each deployment in the plan of a whole repository (`deployment`).
+        if rollup.target.parent_id or rollup.target.deployment:
+            return True
+        # The finished page leaves out the targets that turned out to be unaffected.
+        if not rollup.is_affected:
+            return True
+
+    # The worst targets now come first, which moves rows between pages.
+    return len(view.targets) > ROWS_PER_PAGE
+
+
+def _encode_event(markup: str) -> str:
+    """Return an event without a name. The protocol needs `data: ` before each line."""
+    data = markup.replace("\n", "\ndata: ")
+    return f"data: {data}\n\n"
 
 
 async def _stream_events(
     request: Request, plan_id: PlanId, updater: _PageUpdater
 ) -> AsyncIterator[str]:
+    """Yield an update whenever the plan has made progress, and a heartbeat otherwise."""
     store = get_services(request).store
-    last_progress = None
+    last_progress: tuple[Plan, int] | None = None
+
     # After these errors, the browser connects again and gets the error as an HTTP status.
     with suppress(SignInRequired, NotFound, Unavailable):
-        async with store.watch(plan_id) as updates:
-            async for _ in updates:
+        async with store.watch(plan_id) as notifications:
+            async for _ in notifications:
                 start_time = time.monotonic()
-                events = _HEARTBEAT
-                access, stored_plan = await plan.authorize_plan(request)
+                # Authorize each time, so that the stream doesn't outlive the session.
+                access, plan = await authorize_plan(request)
                 async with store.begin() as tx:
-                    progress = stored_plan, await tx.count_unsettled_invocations(plan_id)
+                    unsettled_count = await tx.count_unsettled_invocations(plan_id)
+                progress = (plan, unsettled_count)
+
+                update = _HEARTBEAT
                 if progress != last_progress:
-                    view = await plan.load_view(request, access, stored_plan)
+                    view = await load_view(request, access, plan)
                     async with store.begin() as tx:
-                        newer_plan = await tx.find_newer_plan(stored_plan)
-                    events = await asyncio.to_thread(updater.render_update, view, newer_plan)
+                        newer_plan = await tx.find_newer_plan(plan)
+                    update = await asyncio.to_thread(updater.render_update, view, newer_plan)
                     last_progress = progress
                 update_seconds = time.monotonic() - start_time
-                yield events
-                if events.endswith(_END):
+
+                yield update.events
+                if update.is_last:
                     return
                 await asyncio.sleep(_PAUSE_FACTOR * update_seconds)

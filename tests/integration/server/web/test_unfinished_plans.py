@@ -107,4 +107,5 @@ def test_a_page_reloads_to_drop_the_rows_of_unaffected_targets() -> None:
     unaffected = make_target("prod", "eu", replace(UNCHANGED, evidence=Evidence(is_affected=False)))
     view = PlanView(Scenario([unaffected]).report())
     assert not view.targets
-    assert "event: reload" in _PageUpdater(Query(), is_page_empty=False).render_update(view, None)
+    update = _PageUpdater(Query(), is_page_empty=False).render_update(view, None)
+    assert "event: reload" in update.events
