@@ -31,12 +31,20 @@ _STATUS_LABELS = {
     Conclusion.SKIPPED: "Passed",
     Conclusion.SUCCESS: "Passed",
 }
-"""The label of each conclusion of a check, the worst first."""
+"""The label for each conclusion of a pull request's check, or for None while it has none.
+
+The order matters: `_rank_result` treats earlier labels as worse.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class _Result:
-    """The result of a pull request. If it has several plans, `plan` is the worst of them."""
+    """The result of a pull request. If it has several plans, the worst of them decides.
+
+    Attributes:
+        status: The text in the status column, such as "Blocked".
+        plan: The plan that the row links to, or None if there is none to show.
+    """
 
     headline: Headline
     status: str
@@ -83,15 +91,16 @@ async def show_home(request: Request) -> Response:
 
 
 async def _load_result(tx: Tx, state: PullRequestState, now: datetime) -> _Result:
-    if notice := state.notice:
+    if notice := state.notice:  # the head commit has no plan, only a message
         has_passed = notice.conclusion is Conclusion.SUCCESS
         icon = DisplayStatus.UNCHANGED if has_passed else DisplayStatus.UNKNOWN
         return _Result(Headline(notice.title, icon), _STATUS_LABELS[notice.conclusion])
 
     plans = await _list_plans_of_head(tx, state)
-    # Without an expired plan, the remaining ones could make a blocked pull request look fine.
-    current = {plan.deployment_id for plan in plans if not plan.is_expired(now)}
-    if not current or not current.issuperset(state.planned_deployments):
+    # If even one deployment's plan has expired, the others could make a blocked pull request look
+    # fine, so show no result at all.
+    unexpired_deployments = {plan.deployment_id for plan in plans if not plan.is_expired(now)}
+    if not unexpired_deployments or not unexpired_deployments.issuperset(state.planned_deployments):
         text = "Comment `foretell plan` to plan it again"
         return _Result(Headline(text, DisplayStatus.UNSUPPORTED), "Expired")
 
@@ -124,4 +133,5 @@ def _make_result(plan: Plan, summary: Summary | None, headline: Headline | None)
 
 
 def _rank_result(result: _Result) -> tuple[int, int]:
+    """Return a sort key that puts the worst result first."""
     return list(_STATUS_LABELS.values()).index(result.status), result.headline.status.rank

@@ -1,4 +1,9 @@
-"""The page of a plan, its dialog, and its forms: review, override and plan again."""
+"""The page of a plan, its dialog, and its forms: review, override and plan again.
+
+A *target* is one destination of the plan, such as a cluster. A *change group* is a set of targets
+that have the same changes. The dialog shows one group, which the parameter `group` selects by the
+id of one of its targets.
+"""
 
 import asyncio
 from collections.abc import Hashable
@@ -17,6 +22,7 @@ from foretell.model.override import normalize_token_name
 from foretell.model.plan import Plan, PlanStatus, make_page_path
 from foretell.model.roles import Role
 from foretell.model.target import explain_no_targets
+from foretell.operator.decisions.crd import StoredPlan
 from foretell.report.html.group_view import GroupView, find_inline_diff
 from foretell.report.html.plan_rows import TargetRow
 from foretell.report.html.plan_view import PlanView
@@ -32,6 +38,8 @@ from foretell.server.web.access import authorize
 from foretell.server.web.base import read_form, redirect
 from foretell.server.web.render import render
 
+_PAGE_TEMPLATE = "plan.html"
+_DIALOG_TEMPLATE = "plan/dialog.html"
 _MAX_CACHED_VIEWS = 4
 _CACHE_TTL_SECONDS = 300
 
@@ -50,17 +58,20 @@ class PlanViewCache:
         key = plan.id, plan.overrides, access.workspace.slug, access.deployment_slug
         if key in self._views:
             return self._views[key]
+
         async with self._store.begin() as tx:
             report = await tx.get_report(plan.id)
             if report is None:
                 raise NotFound(f"plan {plan.id!r} not found, or expired")
             commit = await load_commit_report(tx, plan, report)
         view = await asyncio.to_thread(PlanView, report, commit)
+
         if plan.status is PlanStatus.COMPLETED:
             self._views[key] = view
             asyncio.get_running_loop().call_later(_CACHE_TTL_SECONDS, self._views.pop, key, None)
         if len(self._views) > _MAX_CACHED_VIEWS:
-            del self._views[next(iter(self._views))]
+            oldest_key = next(iter(self._views))
+            del self._views[oldest_key]
         return view
 
 
@@ -78,12 +89,12 @@ async def load_view(request: Request, access: Access, plan: Plan) -> PlanView:
 
 async def show_plan(request: Request) -> Response:
     """Show a plan's page. The query parameter `group` opens the dialog."""
-    return await _respond_with_template(request, "plan.html")
+    return await _respond_with_template(request, _PAGE_TEMPLATE)
 
 
 async def show_dialog(request: Request) -> Response:
     """Return the dialog's HTML without the rest of the page."""
-    return await _respond_with_template(request, "plan/dialog.html")
+    return await _respond_with_template(request, _DIALOG_TEMPLATE)
 
 
 async def save_review(request: Request) -> Response:
@@ -93,8 +104,10 @@ async def save_review(request: Request) -> Response:
     """
     access, plan = await authorize_plan(request)
     form = await read_form(request)
-    if form.get("digest") not in (await load_view(request, access, plan)).reviewable_digests:
+    view = await load_view(request, access, plan)
+    if form.get("digest") not in view.reviewable_digests:
         raise NotFound("this plan has no such change group. Reload the page")
+
     person = normalize_token_name(access.caller.name)
     is_reviewed = form.get("reviewed") == "true"
     async with get_services(request).store.begin() as tx:
@@ -103,12 +116,17 @@ async def save_review(request: Request) -> Response:
 
 
 async def override_rule(request: Request) -> Response:
-    """Override a denial as the API does, and return to the dialog."""
+    """Override a denial as the API does, and return to the dialog.
+
+    Viewers get past `authorize_plan`, because `override` checks the person's permission itself.
+    """
     services = get_services(request)
     access, plan = await authorize_plan(request)
     body = validate(await read_form(request), OverrideBody)
     person = require_person(access.caller)
-    override_request = OverrideRequest(plan.id, body.rule, body.reason, body.policy, body.target)
+    override_request = OverrideRequest(
+        plan.id, body.rule, body.reason, policy=body.policy, target=body.target
+    )
     await override(services.store, services.clock, person, override_request)
     return redirect(f"{_make_path(access, plan)}?{request.query_params}")
 
@@ -122,10 +140,13 @@ async def retry_plan(request: Request) -> Response:
     access, plan = await authorize_plan(request, Role.PLANNER)
     view = await load_view(request, access, plan)
     form = await read_form(request)
+
     target = _find_target(view, form["group"]) if "group" in form else None
-    has_errors = DisplayStatus.ERRORED in (target.filters if target else view.count_by_filter)
+    statuses = target.filters if target else view.count_by_filter
+    has_errors = DisplayStatus.ERRORED in statuses
     if plan.status is not PlanStatus.COMPLETED or not has_errors:
         raise Conflict("only the errored targets of a completed plan can be planned again")
+
     retry = replace(plan.request, retry_of=plan.id, retry_target=target.id if target else None)
     async with services.store.begin() as tx:
         idempotency_key = await make_retry_key(tx, plan, retry.retry_target, services.clock.now())
@@ -135,6 +156,7 @@ async def retry_plan(request: Request) -> Response:
 
 
 async def _respond_with_template(request: Request, template: str) -> Response:
+    """Render the whole page or only its dialog. Both templates get the same variables."""
     services = get_services(request)
     access, plan = await authorize_plan(request)
     person = normalize_token_name(access.caller.name)
@@ -142,11 +164,17 @@ async def _respond_with_template(request: Request, template: str) -> Response:
         reviewed = await tx.list_reviewed_groups(plan.deployment_id, person)
         newer_plan = await tx.find_newer_plan(plan)
     query = Query.parse(request.query_params)
-    view, approvals = await load_view(request, access, plan), get_approval_reader(request)
+    view = await load_view(request, access, plan)
+
+    # The Terraform operator's TerraformPlans that match this plan. The dialog doesn't show them.
+    approvals = get_approval_reader(request)
     workspace = access.workspace.slug
-    hashes = list_plan_hashes(view.report) if workspace in approvals.namespaces else set()
-    shows_approvals = template == "plan.html" and bool(hashes)
-    terraform_plans = await approvals.find_matching(workspace, hashes) if shows_approvals else []
+    terraform_plans: list[StoredPlan] | None = []  # None if the cluster can't be read
+    if template == _PAGE_TEMPLATE and workspace in approvals.namespaces:
+        hashes = list_plan_hashes(view.report)
+        if hashes:
+            terraform_plans = await approvals.find_matching(workspace, hashes)
+
     is_empty = view.report.status is PlanStatus.COMPLETED and not view.report.targets
     empty_reason = await _explain_empty_plan(services, plan) if is_empty else ""
 
@@ -172,6 +200,7 @@ async def _respond_with_template(request: Request, template: str) -> Response:
 
 
 async def _explain_empty_plan(services: Services, plan: Plan) -> str:
+    """Return why the plan has no targets, such as the selector that excludes all of them."""
     async with services.store.begin() as tx:
         inputs = await tx.get_plan_inputs(plan)
     try:
