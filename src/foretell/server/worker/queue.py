@@ -1,7 +1,15 @@
 """The worker's loop: dequeue jobs and run their steps.
 
-A job leaves the queue only when its step has returned. A failed job is retried after a delay. An
-interrupted job is requeued at once. Other workers take over the jobs of a killed worker.
+A *job* is a row in PostgreSQL that names a *step*, such as `invoke`, and the id to run it for. The
+library pgqueuer dequeues jobs, sends heartbeats, and deletes a job when its function returns
+(ADR 9). This module ensures that no job is lost before its step has succeeded:
+
+    the step raises           requeued with a growing delay
+    the worker stops          requeued at once, if it doesn't finish in the grace period
+    the connection is lost    interrupted, and requeued after reconnecting
+    the worker is killed      taken over by another worker when its heartbeat is stale
+
+`Queue` lives as long as the worker, and starts a new `_Session` for each database connection.
 """
 
 import asyncio
@@ -20,11 +28,16 @@ from foretell.engine.store.queue import Step
 from foretell.server.worker.groups import GroupDriver, GroupQueueManager
 
 Handler = Callable[[str], Awaitable[None]]
+"""Runs a step for the id of a plan, an invocation or a pull request."""
 
 BATCH_SIZE = 10
 NO_DELAY = timedelta(0)
 MAX_CLOCK_SKEW = timedelta(seconds=5)
 """A worker takes no jobs while its clock differs from the database's by more than this."""
+_MIN_CONCURRENCY = 2
+"""pgqueuer requires a concurrency of at least twice the batch size."""
+_MAX_DOUBLINGS = 20
+"""Keeps the retry delay from overflowing `timedelta`."""
 _log = structlog.get_logger()
 
 
@@ -32,13 +45,13 @@ _log = structlog.get_logger()
 class QueueOptions:
     """Concurrency, retries and timeouts of a worker.
 
-    `concurrency` (at least 2) is how many jobs this worker runs at once. `limits` maps a step to
-    how many of its jobs can run at once across all workers. A worker without a heartbeat for
-    `stale_after` is considered dead, and its jobs are requeued.
-
-    A failed step is retried after `retry_after`, which doubles each time up to `max_retry_delay`.
-    The queue doesn't limit the number of retries: the steps give up at their own deadline. After
-    `Queue.stop`, running steps have the `grace_period` to finish.
+    Attributes:
+        concurrency: How many jobs this worker runs at once. A value below 2 counts as 2.
+        limits: How many jobs of a step can run at once, across all workers.
+        stale_after: After this long without a heartbeat, other workers take over a worker's jobs.
+        retry_after: The delay before the first retry. It doubles up to `max_retry_delay`. The
+            number of retries is unlimited: each step gives up at its own deadline.
+        grace_period: How long running steps have to finish after `Queue.stop`.
     """
 
     concurrency: int = 2 * BATCH_SIZE
@@ -51,7 +64,7 @@ class QueueOptions:
 
     def compute_retry_delay(self, earlier_failures: int) -> timedelta:
         """Return the delay before a job that has just failed is retried."""
-        factor: int = 2 ** min(earlier_failures, 20)
+        factor: int = 2 ** min(earlier_failures, _MAX_DOUBLINGS)
         return min(self.retry_after * factor, self.max_retry_delay)
 
 
@@ -73,11 +86,17 @@ class QueueDriver(GroupDriver, Protocol):
 
 
 class QueueDatabase(Protocol):
+    """Opens connections to the queue."""
+
     def open(self) -> AbstractAsyncContextManager[QueueDriver]: ...
 
 
 class Queue:
-    """Runs the jobs of the steps in `handlers` until it's stopped. Reconnects to the database."""
+    """Runs the jobs of the steps in `handlers` until it's stopped. Reconnects to the database.
+
+    Attributes:
+        listening: Set while the worker is connected and takes jobs.
+    """
 
     INITIAL_RECONNECT_DELAY = timedelta(milliseconds=100)
     MAX_RECONNECT_DELAY = timedelta(seconds=5)
@@ -121,26 +140,32 @@ class Queue:
     async def _run_session(self) -> None:
         """Connect, and run jobs until `stop`, a lost connection or too much clock skew."""
         async with self._database.open() as driver:
-            if abs(skew := await driver.measure_clock_skew()) > MAX_CLOCK_SKEW:
+            skew = await driver.measure_clock_skew()
+            if abs(skew) > MAX_CLOCK_SKEW:
                 _log_clock_skew(skew)
                 await self._wait_for_stop(self._options.clock_check_interval)
                 return
-            # Requeue the jobs that were running when the previous connection was lost.
+
+            # Requeue the jobs that were running when the previous connection was lost. This must
+            # come before the new session, or it would requeue that session's jobs too.
             await driver.requeue(self._worker_id, after=NO_DELAY, failures=0)
-            session = _Session(driver, self._handlers, self._options, self._worker_id)
-            session.start()
-            self.listening.set()
-            self._reconnect_delay = self.INITIAL_RECONNECT_DELAY
-            skew_watcher = asyncio.create_task(self._wait_for_clock_skew(driver))
-            try:
-                tasks = {session.manager_task, skew_watcher}
-                await _wait_for_first(self._stopping, driver.connection_lost, tasks=tasks)
-                if self._stopping.is_set():
-                    await session.drain(self._options.grace_period)
-            finally:
-                skew_watcher.cancel()
-                self.listening.clear()
-                await session.close()
+            await self._take_jobs(driver)
+
+    async def _take_jobs(self, driver: QueueDriver) -> None:
+        session = _Session(driver, self._handlers, self._options, self._worker_id)
+        self.listening.set()
+        self._reconnect_delay = self.INITIAL_RECONNECT_DELAY
+
+        skew_watcher = asyncio.create_task(self._wait_for_clock_skew(driver))
+        try:
+            tasks = {session.manager_task, skew_watcher}
+            await _wait_for_first(self._stopping, driver.connection_lost, tasks=tasks)
+            if self._stopping.is_set():
+                await session.drain(self._options.grace_period)
+        finally:
+            skew_watcher.cancel()
+            self.listening.clear()
+            await session.close()
 
     async def _wait_for_clock_skew(self, driver: QueueDriver) -> None:
         """Return once the clock skew exceeds MAX_CLOCK_SKEW or can't be measured.
@@ -172,7 +197,11 @@ def _log_clock_skew(skew: timedelta) -> None:
 
 
 class _Session:
-    """Runs jobs for the lifetime of one connection."""
+    """Runs jobs on one connection, from its creation until `close`.
+
+    Attributes:
+        manager_task: pgqueuer's loop. It ends after `drain` or `close`, or with an error.
+    """
 
     def __init__(
         self,
@@ -184,29 +213,34 @@ class _Session:
         self._driver = driver
         self._options = options
         self._worker_id = worker_id
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._handler_tasks: set[asyncio.Task[None]] = set()
         self._is_closing = False
-        self._concurrency = max(options.concurrency, 2)
-        self._manager = GroupQueueManager(driver, worker_id, self._concurrency)
+
+        concurrency = max(options.concurrency, _MIN_CONCURRENCY)
+        self._manager = GroupQueueManager(driver, worker_id, concurrency)
+        self._register_handlers(handlers)
+        self.manager_task = self._start_manager(concurrency)
+
+    def _register_handlers(self, handlers: Mapping[Step, Handler]) -> None:
         for step, handler in handlers.items():
             # `_run_job` requeues a failed job. In case requeuing fails too, `on_failure="hold"`
             # keeps pgqueuer from deleting the job.
             register = self._manager.entrypoint(
                 step,
-                concurrency_limit=options.limits.get(step, 0),  # 0 is unlimited
+                concurrency_limit=self._options.limits.get(step, 0),  # 0 is unlimited
                 accepts_context=False,
                 on_failure="hold",
             )
             register(partial(self._run_job, handler))
 
-    def start(self) -> None:
-        batch_size = min(BATCH_SIZE, self._concurrency // 2)
-        self.manager_task = asyncio.create_task(
+    def _start_manager(self, concurrency: int) -> asyncio.Task[None]:
+        batch_size = min(BATCH_SIZE, concurrency // 2)
+        return asyncio.create_task(
             self._manager.run(
                 # Also how often to look for jobs of dead workers.
                 dequeue_timeout=self._options.stale_after / 3,
                 batch_size=batch_size,
-                max_concurrent_tasks=self._concurrency,
+                max_concurrent_tasks=concurrency,
                 heartbeat_timeout=self._options.stale_after,
                 shutdown_on_listener_failure=True,
                 log_aggregation_interval=timedelta(0),  # disables aggregation
@@ -214,6 +248,7 @@ class _Session:
         )
 
     async def drain(self, grace_period: timedelta) -> None:
+        """Stop taking jobs, and wait up to `grace_period` for the running ones."""
         self._manager.shutdown.set()
         await asyncio.wait({self.manager_task}, timeout=grace_period.total_seconds())
 
@@ -225,12 +260,14 @@ class _Session:
         """
         self._is_closing = True
         self._manager.shutdown.set()
-        for task in self._tasks:
+        for task in self._handler_tasks:
             task.cancel()
         await _wait_until_done(self.manager_task)
+
+        # Without a connection, `Queue` requeues the jobs after it has reconnected.
         if not self._driver.connection_lost.is_set():
             await self._driver.requeue(self._worker_id, after=NO_DELAY, failures=0)
-        self.manager_task.result()
+        self.manager_task.result()  # raises the loop's error, if any
 
     async def _run_job(self, handler: Handler, job: DequeuedJob) -> None:
         """Run a job, and requeue it if it fails or is interrupted.
@@ -242,30 +279,38 @@ class _Session:
             if self._manager.shutdown.is_set():
                 await self._driver.requeue(self._worker_id, job.id, after=NO_DELAY, failures=0)
                 return
-            task = asyncio.ensure_future(handler((job.payload or b"").decode()))
-            self._tasks.add(task)
+
+            task = asyncio.ensure_future(handler(_read_payload(job)))
+            self._handler_tasks.add(task)
             try:
                 await asyncio.wait({task})
             finally:
-                self._tasks.discard(task)
+                self._handler_tasks.discard(task)
         await self._requeue_if_unfinished(task, job)
 
     async def _requeue_if_unfinished(self, task: asyncio.Future[None], job: DequeuedJob) -> None:
         if task.cancelled() and self._is_closing:
             await self._driver.requeue(self._worker_id, job.id, after=NO_DELAY, failures=0)
             return
+
+        # A cancellation that didn't come from `close` counts as a failure of the step.
         error = asyncio.CancelledError() if task.cancelled() else task.exception()
         if error:
             delay = self._options.compute_retry_delay(job.attempts)
             _log.warning(
                 "job.failed",
                 step=job.entrypoint,
-                id=(job.payload or b"").decode(),
+                id=_read_payload(job),
                 attempts=job.attempts + 1,
                 again_in=delay.total_seconds(),
                 exc_info=error,
             )
             await self._driver.requeue(self._worker_id, job.id, after=delay, failures=1)
+
+
+def _read_payload(job: DequeuedJob) -> str:
+    """Return the id of the job's plan, invocation or pull request."""
+    return (job.payload or b"").decode()
 
 
 async def _wait_for_first(*events: asyncio.Event, tasks: Set[asyncio.Task[None]]) -> None:

@@ -1,6 +1,12 @@
-"""Job handlers. Each calls one step of the engine, and passes it its dependencies."""
+"""Job handlers. Each calls one step of the engine, and passes it its dependencies.
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+    [pull_request →] submit → fan_out → invoke → settle [→ conclude] → report
+
+A plan has *targets*, such as clusters. An *invocation* is the call of one *agent*, such as Argo CD
+or Terraform, for one target. `foretell.engine.steps` describes the steps.
+"""
+
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 
@@ -34,15 +40,22 @@ from foretell.model.plan import (
 )
 from foretell.model.pull_request import PullRequestFilters
 from foretell.policy.validator import Validator
+from foretell.server.worker.queue import Handler
 from foretell.system.clock import Clock
 from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
-
-Task = Callable[[str], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
 class Tasks:
-    """The engine's steps with everything they need."""
+    """The engine's steps with everything they need.
+
+    Attributes:
+        validator: Evaluates the rules of policies.
+        reporters: Publish a plan's state, for example as a pull request comment.
+        forge: The host of the pull requests, such as GitHub. None if none is configured.
+        repository_owners: Maps `OWNER/NAME` or `OWNER/*` to the slug of the workspace that owns it.
+        repository_steps: Plans whole repositories. The step `conclude` requires it.
+    """
 
     store: Store
     agents: Agents
@@ -65,7 +78,7 @@ class Tasks:
         """Return the service that finds the deployments of a repository."""
         return RepositoryDeployments(self.selectors, self.templates, self.repository_owners)
 
-    def get_handlers(self) -> Mapping[Step, Task]:
+    def get_handlers(self) -> Mapping[Step, Handler]:
         """Return the function that runs the jobs of each step."""
         return {
             Step.FAN_OUT: self.fan_out,
@@ -103,7 +116,7 @@ class Tasks:
 
     async def conclude(self, id: str) -> None:
         """Finish the plan of a whole repository."""
-        assert self.repository_steps, "only its plans have this step"
+        assert self.repository_steps, "only the plans of whole repositories have this step"
         await conclude(self.store, self.clock, self.repository_steps, PlanId(id))
 
     async def report(self, id: str) -> None:
