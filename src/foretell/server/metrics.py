@@ -1,7 +1,8 @@
 """Count and log what a server or a worker does. docs/guides/monitoring.md lists the metrics.
 
-Each label has a fixed set of values, and each series exists from the start, because `increase`
-doesn't see the first event of a new one.
+Each label has a fixed set of values, and `create_series` starts each series at 0. Otherwise a
+series would first appear with the value 1, and Prometheus's `increase()` would miss that event.
+If you add a label value, add it there too.
 """
 
 import asyncio
@@ -51,7 +52,7 @@ _MAX_LOGGED_CHARACTERS = 500
 
 
 def create_series() -> None:
-    """Set each series to 0, unless it exists."""
+    """Create each series with the value 0. Existing series keep their values."""
     for result in (PlanStatus.COMPLETED, *PlanReason):
         _PLAN_SECONDS.labels(result)
     for agent in (*_AGENT_TYPES, _OTHER):
@@ -62,35 +63,48 @@ def create_series() -> None:
 
 
 def record_plan(plan: Plan, summary: JsonObject | None) -> None:
-    """Count and log a plan that has ended. `summary` is that of its JSON."""
+    """Count and log a plan that has ended. `summary` has the counts from its JSON document."""
     result = str(plan.reason or plan.status)
     seconds = ((plan.completed_at or plan.created_at) - plan.created_at).total_seconds()
     _PLAN_SECONDS.labels(result).observe(seconds)
-    fields: dict[str, object] = {}
-    if (ref := plan.request.github) and ref.pr_number:
-        fields["pull_request"] = f"{ref.owner}/{ref.repo}#{ref.pr_number}"
-    if summary:
-        for key in ("total", "changed", "unknown", "errored", "blocking"):
-            fields[key] = summary.get(key)
-    elif plan.message:
-        fields["error"] = shorten(plan.message, _MAX_LOGGED_CHARACTERS)
+
     has_failed = plan.reason in (PlanReason.INTERNAL, PlanReason.DEADLINE)
-    write = _log.warning if has_failed else _log.info
-    write(
+    log = _log.warning if has_failed else _log.info
+    log(
         "plan.finished",
         plan=plan.id,
         deployment=plan.deployment_id,
         result=result,
         seconds=round(seconds, 1),
-        **fields,
+        **_make_log_fields(plan, summary),
     )
 
 
+def _make_log_fields(plan: Plan, summary: JsonObject | None) -> dict[str, object]:
+    """Return the plan's pull request, and either its counts or its error."""
+    fields: dict[str, object] = {}
+    ref = plan.request.github
+    if ref and ref.pr_number:
+        fields["pull_request"] = f"{ref.owner}/{ref.repo}#{ref.pr_number}"
+
+    if summary:
+        for key in ("total", "changed", "unknown", "errored", "blocking"):
+            fields[key] = summary.get(key)
+    elif plan.message:
+        fields["error"] = shorten(plan.message, _MAX_LOGGED_CHARACTERS)
+    return fields
+
+
 def record_invocation(plan_id: PlanId, target: str, agent_type: str, final: FinalStatus) -> None:
-    """Count an invocation that has settled, and log it if it has failed. Its message is masked."""
+    """Count an agent's finished invocation for a target, and log it if it has failed.
+
+    Secrets in `final.message` must already be masked.
+    """
     if final.reason in (PlanReason.CANCELED, PlanReason.SUPERSEDED):
-        return  # the plan's own line says that
-    _INVOCATIONS.labels(agent_type if agent_type in _AGENT_TYPES else _OTHER, final.status).inc()
+        return  # `record_plan` reports this once for the whole plan
+
+    agent_label = agent_type if agent_type in _AGENT_TYPES else _OTHER
+    _INVOCATIONS.labels(agent_label, final.status).inc()
     if final.status is Status.ERRORED:
         _log.warning(
             "invocation.failed",
@@ -109,12 +123,15 @@ def record_github_failure(error: ForetellError) -> None:
 
 
 async def export_metrics(store: Store) -> bytes:
-    """Return all metrics in the text format. Those of the queue are NaN without a database."""
-    length = seconds = math.nan
+    """Return the metrics as Prometheus text. The queue's are NaN if the database is down."""
+    queue_length = math.nan
+    wait_seconds = math.nan
     with suppress(TimeoutError, Unavailable):
         async with asyncio.timeout(_QUEUE_TIMEOUT_SECONDS), store.begin() as tx:
             state = await tx.get_queue_state()
-            length, seconds = state.length, state.longest_wait.total_seconds()
-    _QUEUE_LENGTH.set(length)
-    _QUEUE_WAIT.set(seconds)
+            queue_length = state.length
+            wait_seconds = state.longest_wait.total_seconds()
+
+    _QUEUE_LENGTH.set(queue_length)
+    _QUEUE_WAIT.set(wait_seconds)
     return generate_latest()

@@ -1,9 +1,14 @@
-"""Set up the store, the agents and the API for a server and its workers."""
+"""Set up the store, the agents and the API for a server and its workers.
+
+Both kinds of process call `open_backend`, and run jobs with `Backend.make_queue`. A server adds
+`serve_api`, and a worker adds `serve_metrics`. `foretell.cli.service` calls these functions.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.agent.registry import Registry, has_plugin_agents
@@ -31,6 +36,12 @@ from foretell.system.isolation.scratch import remove_leftovers
 from foretell.system.settings import Settings
 from foretell.system.tree import make_private_directory
 
+# The API and the web UI are slow to import, and a worker doesn't need them. The functions that use
+# them import them.
+if TYPE_CHECKING:
+    from foretell.server.api.services import Services
+    from foretell.server.auth.sign_in import IdentityProvider
+
 MAX_CONCURRENT_REPORTS = 4
 """How many `report` jobs can run at once, across all workers.
 
@@ -42,7 +53,14 @@ API_CONNECTIONS = 10
 
 @dataclass(frozen=True, slots=True)
 class Backend:
-    """The store, the agents and the engine's steps, started and connected."""
+    """The store, the agents and the engine's steps, started and connected.
+
+    Attributes:
+        dsn: The connection string of the database, which may be the embedded one.
+        request_isolation: The API's sandbox, for inventories and selectors. The engine's steps have
+            a separate sandbox, so that API requests don't wait for them.
+        github: None if GitHub isn't configured.
+    """
 
     settings: Settings
     dsn: str
@@ -51,16 +69,13 @@ class Backend:
     clock: Clock
     tasks: Tasks
     request_isolation: Isolation
-    """The API's sandbox, for inventories and selectors.
-
-    The engine's steps have a separate sandbox, so that API requests don't wait for them.
-    """
     github: Github | None = None
 
     def make_queue(self) -> Queue:
         """Return this process's job queue consumer, without starting it."""
         options = QueueOptions(
-            self.settings.worker_concurrency, {Step.REPORT: MAX_CONCURRENT_REPORTS}
+            concurrency=self.settings.worker_concurrency,
+            limits={Step.REPORT: MAX_CONCURRENT_REPORTS},
         )
         return Queue(PostgresQueue(self.dsn), self.tasks.get_handlers(), options)
 
@@ -74,6 +89,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
     create_series()
     make_private_directory(settings.cache_dir)
     remove_leftovers(settings.cache_dir)
+
     async with (
         open_database(settings) as (dsn, store),
         Templates() as templates,
@@ -84,6 +100,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
         tools = make_tools(
             settings, templates, store.rate_limiter, key, clock=store.clock, isolation=isolation
         )
+
         async with (
             aclosing(tools),
             Registry(tools) as agents,
@@ -108,43 +125,33 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 repository_owners=settings.github_repositories,
                 repository_steps=PullRequestSteps(tools, runner),
             )
+
             yield Backend(
-                settings, dsn, store, agents, tasks.clock, tasks, request_isolation, github
+                settings=settings,
+                dsn=dsn,
+                store=store,
+                agents=agents,
+                clock=store.clock,
+                tasks=tasks,
+                request_isolation=request_isolation,
+                github=github,
             )
 
 
 @asynccontextmanager
 async def serve_api(backend: Backend) -> AsyncIterator[str]:
     """Serve the API and the web UI, and yield the URL. Waits for running requests on exit."""
-    from foretell.server.api.app import create_app  # slow to import, and `worker` doesn't need it
+    from foretell.server.api.app import create_app
     from foretell.server.api.approvals import open_approval_reader
-    from foretell.server.api.services import Services
     from foretell.server.auth.oidc import Oidc
     from foretell.server.web.app import add_pages
     from foretell.system.http_server import serve_app
 
-    secret = backend.settings.github_webhook_secret
     store = await open_store(backend.dsn, size=API_CONNECTIONS)
-    selectors = Selectors(backend.request_isolation)
-    services = Services(
-        store=store,
-        selectors=selectors,
-        validator=backend.tasks.validator,
-        clock=backend.clock,
-        limits=backend.tasks.limits,
-        agents=backend.agents,
-        webhook_secret=secret.get_secret_value().encode() if secret else None,
-        repositories=replace(backend.tasks.repositories, selectors=selectors),
-        isolation=backend.request_isolation,
-        public_url=backend.settings.public_url,
-        github_host=find_github_host(backend.settings),
-    )
+    services = _make_services(backend, store)
     oidc = Oidc(backend.settings.oidc_grants, backend.clock)
-    provider = None
-    if backend.settings.sign_in_issuer:
-        from foretell.server.auth.sign_in import IdentityProvider  # slow to import
+    provider = _make_identity_provider(backend)
 
-        provider = IdentityProvider(backend.settings, backend.clock)
     try:
         async with open_approval_reader(backend.settings.approval_namespaces) as approvals:
             app = create_app(services, oidc, approvals, provider)
@@ -158,9 +165,38 @@ async def serve_api(backend: Backend) -> AsyncIterator[str]:
         await store.close()
 
 
+def _make_services(backend: Backend, store: Store) -> "Services":
+    """Return the dependencies of the routes, with the API's own connection pool and sandbox."""
+    from foretell.server.api.services import Services
+
+    secret = backend.settings.github_webhook_secret
+    selectors = Selectors(backend.request_isolation)
+    return Services(
+        store=store,
+        selectors=selectors,
+        validator=backend.tasks.validator,
+        clock=backend.clock,
+        limits=backend.tasks.limits,
+        agents=backend.agents,
+        webhook_secret=secret.get_secret_value().encode() if secret else None,
+        repositories=replace(backend.tasks.repositories, selectors=selectors),
+        isolation=backend.request_isolation,
+        public_url=backend.settings.public_url,
+        github_host=find_github_host(backend.settings),
+    )
+
+
+def _make_identity_provider(backend: Backend) -> "IdentityProvider | None":
+    if not backend.settings.sign_in_issuer:
+        return None
+    from foretell.server.auth.sign_in import IdentityProvider
+
+    return IdentityProvider(backend.settings, backend.clock)
+
+
 @asynccontextmanager
 async def _recover_webhooks(backend: Backend) -> AsyncIterator[None]:
-    """While the server listens, have GitHub repeat the events that didn't reach it."""
+    """While the server listens, request the webhook events that GitHub failed to deliver."""
     app = backend.github.app if backend.github else None
     if app is None or backend.settings.github_webhook_secret is None:
         yield
@@ -180,7 +216,7 @@ async def serve_metrics(backend: Backend) -> AsyncIterator[str]:
     if settings.metrics_port is None:
         yield ""
         return
-    from foretell.server.api.metrics_app import create_metrics_app  # slow to import
+    from foretell.server.api.metrics_app import create_metrics_app
     from foretell.system.http_server import serve_app
 
     app = create_metrics_app(backend.store)
