@@ -1,0 +1,385 @@
+"""Decide whether the plan that `foretell apply` has just made may be applied.
+
+The invariant: `ApprovalReviewer.check` returns only if the plan is approved, no rule blocks it, and
+it runs no provisioners or hooks unless the user allows those. The one exception is a merged stack
+whose plan changes nothing. A refusal's message omits the plan's hash, which would approve it.
+
+Terms:
+
+- The *scope* is everything besides the changes that determines what an apply does: the stack's
+  files, the backend, the workspace, the state's lineage, the providers and downloaded modules.
+- An *approval* is a keyed hash of a plan's changes and its scope. A *plain hash*, as from
+  `foretell tfplan`, covers only the changes.
+- A *fingerprint* has a digest for each change and each part of the scope, so two of them show what
+  differs between two plans.
+
+`apply_inputs.py` describes the two ways to approve: by hash, and by pull request.
+"""
+
+import hmac
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final
+
+from foretell.errors import AgentRejected, InvalidRequest
+from foretell.model.verdict import Verdict
+from foretell.terraform.driver import Terraform
+from foretell.terraform.execution import state
+from foretell.terraform.execution.apply_inputs import ApplyPermit, ApprovedApply, MergedStack
+from foretell.terraform.execution.masking import Masker
+from foretell.terraform.execution.operations import RunFailed
+from foretell.terraform.execution.result import ErrorKind
+from foretell.terraform.fingerprints import load_fingerprint
+from foretell.terraform.installation import read_installation, read_lineage
+from foretell.terraform.isolation import confine_apply
+from foretell.terraform.plan.approval import (
+    Scope,
+    StackSetup,
+    builds_from_nothing,
+    compute_approval,
+    make_scope,
+    select_file_scope,
+)
+from foretell.terraform.plan.configuration import find_provisioned_changes
+from foretell.terraform.plan.fingerprint import (
+    Fingerprint,
+    PlanDigests,
+    compare_fingerprints,
+    compare_scopes,
+    digest_plan,
+    digest_scope,
+    find_covering_plan,
+    make_fingerprint,
+)
+from foretell.terraform.plan.hash import EMPTY_HASH, hash_plan, select_hashed_changes
+from foretell.terraform.plan.plan import ParsedPlan
+from foretell.terraform.plan.remainder import matches_patterns
+from foretell.terraform.plan.result import make_plan_result
+from foretell.terraform.plan.stack_result import add_encryption_change
+from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy
+
+_ALLOW_PROVISIONERS: Final = (
+    "Nothing was applied. Review their current code, then add --allow-provisioners. In the action "
+    "or the GitLab component, set the input allow-provisioners."
+)
+_OVERRIDE_AGAIN: Final = (
+    "An override counts only for the plan that it was given for, and expires. To override this "
+    "plan, open a pull request that edits a file of the stack."
+)
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class UnapprovedPlan:
+    """A plan of a merged stack that only lacks an approval. Nothing is masked."""
+
+    digests: PlanDigests
+    plan: ParsedPlan
+    installation: StackSetup
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class _PermitMatch:
+    """The digests of the `current` plan, and of the permit's plan that covers it, if any."""
+
+    current: PlanDigests
+    covering: PlanDigests | None
+
+
+def list_changed_files(apply: ApprovedApply, cache_dir: Path) -> list[str]:
+    """Describe how the stack's files differ from the approved ones, without running Terraform.
+
+    The list is also empty if the cache has no valid fingerprint of the approved files.
+    """
+    try:
+        approved = load_fingerprint(cache_dir, apply.plan_hash, apply.plan_key).scope
+    except InvalidRequest:
+        return []
+    if not approved or apply.stack is None:
+        return []
+    current = digest_scope(apply.stack.scope, apply.plan_key)
+    return list(map(str, compare_scopes(select_file_scope(approved), current)))
+
+
+@dataclass(slots=True, repr=False)
+class ApprovalReviewer:
+    """The `operations.Reviewer` of one apply. `Runner` calls the public methods in their order.
+
+    Attributes:
+        unit: Set if the stack is a Terragrunt unit.
+        installation: The backend, providers and modules. `prepare` sets it for the later methods.
+        refused_plan: Set by `check` if the plan doesn't match the approved hash.
+        differences: How `refused_plan` differs from the approved plan.
+        unapproved: Set by `check` if the permit of a merged stack doesn't cover the plan.
+        announced_plan: Set by `check` if the permit covers the plan, and its apply was announced.
+    """
+
+    apply: ApprovedApply
+    masker: Masker
+    unit: UnitCopy | None
+    log: Callable[[str], None]
+    cache_dir: Path
+
+    installation: StackSetup = field(init=False, default_factory=StackSetup)
+    refused_plan: ParsedPlan | None = field(init=False, default=None)
+    differences: Sequence[str] = field(init=False, default=())
+    unapproved: UnapprovedPlan | None = field(init=False, default=None)
+    announced_plan: ParsedPlan | None = field(init=False, default=None)
+
+    async def prepare(self, terraform: Terraform) -> Terraform:
+        """Record what `init` has installed, select the state, and return the driver that plans."""
+        # Read this before `plan`, whose code can change the files.
+        self.installation = self._read_installation(terraform)
+        if self.unit:
+            await self._evaluate_unit(self.unit, terraform)
+
+        backend = self.installation.backend
+        state_directory = state.find_state_directory(backend, self.apply.directory)
+        if self.apply.merged:
+            await self._select_merged_state(self.apply.merged, terraform, state_directory)
+        elif self.apply.stack and backend.relative_state_path:
+            await state.use_state_of_work_tree(terraform, backend, self.apply.directory)
+
+        if state_directory:
+            # A local state is read-only until `permit`, so the plan can't lock it. The apply locks
+            # it, and refuses the plan file if the state has changed in between.
+            return replace(terraform, lock_timeout=None)
+        return terraform
+
+    def complete(self, plan: ParsedPlan, plan_file: Path) -> ParsedPlan:
+        """Add a change for new settings of the state's encryption, which OpenTofu doesn't plan."""
+        apply = self.apply
+        if apply.merged:
+            return add_encryption_change(plan) if apply.merged.changes_encryption else plan
+        if apply.stack is None:
+            return plan
+
+        # An apply by hash has no base revision that would show whether the settings changed. So
+        # test whether the approved hash is that of the plan with this change.
+        completed = add_encryption_change(plan)
+        approval = compute_approval(completed, apply.plan_key, self._make_scope(plan, plan_file))
+        plain_hash = hash_plan(completed, apply.plan_key)
+        if self._is_approved_hash(approval) or self._is_approved_hash(plain_hash):
+            return completed
+        return plan
+
+    async def check(self, plan: ParsedPlan, plan_file: Path) -> None:
+        """Raise RunFailed unless the plan may be applied."""
+        if self.apply.merged:
+            await self._check_merged(self.apply.merged, plan, plan_file)
+            return
+
+        self._check_hash(plan, plan_file)
+        await self._check_rules(plan, overridden_denials=())
+        self._check_provisioners(plan)
+
+    def permit(self, terraform: Terraform) -> Terraform:
+        """Return the driver that applies. Unlike the one that plans, it can write a local state."""
+        limits = terraform.limits
+        if limits.confinement:
+            backend = self.installation.backend
+            state_directory = state.find_state_directory(backend, self.apply.directory)
+            limits = replace(limits, confinement=confine_apply(limits.confinement, state_directory))
+        return replace(terraform, limits=limits, lock_timeout=self.apply.request.lock_timeout)
+
+    # Before the plan
+
+    def _read_installation(self, terraform: Terraform) -> StackSetup:
+        data_dir = state.get_data_dir(terraform.directory, terraform.environment)
+        if self.apply.merged:
+            workspace = self.apply.merged.workspace
+        else:
+            workspace = state.find_workspace(data_dir, terraform.environment)
+
+        # In a confined copy, all modules have to be inside. Otherwise they may be anywhere.
+        confinement = terraform.limits.confinement
+        top = confinement.work if confinement and self.apply.stack else None
+        try:
+            return read_installation(terraform.directory, data_dir, workspace, top or Path("/"))
+        except AgentRejected as error:
+            raise RunFailed(ErrorKind.BLOCKED, error.message) from error
+
+    async def _evaluate_unit(self, unit: UnitCopy, terraform: Terraform) -> None:
+        """Add a Terragrunt unit's setup to `installation`, and its secrets to the masker."""
+        try:
+            await unit.evaluate(terraform)
+            unit.check_module()
+            self.installation = unit.complete_setup(self.installation)
+        except AgentRejected as error:
+            step = EXCLUDED if error.reason == EXCLUDED else None
+            raise RunFailed(ErrorKind.BLOCKED, error.message, step) from error
+
+        self.masker.add_secrets(unit.read_secrets())
+        if not self.installation.backend.type:
+            message = "the unit has no backend, so its state would be lost: add `remote_state`"
+            raise RunFailed(ErrorKind.BLOCKED, message)
+
+    async def _select_merged_state(
+        self, merged: MergedStack, terraform: Terraform, state_directory: Path | None
+    ) -> None:
+        if self.installation.backend.relative_state_path:
+            message = (
+                "the state is a file in the checkout, which this job would lose: add a backend"
+            )
+            raise RunFailed(ErrorKind.BLOCKED, message)
+        if not merged.workspace:
+            return
+
+        if refusal := merged.ambiguity_if_no_state:  # Never create the workspace of a guess.
+            await state.select_existing_workspace(terraform, merged.workspace, refusal)
+        else:
+            await state.select_or_create_workspace(terraform, merged.workspace, state_directory)
+
+    # Approval by hash
+
+    def _check_hash(self, plan: ParsedPlan, plan_file: Path) -> None:
+        """Raise RunFailed unless the approved hash is the plan's approval or its plain hash."""
+        key = self.apply.plan_key
+        scope: Scope = {}
+        if self.apply.stack:
+            scope = self._make_scope(plan, plan_file)
+            if self._is_approved_hash(compute_approval(plan, key, scope)):
+                return
+
+        if not self._is_approved_hash(hash_plan(plan, key)):
+            current = make_fingerprint(plan, key, self.masker.rules, scope)
+            self.differences = list(self._list_differences(current))
+            self.refused_plan = plan
+            raise RunFailed(ErrorKind.PLAN_CHANGED, "the plan differs from the approved one")
+
+        # The plain hash matches, but it may have been made for another state.
+        if self.apply.plan_hash != EMPTY_HASH:
+            state.require_backend_of_work_tree(
+                self.installation.backend, self.apply.directory, self.apply.environment
+            )
+            self.log("This hash covers only the changes, and not the stack's files or its backend.")
+
+    def _is_approved_hash(self, candidate: str) -> bool:
+        return hmac.compare_digest(self.apply.plan_hash, candidate)
+
+    def _list_differences(self, current: Fingerprint) -> Iterator[str]:
+        try:
+            approved = load_fingerprint(self.cache_dir, self.apply.plan_hash, self.apply.plan_key)
+            yield from map(str, compare_fingerprints(approved, current))
+        except InvalidRequest as error:
+            yield f"Cannot list the differences: {error.message}."
+            yield (
+                "Compare the plans yourself. If they look the same, then the stack's files, its "
+                "backend, workspace or providers, a secret or the plan key changed."
+            )
+
+    # Approval by pull request
+
+    async def _check_merged(self, merged: MergedStack, plan: ParsedPlan, plan_file: Path) -> None:
+        if not any(select_hashed_changes(plan)):
+            return  # The plan has EMPTY_HASH, so `Runner` doesn't run `apply`.
+        if merged.ambiguity_if_no_state and builds_from_nothing(plan):
+            raise RunFailed(ErrorKind.BLOCKED, merged.ambiguity_if_no_state, state.NO_STATE)
+
+        await self._check_rules(plan, self._list_overridden_denials(merged.permit, plan, plan_file))
+        self._check_provisioners(plan)
+
+        # The approval comes last, so that nobody is asked to approve a plan that is blocked anyway.
+        match = self._match_permit(merged.permit, plan, plan_file)
+        if match.covering is None:
+            self.unapproved = UnapprovedPlan(match.current, plan, self.installation)
+            raise RunFailed(ErrorKind.PLAN_CHANGED, "the plan isn't approved")
+        await merged.permit.announce(match.covering)
+        self.announced_plan = plan
+
+    def _list_overridden_denials(
+        self, permit: ApplyPermit, plan: ParsedPlan, plan_file: Path
+    ) -> Collection[str]:
+        """Return the permit's overridden denials if they count for `plan`.
+
+        They count for the plan that people overrode, and for its remainder after a failed apply.
+        """
+        overridden = permit.overridden_plan
+        if overridden is None:
+            return ()
+
+        has_begun = permit.begun is not None and permit.begun.approval == overridden.approval
+        narrowed = replace(permit, approved=[overridden], begun=permit.begun if has_begun else None)
+        if self._match_permit(narrowed, plan, plan_file).covering is None:
+            return ()
+        return permit.overridden_denials
+
+    def _match_permit(self, permit: ApplyPermit, plan: ParsedPlan, plan_file: Path) -> _PermitMatch:
+        key = self.apply.plan_key
+        scope = self._make_scope(plan, plan_file)
+        if permit.cut_off_apply:
+            scope = {**scope, "apply that was cut off": permit.cut_off_apply}
+        approval = compute_approval(plan, key, scope)
+        fingerprint = make_fingerprint(plan, key, self.masker.rules, scope)
+
+        # A failed apply may be resumed only with changes that it didn't complete. Otherwise its
+        # approval would repeat a change that somebody has rolled back.
+        begun = permit.begun if matches_patterns(plan, permit.begun_patterns, key) else None
+        covering = find_covering_plan(permit.approved, begun, approval, fingerprint, hmac_key=key)
+        return _PermitMatch(current=digest_plan(approval, fingerprint), covering=covering)
+
+    # For both ways to approve
+
+    def _make_scope(self, plan: ParsedPlan, plan_file: Path) -> Scope:
+        assert self.apply.stack is not None, "only a stack in git has a scope"
+        return make_scope(plan, self.apply.stack.scope, self.installation, read_lineage(plan_file))
+
+    async def _check_rules(self, plan: ParsedPlan, overridden_denials: Collection[str]) -> None:
+        """Evaluate the rules on the new plan, and raise RunFailed if one of them blocks it."""
+        # The masker's secrets include values of the job's many environment variables. Don't mask
+        # those in the plan, or the rules couldn't see an attribute that has the same value.
+        masking_rules = replace(self.masker.rules, secrets=frozenset())
+        result = make_plan_result(plan, rules=masking_rules).result
+        verdicts = await self.apply.evaluate_rules(result, self.installation.backend)
+
+        reasons = []
+        for verdict in verdicts:
+            is_overridden = verdict.list_digests().issubset(overridden_denials)
+            if not is_overridden:
+                reasons += _describe_blocking(verdict)
+        if not reasons:
+            return
+
+        advice = "Nothing was applied."
+        if self.apply.merged:
+            advice += f" {_OVERRIDE_AGAIN}"
+        masked_reasons = map(self.masker.mask_address, dict.fromkeys(reasons))
+        raise _make_refusal("rules block this plan:", masked_reasons, advice)
+
+    def _check_provisioners(self, plan: ParsedPlan) -> None:
+        """Raise RunFailed if the apply runs hooks or provisioners, unless the user allows those."""
+        if self.apply.allows_provisioners:
+            return
+
+        hooks = self.installation.apply_hooks
+        if hooks and any(select_hashed_changes(plan)):
+            raise _make_refusal(
+                "these hooks run during the apply, and the plan hash doesn't cover their effects:",
+                hooks,
+                _ALLOW_PROVISIONERS,
+            )
+
+        addresses = find_provisioned_changes(
+            plan, has_removed_provisioner=self.installation.has_removed_provisioner
+        )
+        if addresses:
+            raise _make_refusal(
+                "these resources may run provisioners, whose effects the plan hash doesn't cover:",
+                map(self.masker.mask_address, addresses),
+                _ALLOW_PROVISIONERS,
+            )
+
+
+def _make_refusal(heading: str, entries: Iterable[str], advice: str) -> RunFailed:
+    lines = [heading, *(f"  {entry}" for entry in entries), advice]
+    return RunFailed(ErrorKind.BLOCKED, "\n".join(lines))
+
+
+def _describe_blocking(verdict: Verdict) -> list[str]:
+    """Return at least one reason if the verdict blocks the plan, and otherwise none."""
+    if not verdict.blocks:
+        return []
+    if verdict.message:
+        return [f"{verdict.rule} failed to evaluate: {verdict.message}"]
+    reasons = [denial.message for denial in verdict.denials] or ["no reason given"]
+    return [f"denied by {verdict.rule}: {reason}" for reason in reasons]
