@@ -9,7 +9,6 @@ import re
 import signal
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
@@ -44,9 +43,9 @@ GRACE_PERIOD: Final = timedelta(seconds=10)
 _LOCK_NOT_HELD: Final = re.compile(rb"already\s+unlocked|does\s+not\s+match\s+existing\s+lock")
 _WARNING: Final = re.compile(r"(?ms)^Warning: (.*?)(?=^Warning: |^─|^Saved the plan|\Z)")
 NO_WORKSPACE: Final = "doesn't exist"
-"""What `workspace select` says about a missing workspace."""
+"""Part of the error of `workspace select` for a missing workspace."""
 _UMASK: Final = 0o022
-"""The usual one. The modes of downloaded and generated files can end up in a zip file."""
+"""A fixed umask, because the modes of downloaded and generated files can end up in a zip file."""
 
 
 def make_read_only_limits(timeout: timedelta) -> Limits:
@@ -92,19 +91,36 @@ class CommandFailed(Exception):
         self, step: str, subcommand: str, output: str, incomplete_plan: bytes = b""
     ) -> None:
         super().__init__(f"{step} failed")
-        self.step, self.subcommand = step, subcommand
-        self.output, self.incomplete_plan = output, incomplete_plan
+        self.step = step
+        self.subcommand = subcommand
+        self.output = output
+        self.incomplete_plan = incomplete_plan
+
+
+@dataclass(frozen=True, slots=True)
+class FinishedStep:
+    """A step is one command, under the name that logs and results show, such as `show-json`."""
+
+    name: str
+    exit_code: int
+    seconds: float
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Terraform:
     """Runs `command` in the root module `directory`. A step that fails raises CommandFailed.
 
-    `limits.timeout` applies to all commands together. Without a `lock_timeout`, the state isn't
-    locked. Once `supervisor.stopping` is set, the running step is stopped and no other starts.
-    `steps` has the name, exit code and seconds of each step so far, and `warnings` what `plan` has
-    warned about. `early_variables` are the options `-var` and `-var-file`, which OpenTofu needs in
-    each command that loads the configuration or the state.
+    A copy made with `dataclasses.replace` shares `steps`, `warnings` and the timeout with the
+    original, so a run can change its limits between two steps.
+
+    Attributes:
+        limits: The limits of each command, except that the timeout is for all commands together.
+        lock_timeout: How long to wait for the state's lock. If None, the state isn't locked.
+        supervisor: Once its `stopping` is set, the running step is stopped and no other starts.
+        early_variables: The `-var` and `-var-file` options that OpenTofu needs in each command
+            that loads the configuration or the state.
+        steps: The steps that have run so far.
+        warnings: The warnings that `plan` has printed.
     """
 
     command: tuple[str, ...]
@@ -115,7 +131,7 @@ class Terraform:
     supervisor: Supervisor | None = None
     log: Callable[[str], None] = lambda _: None
     early_variables: Sequence[str] = ()
-    steps: list[tuple[str, int, float]] = field(default_factory=list)
+    steps: list[FinishedStep] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     started_at: float = field(default_factory=monotonic)
 
@@ -129,8 +145,8 @@ class Terraform:
     async def init(self, backend_config: Iterable[str], *options: str) -> None:
         """Run `init`. Each entry of `backend_config` is a file or `key=value`."""
         backend = (f"-backend-config={entry}" for entry in backend_config)
-        options = *self._options, *self.early_variables, *options, *backend
-        await self._run_step("init", "init", *options)
+        arguments = *self._locking_options, *self.early_variables, *options, *backend
+        await self._run_step("init", "init", *arguments)
 
     async def render(self, file: Path) -> None:
         """Write the evaluated configuration of a Terragrunt unit to `file`."""
@@ -138,8 +154,8 @@ class Terraform:
 
     async def select_workspace(self, workspace: str, *options: str) -> None:
         """Select a workspace, which has to exist unless an option says otherwise."""
-        options = *self._basic_options, *options
-        await self._run_step("workspace", "workspace", "select", *options, workspace)
+        arguments = "select", *self._basic_options, *options, workspace
+        await self._run_step("workspace", "workspace", *arguments)
 
     async def force_unlock(self, lock_id: str) -> None:
         """Release the state's lock. It isn't an error if that lock is no longer held."""
@@ -158,17 +174,16 @@ class Terraform:
     async def plan(self, file: Path, *options: str) -> int:
         """Write a plan to `file`. Return the exit code: 0 or EXIT_CODE_CHANGES."""
         file.unlink(missing_ok=True)
-        arguments = *self._options, "-detailed-exitcode", *options, f"-out={file}"
+        arguments = *self._locking_options, "-detailed-exitcode", *options, f"-out={file}"
         completed = await self._try_step("plan", "plan", *arguments)
         self.warnings.extend(_WARNING.findall(completed.stdout.decode(errors="replace")))
+
         # Exit code 2 means either changes or a Go panic. A panic leaves no plan file.
-        if completed.returncode in ((0, EXIT_CODE_CHANGES) if file.exists() else (0,)):
+        has_changes = completed.returncode == EXIT_CODE_CHANGES and file.exists()
+        if completed.returncode == 0 or has_changes:
             return completed.returncode
-        incomplete_plan = b""
-        if file.exists():
-            with suppress(ProcessError):
-                shown = await replace(self, supervisor=None)._run(*self._make_show_arguments(file))
-                incomplete_plan = shown.stdout
+
+        incomplete_plan = await self._show_incomplete_plan(file)
         raise CommandFailed("plan", "plan", _read_errors(completed), incomplete_plan)
 
     async def show(self, file: Path) -> bytes:
@@ -177,22 +192,34 @@ class Terraform:
 
     async def change_state(self, step: str, subcommand: str, *arguments: str) -> bytes:
         """Run `apply` or `destroy`, and return its standard output."""
-        return await self._run_step(step, subcommand, *self._options, *arguments)
+        return await self._run_step(step, subcommand, *self._locking_options, *arguments)
 
     async def push_errored_state(self) -> None:
         """Push ERRORED_STATE to the backend, even if the run is stopping."""
         arguments = "state", "push", *self._basic_options, self._lock_option, ERRORED_STATE
         await replace(self, supervisor=None)._run_step("state-push", *arguments)
 
+    async def _show_incomplete_plan(self, file: Path) -> bytes:
+        """Return the JSON of a failed plan, or b"". This runs even if the run is stopping."""
+        if not file.exists():
+            return b""
+        try:
+            shown = await replace(self, supervisor=None)._run(*self._make_show_arguments(file))
+        except ProcessError:
+            return b""
+        return shown.stdout
+
     def _make_show_arguments(self, file: Path) -> tuple[str, ...]:
         return "show", "-json", *self._basic_options, str(file)
 
     @property
     def _basic_options(self) -> tuple[str, ...]:
+        """The options of commands such as `show`, `validate` and `workspace`."""
         return "-no-color", *self.early_variables
 
     @property
-    def _options(self) -> tuple[str, ...]:
+    def _locking_options(self) -> tuple[str, ...]:
+        """The options of `init`, `plan`, `apply` and `destroy`, which may lock the state."""
         return "-input=false", "-no-color", self._lock_option
 
     @property
@@ -215,9 +242,9 @@ class Terraform:
         try:
             completed = await self._run(subcommand, *arguments)
         except ProcessError as error:
-            self.steps.append((step, 1, 0))
+            self.steps.append(FinishedStep(step, exit_code=1, seconds=0))
             raise CommandFailed(step, subcommand, error.message) from error
-        self.steps.append((step, completed.returncode, round(completed.seconds, 3)))
+        self.steps.append(FinishedStep(step, completed.returncode, round(completed.seconds, 3)))
         return completed
 
     async def _run(self, subcommand: str, *arguments: str) -> CompletedProcess:

@@ -1,7 +1,22 @@
-"""The steps of each operation, and the checks between plan and apply."""
+"""Run the Terraform commands of one operation, with the checks between plan and apply.
+
+    plan       init, validate, plan
+    apply      init, validate, apply -auto-approve              if the request has no check
+               init, validate, plan, CHECK, apply PLAN_FILE     otherwise
+    destroy    init, destroy -auto-approve
+    refresh    init, apply -refresh-only
+    drift      init, apply -refresh-only, plan -refresh=false
+
+The check is a `Reviewer` (for `foretell apply`), or else an expected plan hash, or else a guard
+against deletions (both for the operator's Jobs). Two invariants hold:
+
+- With a check, `apply` gets only the plan file that passed it. Terraform doesn't plan again, and
+  refuses that file if the state has changed since. See `Runner._check_plan_and_apply`.
+- Terraform's output may contain secrets, so it's never logged as it is. Only counts, masked
+  addresses and masked errors reach the log and the result.
+"""
 
 import asyncio
-import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -29,8 +44,11 @@ from foretell.terraform.execution.result import (
     make_result,
 )
 from foretell.terraform.execution.summary import (
+    describe_completion,
     describe_deletions,
+    list_failed_resources,
     parse_change_counts,
+    parse_progress,
     summarize_drift,
     summarize_plan,
 )
@@ -41,14 +59,6 @@ from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import ParsedPlan
 
 _EMPTY_PLAN: Final = parse({"format_version": "1.2", "planned_values": {}, "resource_changes": []})
-_ADDRESS: Final = r'[\w-]+(?:\.[\w-]+|\[\d+\]|\["(?:[^"\\\n]|\\.)*"\])+'
-_COMPLETED: Final = re.compile(r"(.+): (Creation|Modifications|Destruction) complete after \w+")
-_PROGRESS: Final = re.compile(rf"{_ADDRESS}: (?:(?:Still )?\w+ing\.\.\.|\w+ complete after \w+)")
-"""Matches the start of a progress line, such as `aws_instance.web: Creating...`.
-
-The rest of the line isn't matched, because it can contain the resource's id, which may be secret.
-"""
-_FAILED_RESOURCE: Final = re.compile(rf"(?m)^ +with ({_ADDRESS}),$")
 
 
 class RunFailed(Exception):
@@ -69,7 +79,7 @@ class RunFailed(Exception):
 class RunControl:
     """The log and the stop signal of a run.
 
-    When `stopping` is set, the runtime gets SIGTERM, and SIGKILL after `stop_timeout`.
+    When `stopping` is set, Terraform gets SIGTERM, and SIGKILL after `stop_timeout`.
     """
 
     log: Callable[[str], None]
@@ -88,7 +98,10 @@ class RootModule:
 
 
 class Reviewer(Protocol):
-    """Decides whether a plan is applied, in place of the comparison with `expect_plan`."""
+    """Decides whether a plan is applied, in place of the comparison with `expect_plan`.
+
+    `Runner` calls each method once, in this order, and stops at the first exception.
+    """
 
     async def prepare(self, terraform: Terraform) -> Terraform:
         """Finish the setup after `init`, and return the driver that plans."""
@@ -100,7 +113,7 @@ class Reviewer(Protocol):
         """Raise RunFailed unless the plan may be applied."""
 
     def permit(self, terraform: Terraform) -> Terraform:
-        """Return the driver that applies the checked plan."""
+        """Return the driver that applies the checked plan. It may have more access to files."""
 
 
 class Operation(StrEnum):
@@ -117,8 +130,20 @@ class Operation(StrEnum):
 class RunRequest:
     """An operation and its approval; see the flags in `docs/reference/runner.md`.
 
-    `plan_options`, such as `-var-file=…`, are passed to every command that computes a plan.
-    `apply_options` are passed only to `apply PLAN_FILE`. For `early_variables`, see `Terraform`.
+    Attributes:
+        backend_config: The values of `init -backend-config`: files, or `key=value`.
+        plan_options: Options such as `-var-file=…` for every command that computes a plan.
+        apply_options: Options only for `apply PLAN_FILE`.
+        early_variables: The `-var` and `-var-file` options that OpenTofu needs in other commands.
+        force_unlock: The id of a state lock to release first, or "".
+        expect_plan: The approved plan hash, or "". Ignored if there is a `reviewer`.
+        guard_deletes: Whether to refuse a plan that deletes or replaces a resource. Ignored if
+            there is a `reviewer` or an `expect_plan`.
+        inputs_hash: The hash of the module's inputs in this run, or "".
+        allow_deletes_hash: The `inputs_hash` for which deletions were approved, or "".
+        verify_empty_plan: Whether to read the plan file even if `plan` exits with 0, which normally
+            means no changes. The GitHub Action `setup-terraform` installs a wrapper that exits
+            with 0 despite changes.
     """
 
     operation: Operation
@@ -134,10 +159,6 @@ class RunRequest:
     allow_deletes_hash: str = ""
     reviewer: Reviewer | None = None
     verify_empty_plan: bool = False
-    """Whether to read the plan file even if `plan` exits with 0, which normally means no changes.
-
-    The GitHub Action `setup-terraform` installs a wrapper that exits with 0 despite changes.
-    """
 
     @property
     def checks_plan_before_apply(self) -> bool:
@@ -161,6 +182,12 @@ class Runner:
 
     `plan_key` is the key for the plan hash. It's only used for `Operation.PLAN`, or if
     `RunRequest.checks_plan_before_apply` is true.
+
+    Each step adds to `_result`, so that a failed run still reports what it did up to the failure.
+
+    Attributes:
+        progress: The steps that Terraform has reported, with unmasked addresses.
+        completed: The completed changes for display, masked, such as `aws_instance.web (creation)`.
     """
 
     def __init__(
@@ -173,24 +200,26 @@ class Runner:
         plan_key: bytes,
         plan_directory: Path,
     ) -> None:
-        self._request, self._masker, self._plan_key = request, masker, plan_key
-        self._log, self._stopping = control.log, control.stopping
-        self._mask_address = masker.mask_address
+        self._request = request
+        self._masker = masker
+        self._plan_key = plan_key
+        self._log = control.log
+        self._stopping = control.stopping
         self._terraform = Terraform(
-            root.command,
-            root.directory,
-            root.environment,
-            make_apply_limits(control.stop_timeout, root.confinement),
-            request.lock_timeout,
-            Supervisor(control.stopping, self._log_progress),
-            control.log,
-            request.early_variables,
+            command=root.command,
+            directory=root.directory,
+            environment=root.environment,
+            limits=make_apply_limits(control.stop_timeout, root.confinement),
+            lock_timeout=request.lock_timeout,
+            supervisor=Supervisor(control.stopping, self._log_progress),
+            log=control.log,
+            early_variables=request.early_variables,
         )
+
         self._plan_file = plan_directory / f"{request.operation}.tfplan"
         self._result = make_result(request.operation)
         self.progress = ApplyProgress()
         self.completed: list[str] = []
-        """What the run has done so far, such as `aws_instance.web (creation)`. It's masked."""
 
     async def execute(self) -> RunResult:
         """Run all steps and return the result, even if a step fails."""
@@ -199,13 +228,16 @@ class Runner:
             await self._initialize()
             await self._run_operation()
         except CommandFailed as failure:
-            self._result = replace(self._result, error=self._explain(failure).error)
+            self._result = replace(self._result, error=self._make_failure(failure).error)
         except RunFailed as failure:
             self._result = replace(self._result, error=failure.error)
         finally:
             with suppress(OSError):  # the configuration's code may have put a directory there
                 self._plan_file.unlink()
-        steps = tuple(RunnerStep(*step) for step in self._terraform.steps)
+
+        steps = tuple(
+            RunnerStep(step.name, step.exit_code, step.seconds) for step in self._terraform.steps
+        )
         return replace(self._result, runtime=runtime, steps=steps)
 
     async def _initialize(self) -> None:
@@ -227,57 +259,58 @@ class Runner:
                 await self._check_plan_and_apply()
             case Operation.APPLY | Operation.DESTROY as command:
                 await self._apply_or_destroy(command, *options)
-            case Operation.REFRESH | Operation.DRIFT:
-                await self._run_mutating_step(
-                    "apply-refresh-only", "apply", "-refresh-only", *options
-                )
-        if self._request.operation is Operation.DRIFT:
-            drift = summarize_drift(await self._make_plan("-refresh=false"), self._mask_address)
-            self._result = replace(self._result, drift=drift)
+            case Operation.REFRESH:
+                await self._refresh(*options)
+            case Operation.DRIFT:
+                await self._refresh(*options)
+                plan = await self._make_plan("-refresh=false")
+                drift = summarize_drift(plan, self._masker.mask_address)
+                self._result = replace(self._result, drift=drift)
 
     async def _check_plan_and_apply(self) -> None:
-        """Plan, check the plan, and apply that plan file. Terraform refuses a stale plan file."""
+        """Plan, check the plan, and apply that plan file. Each failed check raises RunFailed."""
+        request = self._request
         plan = await self._make_plan()
-        if self._request.reviewer:
-            plan = self._request.reviewer.complete(plan, self._plan_file)
+        if request.reviewer:
+            plan = request.reviewer.complete(plan, self._plan_file)
         actual_hash = self._record_plan(plan)
-        if self._request.expect_plan or self._request.reviewer:
+
+        if request.reviewer or request.expect_plan:
             await self._check_approval(plan, actual_hash)
+            _reject_provider_actions(plan)
             self._log("Applying approved plan")
-        elif not self._request.allows_deletes:
+        elif not request.allows_deletes:  # The only remaining check is `guard_deletes`.
             self._reject_deletions(plan)
+
         # The result of an apply includes the plan only if the plan was rejected.
         self._result = replace(self._result, plan=None)
         if actual_hash == EMPTY_HASH and not plan.action_invocations:
-            self._result = replace(self._result, changes=ApplyCounts(0, 0, 0))
+            self._result = replace(self._result, changes=ApplyCounts(add=0, change=0, destroy=0))
         else:
-            options = self._request.apply_options
-            await self._apply_or_destroy("apply", *options, str(self._plan_file))
+            await self._apply_or_destroy("apply", *request.apply_options, str(self._plan_file))
 
     async def _check_approval(self, plan: ParsedPlan, actual_hash: str) -> None:
-        """Raise RunFailed if the plan isn't the approved one, or if it invokes provider actions."""
-        if self._request.reviewer:
-            await self._request.reviewer.check(plan, self._plan_file)
-            self._terraform = self._request.reviewer.permit(self._terraform)
+        """Raise RunFailed if the plan isn't approved. If it is, switch to the applying driver."""
+        if reviewer := self._request.reviewer:
+            await reviewer.check(plan, self._plan_file)
+            self._terraform = reviewer.permit(self._terraform)
         elif actual_hash != self._request.expect_plan:
             message = f"approved {self._request.expect_plan}, but the plan is now {actual_hash}"
             raise RunFailed(ErrorKind.PLAN_CHANGED, message)
-        if plan.action_invocations:
-            message = (
-                "the plan invokes provider actions, which a plan hash doesn't cover. Nothing was "
-                "applied. Remove the action_trigger blocks, or run terraform apply yourself"
-            )
-            raise RunFailed(ErrorKind.STEP, message, "plan")
 
     def _reject_deletions(self, plan: ParsedPlan) -> None:
         if deletions := [change for change in plan.changes if "delete" in change.actions]:
-            raise RunFailed(ErrorKind.BLOCKED, describe_deletions(deletions, self._mask_address))
+            raise RunFailed(
+                ErrorKind.BLOCKED, describe_deletions(deletions, self._masker.mask_address)
+            )
 
     def _record_plan(self, plan: ParsedPlan) -> str:
         """Add the plan to the result and the log, and return its hash."""
-        summary = summarize_plan(plan, self._plan_key, self._mask_address)
+        summary = summarize_plan(plan, self._plan_key, self._masker.mask_address)
         self._result = replace(self._result, plan=summary)
-        # Nobody has reviewed this plan, and `foretell apply` would accept its hash.
+
+        # With a reviewer, don't log the hash: `foretell apply` would accept it as an approval,
+        # although nobody has reviewed this plan.
         label = "Plan computed:" if self._request.reviewer else f"Plan computed: {summary.hash}"
         self._log(f"{label}\n  {describe_counts(to_builtins(summary))}")
         return summary.hash
@@ -301,6 +334,9 @@ class Runner:
         self._masker.add_plan(plan, read_previous_outputs(self._plan_file))
         return plan
 
+    async def _refresh(self, *options: str) -> None:
+        await self._run_mutating_step("apply-refresh-only", "apply", "-refresh-only", *options)
+
     async def _apply_or_destroy(self, command: str, *arguments: str) -> None:
         """Run `apply` or `destroy`, and add its resource counts to the result."""
         output = await self._run_mutating_step(command, command, *arguments)
@@ -315,10 +351,15 @@ class Runner:
         try:
             return await self._terraform.change_state(step, command, *arguments)
         except CommandFailed as failure:
-            raise self._explain(failure, await self._push_errored_state()) from None
+            state_message = await self._push_errored_state()
+            raise self._make_failure(failure, state_message) from None
 
     async def _push_errored_state(self) -> str:
-        """Push `errored.tfstate` if it exists, even during shutdown. Return a status message."""
+        """Push `errored.tfstate` if it exists, even during shutdown.
+
+        Returns:
+            A line for the error message that says whether that worked, or "" if there is no file.
+        """
         file = self._terraform.directory / ERRORED_STATE
         if not file.exists():
             return ""
@@ -329,21 +370,34 @@ class Runner:
         file.unlink()
         return f"the state was recovered from {ERRORED_STATE} after this error\n"
 
-    def _explain(self, failure: CommandFailed, message_prefix: str = "") -> RunFailed:
-        """Return the error for a failed step, with the runtime's masked message."""
+    def _make_failure(self, failure: CommandFailed, message_prefix: str = "") -> RunFailed:
+        """Return the error for a failed step, with Terraform's masked message."""
+        # The errors may quote secrets of a plan that failed halfway, so collect those first.
         with suppress(InvalidRequest):
             self._masker.add_plan(parse(failure.incomplete_plan))
         message = self._masker.mask_errors(failure.output)
         kind = ErrorKind.INTERRUPTED if self._stopping.is_set() else ErrorKind.STEP
-        resources = tuple(dict.fromkeys(_FAILED_RESOURCE.findall(message)))
+        resources = list_failed_resources(message)
         return RunFailed(kind, message_prefix + message, failure.step, resources)
 
     def _log_progress(self, line: bytes) -> None:
         """Log the start of a progress line. Other output may contain secrets."""
         decoded = line.decode(errors="replace")
         self.progress.read_line(decoded)
-        if progress := _PROGRESS.match(decoded):
-            text = self._mask_address(progress[0])
-            self._log(f"  {text}")
-            if done := _COMPLETED.fullmatch(text):
-                self.completed.append(f"{done[1]} ({done[2].lower()})")
+        progress = parse_progress(decoded)
+        if progress is None:
+            return
+
+        masked = self._masker.mask_address(progress)
+        self._log(f"  {masked}")
+        if completion := describe_completion(masked):
+            self.completed.append(completion)
+
+
+def _reject_provider_actions(plan: ParsedPlan) -> None:
+    if plan.action_invocations:
+        message = (
+            "the plan invokes provider actions, which a plan hash doesn't cover. Nothing was "
+            "applied. Remove the action_trigger blocks, or run terraform apply yourself"
+        )
+        raise RunFailed(ErrorKind.STEP, message, "plan")

@@ -1,4 +1,4 @@
-"""Reduce plans and the runtime's output to addresses, actions and counts."""
+"""Reduce plans and Terraform's output to addresses, actions and counts."""
 
 import re
 from collections.abc import Callable, Sequence
@@ -17,6 +17,11 @@ Mask = Callable[[str], str]
 _MAX_DRIFT_RESOURCES: Final = 20
 _DRIFT_ACTIONS: Final = frozenset({"create", "update", "delete"})
 _SUMMARY_LINE: Final = re.compile(rb"(?m)^(?:Apply|Destroy) complete! Resources: (.*)")
+_ADDRESS: Final = r'[\w-]+(?:\.[\w-]+|\[\d+\]|\["(?:[^"\\\n]|\\.)*"\])+'
+"""A resource address, such as `module.app["eu"].aws_instance.web[0]`."""
+_PROGRESS: Final = re.compile(rf"{_ADDRESS}: (?:(?:Still )?\w+ing\.\.\.|\w+ complete after \w+)")
+_COMPLETED: Final = re.compile(r"(.+): (Creation|Modifications|Destruction) complete after \w+")
+_FAILED_RESOURCE: Final = re.compile(rf"(?m)^ +with ({_ADDRESS}),$")
 
 
 def summarize_plan(plan: ParsedPlan, plan_key: bytes, mask: Mask) -> PlanSummary:
@@ -25,6 +30,7 @@ def summarize_plan(plan: ParsedPlan, plan_key: bytes, mask: Mask) -> PlanSummary
     changes = sorted(
         (change for change in plan.changes if change.has_effect), key=lambda change: change.address
     )
+
     return PlanSummary(
         hash=hash_plan(plan, plan_key),
         create=counts.create,
@@ -59,7 +65,8 @@ def summarize_drift(plan: ParsedPlan, mask: Mask) -> Drift:
 
 def describe_deletions(deletions: Sequence[Change], mask: Mask) -> str:
     """Return an error message with the number of deletions and as many addresses as fit."""
-    heading = description = f"the plan deletes or replaces {len(deletions)} resource(s)"
+    heading = f"the plan deletes or replaces {len(deletions)} resource(s)"
+    description = heading
     entries = []
     for change in deletions:
         entries.append(f"{mask(change.address)} ({'replace' if change.is_replace else 'delete'})")
@@ -83,5 +90,38 @@ def parse_change_counts(output: bytes) -> ApplyCounts | None:
     if not lines:
         return None
     counts = {verb: int(number) for number, verb in re.findall(rb"(\d+) (\w+)", lines[-1])}
-    verbs = b"added", b"changed", b"destroyed", b"imported"
-    return ApplyCounts(*(counts.get(verb, 0) for verb in verbs))
+    return ApplyCounts(
+        add=counts.get(b"added", 0),
+        change=counts.get(b"changed", 0),
+        destroy=counts.get(b"destroyed", 0),
+        import_=counts.get(b"imported", 0),
+    )
+
+
+def parse_progress(line: str) -> str | None:
+    """Return the address and action of a progress line, or None for any other line.
+
+    The rest of the line is dropped, because it can contain the resource's id, which may be secret.
+
+    >>> parse_progress("aws_instance.web: Creation complete after 2s [id=i-0abc]")
+    'aws_instance.web: Creation complete after 2s'
+    >>> parse_progress("aws_instance.web (local-exec): Connecting... hunter2") is None
+    True
+    """
+    match = _PROGRESS.match(line)
+    return match[0] if match else None
+
+
+def describe_completion(progress: str) -> str | None:
+    """Describe the change that a result of `parse_progress` completes, if any.
+
+    >>> describe_completion("aws_instance.web: Creation complete after 2s")
+    'aws_instance.web (creation)'
+    """
+    match = _COMPLETED.fullmatch(progress)
+    return f"{match[1]} ({match[2].lower()})" if match else None
+
+
+def list_failed_resources(errors: str) -> tuple[str, ...]:
+    """Return the distinct addresses in the lines `with ADDRESS,` of Terraform's errors."""
+    return tuple(dict.fromkeys(_FAILED_RESOURCE.findall(errors)))
