@@ -44,7 +44,7 @@ async def test_a_plan_sees_only_its_own_part_of_a_private_directory(tmp_path: Pa
         (tmp_path / name).write_text(f"{name} ")
     cache = tmp_path / "cache"
     confinement = confine_plan(
-        cache / "own", cache / "own", {}, [cache, tmp_path / "key"], [cache / "tool"]
+        cache / "own", cache / "own", {}, private=[cache, tmp_path / "key"], needed=[cache / "tool"]
     )
     undo = f"umount -l {cache} {tmp_path}/key; unshare -Urm umount -l {cache}"
     read = "cat a ../other/a ../tool ../../key ../../public"
@@ -69,7 +69,7 @@ async def test_a_home_directory_below_tmp_is_read_only_except_for_caches(
     home = tmp_path / "home"
     (home / ".aws").mkdir(parents=True)
     monkeypatch.setenv("HOME", str(home))
-    confinement = confine_plan(work, work, {"HOME": str(home)}, [], [])
+    confinement = confine_plan(work, work, {"HOME": str(home)}, private=[], needed=[])
     confinement = confine_apply(confinement, None) if is_approved else confinement
     own = f"/tmp/{tmp_path.name}.zip"
     await run_shell(f"touch {home}/.profile {home}/.aws/cache {own}", confinement, work)
@@ -101,7 +101,7 @@ async def test_links_lead_out_of_the_directory_only_for_the_tool(
         ln -s {tmp_path}/key absolute; ln -s ../../key relative; ln -s a/top/../../key indirect
         ln -s {tmp_path} a/directory; ln {tmp_path}/key hard; chmod 100 a
     """
-    confinement = confine_plan(work, work, {}, [], [])
+    confinement = confine_plan(work, work, {}, private=[], needed=[])
     await run_shell(script, confinement, work)
     names = ("a/good", "pipe", "absolute", "relative", "indirect", "a/directory/key", "hard")
     assert [name for name in names if (work / name).exists()] == ["a/good"]
@@ -123,7 +123,9 @@ async def test_no_config_of_git_is_readable(tmp_path: Path, work: Path) -> None:
         (tmp_path / name).write_text("canary")
     (tmp_path / "bare/worktrees/b/commondir").write_text("../..\n")
     (tmp_path / ".git").write_text("gitdir: bare/worktrees/b\n")
-    confinement = confine_plan(work, work, {}, list_git_directories(tmp_path / "main/infra"), [])
+    confinement = confine_plan(
+        work, work, {}, private=list_git_directories(tmp_path / "main/infra"), needed=[]
+    )
     completed = await run_shell(f"echo ran; cat {' '.join(names)}", confinement, tmp_path)
     assert completed.stdout == b"ran\n"
 
