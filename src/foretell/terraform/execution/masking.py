@@ -1,4 +1,17 @@
-"""Mask the secrets of a run in addresses and in the runtime's error messages."""
+"""Keep the secrets of a run out of resource addresses and Terraform's error messages.
+
+Terraform hides sensitive values in its plans, but a provider can print anything in an error. So
+`Masker` has two levels:
+
+- Addresses and plans lose the *known secrets*, as everywhere in Foretell: the sensitive values of
+  the plans, and the values of environment variables that are recognized as secret.
+- Error messages also lose the *possible secrets*: the values of all long or suspiciously named
+  environment variables, and all strings of input files. There, a secret is masked even if it's a
+  common word, or as short as 4 bytes.
+
+A masker can only mask the values that it has been given. So add each plan and input file before
+masking any text that may quote it.
+"""
 
 import json
 import os
@@ -26,12 +39,13 @@ from foretell.terraform.plan.stack_result import ReadOutput
 from foretell.text.nested import get_map
 
 SENSITIVE: Final = "(sensitive)"
-_SECRET_NAME: Final = re.compile(
+_SUSPICIOUS_NAME: Final = re.compile(
     r"(?i)KEY|SECRET|TOKEN|PASS|CREDENTIAL|PRIVATE|AUTH|CERT|SESSION|^TF_VAR_"
 )
 _STRING: Final = re.compile(r'"((?:[^"\\\n]|\\.)*)"([ \t]*[:=])?')
 """A quoted string of HCL or JSON. The second group matches if it's a key."""
 _HEREDOC: Final = re.compile(r"(?ms)<<-?([\w-]+)\r?\n(.*?)(?:^[ \t]*+\1[ \t\r]*+$|\Z)")
+"""The delimiter and the body of a heredoc. An unclosed one extends to the end of the text."""
 _LONG_VALUE_BYTES: Final = 16
 _MIN_SECRET_BYTES: Final = 4
 
@@ -39,10 +53,12 @@ _MIN_SECRET_BYTES: Final = 4
 class Masker:
     """Collects the secrets of a run, and masks them.
 
-    Addresses and plans are masked by `rules`, as everywhere in Foretell. Error messages are masked
-    more strictly, because a provider can print anything. In them, secrets are masked even if they
-    are common words or as short as 4 bytes, and so is the value of every environment variable that
-    has 16 bytes or more. `sensitive_outputs` names those of the stacks that the run reads.
+    Args:
+        environment: Terraform's environment variables.
+        sensitive_outputs: The names of the sensitive outputs of the stacks that the run reads.
+
+    Attributes:
+        rules: The given rules plus the known secrets so far, for masking a plan.
     """
 
     def __init__(
@@ -52,36 +68,39 @@ class Masker:
         sensitive_outputs: Collection[str] = (),
     ) -> None:
         self._sensitive_outputs = sensitive_outputs
+        self._plans: list[ParsedPlan] = []
+
         # Replace invalid UTF-8 as in Terraform's output, or the value wouldn't be found there.
-        environment = {
+        variables = {
             name: os.fsencode(value).decode(errors="replace") for name, value in environment.items()
         }
         secret_values = (
-            value for name, value in environment.items() if _is_secret_env(name, value, rules.names)
+            value for name, value in variables.items() if _is_secret_env(name, value, rules.names)
         )
         self.rules = replace(rules, secrets=rules.secrets.union(secret_values))
+        self._known_secrets = collect_secrets(rules=self.rules)
         self._possible_secrets = self.rules.secrets | {
-            value
-            for name, value in environment.items()
-            if _SECRET_NAME.search(name) or _count_bytes(value) >= _LONG_VALUE_BYTES
+            value for name, value in variables.items() if _may_be_secret_env(name, value)
         }
-        self._plans: list[ParsedPlan] = []
-        self._secrets = collect_secrets(rules=self.rules)
 
     def add_plan(self, plan: ParsedPlan, previous: Sequence[ReadOutput] = ()) -> None:
-        """Remember the sensitive values of a plan, its prior state and the `previous` outputs."""
+        """Remember the sensitive values of a plan and its prior state.
+
+        Args:
+            previous: The outputs of other stacks that the last apply has read. Their values stay
+                in this stack's resources, unmarked, even if the stack no longer reads them.
+        """
         read_secrets = find_read_secrets(plan, self._sensitive_outputs, previous)
-        self.rules = replace(self.rules, secrets=self.rules.secrets | read_secrets)
-        self._possible_secrets |= read_secrets
         self._plans.append(plan)
-        self._secrets = collect_secrets(*self._plans, rules=self.rules)
+        self.add_secrets(read_secrets)
         self._possible_secrets |= set(_find_sensitive_values(plan))
 
     def add_secrets(self, values: frozenset[str]) -> None:
         """Mask these values everywhere."""
         self.rules = replace(self.rules, secrets=self.rules.secrets | values)
         self._possible_secrets |= values
-        self._secrets = collect_secrets(*self._plans, rules=self.rules)
+        # This includes the sensitive values of all plans so far.
+        self._known_secrets = collect_secrets(*self._plans, rules=self.rules)
 
     def add_input_file(self, text: str) -> None:
         """Treat every string of a variables file or a backend configuration as a possible secret.
@@ -93,10 +112,10 @@ class Masker:
 
     def mask_address(self, address: str) -> str:
         """Mask the secrets in a resource address."""
-        return self._secrets.mask_text(address).replace(MASK, SENSITIVE)
+        return self._known_secrets.mask_text(address).replace(MASK, SENSITIVE)
 
     def mask_errors(self, output: str) -> str:
-        """Return the errors in the runtime's output, without secrets and source excerpts."""
+        """Return the errors in Terraform's output, without secrets and source excerpts."""
         values = frozenset(
             value
             for value in self._possible_secrets
@@ -106,6 +125,8 @@ class Masker:
         patterns = tuple(r"\s+".join(map(re.escape, value.split())) for value in values)
         rules = replace(self.rules, secrets=values, patterns=self.rules.patterns + patterns)
         secrets = collect_secrets(*self._plans, rules=rules)
+
+        # Mask first: `read_diagnostics` removes and cuts text, which could leave half of a secret.
         masked = secrets.mask_text(output)
         return read_diagnostics(masked, secret_names=rules.names).replace(MASK, SENSITIVE)
 
@@ -115,18 +136,31 @@ def find_sensitive_strings(value: Any, flags: SensitiveFlags) -> Iterator[str]:
     if isinstance(value, str) and flags is True:
         yield value
     elif isinstance(value, dict | list) and flags:
-        for key, child in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from find_sensitive_strings(child, flags is True or get_child_flags(flags, key))
+        children = value.items() if isinstance(value, dict) else enumerate(value)
+        for key, child in children:
+            child_flags = True if flags is True else get_child_flags(flags, key)
+            yield from find_sensitive_strings(child, child_flags)
 
 
 def _find_strings(text: str) -> Iterator[str]:
-    """Yield the string values in HCL or JSON text, even if the text has syntax errors."""
-    yield from (textwrap.dedent(body) for _, body in _HEREDOC.findall(text))
+    r"""Yield the string values in HCL or JSON text, even if the text has syntax errors.
+
+    An error may quote a string as it's written or as it's evaluated, so both forms are yielded.
+
+    >>> list(_find_strings('"key": "a$${b}"'))
+    ['a$${b}', 'a${b}']
+    >>> list(_find_strings("key = <<-EOT\n  hunter2\n  EOT"))
+    ['hunter2\n']
+    """
+    for _, body in _HEREDOC.findall(text):
+        yield textwrap.dedent(body)
+
     for literal, colon_or_equals in _STRING.findall(text):
-        if not colon_or_equals:
-            yield literal
-            with suppress(ValueError):
-                yield json.loads(f'"{literal}"').replace("$${", "${").replace("%%{", "%{")
+        if colon_or_equals:
+            continue  # It's a key.
+        yield literal
+        with suppress(ValueError):
+            yield json.loads(f'"{literal}"').replace("$${", "${").replace("%%{", "%{")
 
 
 def _find_sensitive_values(plan: ParsedPlan) -> Iterator[str]:
@@ -141,6 +175,17 @@ def _find_sensitive_values(plan: ParsedPlan) -> Iterator[str]:
 def _is_secret_env(name: str, value: str, names: SecretNames) -> bool:
     may_be_secret_input = name.startswith("TF_VAR_") and not looks_non_secret(value)
     return may_be_secret_input or names.is_secret(name, is_variable=True)
+
+
+def _may_be_secret_env(name: str, value: str) -> bool:
+    """Return whether to mask an environment variable's value in error messages.
+
+    >>> _may_be_secret_env("DB_PASS", "word"), _may_be_secret_env("DSN", "postgres://a:b@host")
+    (True, True)
+    >>> _may_be_secret_env("AWS_REGION", "eu-west-1")
+    False
+    """
+    return bool(_SUSPICIOUS_NAME.search(name)) or _count_bytes(value) >= _LONG_VALUE_BYTES
 
 
 def _count_bytes(text: str) -> int:
