@@ -1,4 +1,13 @@
-"""Run an operation in a Kubernetes Job: check the image, then prepare files and environment."""
+"""Run an operation in a Kubernetes Job: check the image, then prepare files and environment.
+
+The Job's image has Terraform, a module, and optionally its providers. The operator mounts a root
+module that calls this module, and a file with the input variables. These are copied to a writable
+directory, in which `operations.Runner` runs Terraform and checks the approval.
+
+Two things must be set up before Terraform starts. The masker needs the secret inputs, because the
+first command can already fail and quote one. And the environment must lose the variables that
+could change what is applied, such as TF_CLI_ARGS or TF_WORKSPACE.
+"""
 
 import base64
 import json
@@ -41,7 +50,15 @@ _ALLOWED_ENV_VARS: Final = frozenset({*AUTOMATION_ENV, "KUBE_NAMESPACE"})
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """The image and the absolute paths of the Job's pod; see `docs/reference/runner.md`."""
+    """The image and the absolute paths of the Job's pod; see `docs/reference/runner.md`.
+
+    Attributes:
+        command: `terraform` or `tofu`, with any leading arguments.
+        module: The image's Terraform module.
+        providers: The image's provider mirror. It doesn't have to exist.
+        workdir: A writable directory for the root module's copy, the data directory and the plan.
+        config: The mounted root module and its variables file.
+    """
 
     image: str
     command: tuple[str, ...]
@@ -73,6 +90,7 @@ def _make_runner(
     command = _find_runtime(pod.command[0]), *pod.command[1:]
     root = pod.workdir / "root"
     needs_key = request.operation is Operation.PLAN or request.checks_plan_before_apply
+
     try:
         plan_key = read_key_file(pod.plan_key_file) if needs_key else b""
         _copy_config(pod.config, root)
@@ -81,6 +99,7 @@ def _make_runner(
         environment = _filter_environment(parent_env, control) | _configure_runtime(pod)
     except (InvalidRequest, OSError) as error:
         raise RunFailed(ErrorKind.STEP, str(error), "prepare") from error
+
     if (root / _TFVARS_FILE).exists():
         request = replace(request, plan_options=(f"-var-file={_TFVARS_FILE}",))
     module = RootModule(command, root, environment)
@@ -108,6 +127,7 @@ def _copy_config(config: Path, root: Path) -> None:
         raise InvalidRequest(
             f"{config} has no root module: add {_ROOT_MODULE_FILE}, or set --config"
         )
+
     root.mkdir(mode=0o700, parents=True, exist_ok=True)
     for file in files:
         shutil.copyfile(file, root / file.name)
@@ -116,18 +136,19 @@ def _copy_config(config: Path, root: Path) -> None:
 def _find_sensitive_inputs(root: Path) -> Iterator[str]:
     """Yield the strings of the input variables that are sensitive or have no declaration.
 
-    `bootstrap_data` is always secret. It's yielded both base64-encoded and decoded.
+    `bootstrap_data`, a machine's bootstrap data from Cluster API, is always secret. It's yielded
+    both base64-encoded and decoded.
     """
-    declarations = dict(
-        list_child_objects(_read_json_object(root / _ROOT_MODULE_FILE).get("variable"))
-    )
+    root_module = _read_json_object(root / _ROOT_MODULE_FILE)
+    declarations = dict(list_child_objects(root_module.get("variable")))
+
     for name, value in _read_json_object(root / _TFVARS_FILE).items():
         if name == "bootstrap_data" and isinstance(value, str):
             yield value
             with suppress(ValueError):
                 yield base64.b64decode(value).decode()
         elif name not in declarations or declarations[name].get("sensitive"):
-            yield from find_sensitive_strings(value, True)
+            yield from find_sensitive_strings(value, flags=True)
 
 
 def _read_json_object(file: Path) -> Mapping[str, Any]:
@@ -138,6 +159,7 @@ def _read_json_object(file: Path) -> Mapping[str, Any]:
 
 
 def _filter_environment(parent_env: Mapping[str, str], control: RunControl) -> dict[str, str]:
+    """Return the environment without the restricted variables, and log their names."""
     restricted = {name for name in parent_env if name.startswith(_RESTRICTED_ENV_PREFIXES)}
     if dropped := restricted - _ALLOWED_ENV_VARS:
         control.log(f"Ignoring environment variables: {', '.join(sorted(dropped))}")

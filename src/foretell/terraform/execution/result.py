@@ -126,8 +126,9 @@ def make_result(op: str, error: RunError | None = None) -> RunResult:
 
 
 def encode_result(result: RunResult) -> bytes:
-    """Return JSON of at most MAX_BYTES. The error's kind, plan hash and counts are never cut."""
-    documents = map(msgspec.json.encode, _shrink(_truncate_error_message(result, MAX_TAIL_BYTES)))
+    """Return JSON of at most MAX_BYTES. The error's kind and the plan's hash and counts stay."""
+    candidates = _shrink(_truncate_error_message(result, MAX_TAIL_BYTES))
+    documents = map(msgspec.json.encode, candidates)
     return next(document for document in documents if len(document) <= MAX_BYTES)
 
 
@@ -150,19 +151,29 @@ def parse_result(message: str) -> RunResult:
 
 
 def _shrink(result: RunResult) -> Iterator[RunResult]:
-    """Yield the result, then progressively smaller versions of it."""
+    """Yield the result, then smaller and smaller versions. Each one keeps the earlier cuts."""
     yield result
-    yield (result := replace(result, changes=None))
+
+    result = replace(result, changes=None)
+    yield result
+
     while result.error and result.error.tail:
         half = len(result.error.tail.encode()) // 2
-        yield (result := _truncate_error_message(result, half if half >= _MIN_TAIL_BYTES else 0))
-    while (plan := result.plan) and plan.resources:
-        plan = replace(plan, resources=plan.resources[: len(plan.resources) // 2], truncated=True)
-        yield (result := replace(result, plan=plan))
+        result = _truncate_error_message(result, half if half >= _MIN_TAIL_BYTES else 0)
+        yield result
+
+    while result.plan and result.plan.resources:
+        first_half = result.plan.resources[: len(result.plan.resources) // 2]
+        result = replace(result, plan=replace(result.plan, resources=first_half, truncated=True))
+        yield result
+
     if result.drift:
-        yield (result := replace(result, drift=replace(result.drift, resources=())))
+        result = replace(result, drift=replace(result.drift, resources=()))
+        yield result
     if result.error:
-        yield (result := replace(result, error=replace(result.error, resources=())))
+        result = replace(result, error=replace(result.error, resources=()))
+        yield result
+
     if len(result.steps) > 2:
         yield replace(result, steps=(result.steps[0], result.steps[-1]))
     yield replace(result, image=None, runtime=None, steps=())
