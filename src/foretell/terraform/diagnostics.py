@@ -6,7 +6,6 @@ with their values.
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -16,22 +15,25 @@ from foretell.secrets.names import DEFAULT_NAMES, SecretNames
 from foretell.text.wording import pluralize, shorten
 
 MAX_CHARS: Final = 1500
-_MAX_WARNINGS, _MAX_WARNING_CHARS = 5, 250
-_REPORTED_WARNINGS: Final = ("Check block assertion failed",)
-"""The plan's JSON has these too."""
+_MAX_WARNINGS: Final = 5
+_MAX_WARNING_CHARS: Final = 250
+_WARNINGS_IN_PLAN: Final = ("Check block assertion failed",)
+"""Warnings to skip, because the plan's JSON reports them too."""
 NO_ALIASES: Final[Mapping[Path, str]] = {}
 _BOX: Final = re.compile(r"(?m)^[╷│╵] ?|\x1b\[[0-9;]*m")
+"""The frame around an error, and color codes."""
 _SOURCE_EXCERPT: Final = re.compile(
     r"(?m)^(?: +\d+:|\d{4,}:| +[├│]).*\n?|^ *with\s+\S+ (?:as|set to) (?s:.*?)(?:\.$|\Z)"
 )
 """The code that an error quotes, such as `  12:   name = var.db`, and the values below it.
 
 Terraform writes those as `    │ var.db is "orders"`, and Terragrunt as `with local.db as "orders"`.
-Nothing says which are secret: a file with a syntax error has no sensitive values yet.
+All of them are removed, because Terraform can't mark the sensitive ones if a file doesn't parse.
 """
 _INVALID_KEYWORD: Final = re.compile(
     r'"[^"\n]*"(?=\s+is\s+not\s+a\s+valid\s+(?:JSON|template\s+control)\s+keyword)'
 )
+"""The input that a syntax error quotes, as in `"hunter2" is not a valid JSON keyword`."""
 _PREAMBLE: Final = re.compile(
     r"(?s)^Error: \w+ encountered problems during initiali.*?(?=^Error: )", re.M
 )
@@ -42,7 +44,7 @@ _WARNING: Final = re.compile(r"(?ms)^Warning: .*?(?=^Error: |\Z)")
 _TERRAGRUNT_SUMMARY: Final = re.compile(r"(?ms)^(?:error|\d+ errors) occurred:$.*")
 """Terragrunt repeats the errors that it has printed."""
 _NO_OUTPUTS: Final = re.compile(r"(?<!\S)(\S+) is a dependency of \S+ but detected no outputs")
-"""Terragrunt goes on to recommend mocks."""
+"""This error of Terragrunt is replaced, because it recommends `mock_outputs`."""
 _ASSIGNMENT: Final = re.compile(
     r"""([A-Za-z_][\w.-]{0,100})(["']?(?:\s*[=:]\s*|\s+is\s+))("[^"\n]*"|[^\s"',;=]{0,100}\d\S*)"""
 )
@@ -76,24 +78,30 @@ _ADVICE: Final[tuple[tuple[str, str], ...]] = (
     ("Unsupported OpenTofu Core version", "set `bin` to a supported version"),
     ("error(s) occurred while configuring the backend", "check backendConfig"),
 )
+"""Pairs of a phrase in the output and the advice for it. The first match is used."""
 
 
 def make_error(
     command: str,
     output: str,
     path_aliases: Mapping[Path, str],
+    *,
     mask: Callable[[str], str] = str,
     secret_names: SecretNames = DEFAULT_NAMES,
 ) -> AgentError:
     """Return the error for a failed command: AgentUnavailable if a retry may help.
 
-    `command` is a name such as "terraform init". `path_aliases` maps paths to shorter names.
-    `mask` masks known secrets, and `secret_names` recognizes the variables that hold secrets.
+    Args:
+        command: A name for the message, such as "terraform init".
+        path_aliases: Shorter names for local directories. With "", paths become relative.
+        mask: Masks the known secrets in a text. The default masks nothing.
+        secret_names: Recognizes the variables that hold secrets.
     """
     text = read_diagnostics(output, path_aliases, mask, secret_names)
     message = f"{command} failed: {text or 'no reason given'}"
     if _STATE_LOCK_ERROR in output:
         return AgentUnavailable(f"{message}\nanother run has locked the state; trying again")
+
     if advice := next((advice for phrase, advice in _ADVICE if phrase in output), ""):
         message += f"\n{advice}"
     if _TRANSIENT_ERROR.search(text) and not command.endswith("show"):
@@ -111,38 +119,74 @@ def read_diagnostics(
 
     The text is cut at `MAX_CHARS`. See `make_error` for the parameters.
     """
-    text = _PREAMBLE.sub("", _SOURCE_EXCERPT.sub("", _BOX.sub("", output)))
+    text = _BOX.sub("", output)
+    text = _SOURCE_EXCERPT.sub("", text)
+    text = _PREAMBLE.sub("", text)
     text = _INVALID_KEYWORD.sub(MASK, text)
-    for path, name in sorted(path_aliases.items(), key=lambda alias: -len(str(alias[0]))):
-        text = text.replace(f"{path}/", f"{name}/" if name else "").replace(str(path), name or ".")
-    if match := _NO_OUTPUTS.search(text):
-        text = f"{match[1]} has no outputs: apply it first. Foretell never uses mock_outputs"
-    if first_error := _FIRST_ERROR.search(text):
-        text = _TERRAGRUNT_SUMMARY.sub("", _WARNING.sub("", text[first_error.start() :]))
-    text = mask_credentials(mask(_ASSIGNMENT.sub(partial(_mask_assignment, secret_names), text)))
+    text = _shorten_paths(text, path_aliases)
+    text = _select_errors(text)
+
+    # Mask before cutting the text, because half of a secret wouldn't be recognized.
+    text = _mask_assignments(text, secret_names)
+    text = mask_credentials(mask(text))
+
     text = _BLANK_LINES.sub("\n", text).strip().removeprefix("Error: ")
-    return text if len(text) <= MAX_CHARS else text[:MAX_CHARS].rsplit("\n", 1)[0] + "\n…"
+    if len(text) <= MAX_CHARS:
+        return text
+    whole_lines = text[:MAX_CHARS].rsplit("\n", 1)[0]
+    return f"{whole_lines}\n…"
 
 
 def format_warnings(
     warnings: Sequence[str], mask: Callable[[str], str], secret_names: SecretNames
 ) -> list[str]:
-    """Return the first warnings on one line each: summary, place and the start of the details."""
+    """Return the first warnings on one line each: summary, location and start of the details."""
     lines = []
     for warning in warnings:
-        # Terraform wraps lines, also within a secret.
         summary, _, details = _SOURCE_EXCERPT.sub("", warning).partition("\n")
+        # Join the lines before masking, because Terraform also wraps them within a secret.
         text = read_diagnostics(" ".join(details.split()), NO_ALIASES, mask, secret_names)
-        if not summary.startswith(_REPORTED_WARNINGS):
+        if not summary.startswith(_WARNINGS_IN_PLAN):
             lines.append(shorten(f"warning: {mask(summary)}: {text}", _MAX_WARNING_CHARS))
-    omitted = len(lines[_MAX_WARNINGS:])
-    return lines[:_MAX_WARNINGS] + ([pluralize(omitted, "more warning")] if omitted else [])
+
+    if len(lines) <= _MAX_WARNINGS:
+        return lines
+    return [*lines[:_MAX_WARNINGS], pluralize(len(lines) - _MAX_WARNINGS, "more warning")]
 
 
-def _mask_assignment(secret_names: SecretNames, match: re.Match[str]) -> str:
-    """Mask `password = "…"` or `var.password is "…"` in a Terraform error message.
+def _shorten_paths(text: str, path_aliases: Mapping[Path, str]) -> str:
+    # Start with the longest path, so that the alias of a parent doesn't replace a part of it.
+    for path in sorted(path_aliases, key=lambda path: -len(str(path))):
+        alias = path_aliases[path]
+        text = text.replace(f"{path}/", f"{alias}/" if alias else "")
+        text = text.replace(str(path), alias or ".")
+    return text
 
-    An unquoted value is only masked if it has a digit, so "the token is expired" stays readable.
+
+def _select_errors(text: str) -> str:
+    """Return only the errors in a text, or the whole text if it has no `Error:` line."""
+    if match := _NO_OUTPUTS.search(text):
+        return f"{match[1]} has no outputs: apply it first. Foretell never uses mock_outputs"
+
+    first_error = _FIRST_ERROR.search(text)
+    if first_error is None:
+        return text
+    errors = _WARNING.sub("", text[first_error.start() :])
+    return _TERRAGRUNT_SUMMARY.sub("", errors)
+
+
+def _mask_assignments(text: str, secret_names: SecretNames) -> str:
+    """Mask the values of variables with secret names. An unquoted value needs to have a digit.
+
+    >>> _mask_assignments('var.password is "word", token=abc123', DEFAULT_NAMES)
+    'var.password is ***, token=***'
+    >>> _mask_assignments('the token is expired, region = "eu"', DEFAULT_NAMES)
+    'the token is expired, region = "eu"'
     """
-    name, separator, _ = match.groups()
-    return f"{name}{separator}{MASK}" if secret_names.is_secret(name.split(".")[-1]) else match[0]
+
+    def mask_value(match: re.Match[str]) -> str:
+        name, separator, _ = match.groups()
+        is_secret = secret_names.is_secret(name.split(".")[-1])
+        return f"{name}{separator}{MASK}" if is_secret else match[0]
+
+    return _ASSIGNMENT.sub(mask_value, text)
