@@ -3,6 +3,10 @@
 They have a pointer in place of each file of Git LFS, and an empty directory for each submodule.
 Terraform would deploy the pointer, or destroy the resources that it made from the submodule.
 Foretell fetches neither, because a pull request can choose their URLs.
+
+A file of Git LFS is always refused, unless it's a picture or similar documentation. Those and
+submodules are refused only if the stack may read them, which is estimated from the text of its
+code: `assets/logo.png` may be read if a string has `assets`, `logo.png` or `.png` as a path part.
 """
 
 import posixpath
@@ -24,8 +28,10 @@ _POINTER = b"version https://git-lfs.github.com/spec/"
 """The start of a pointer file (Git LFS, "Specification")."""
 _DOCUMENTATION = re.compile(r"(?i)\.(?:png|jpe?g|gif|svg|webp|pdf|drawio|vsdx|psd|mp4|mov)\Z")
 _PROSE = re.compile(r"(?m)^[ \t]*+(?:#|//|description\b).*+")
+"""Lines that are comments or descriptions."""
 _WORD = re.compile(r"[\w./-]++")
 _PATH_PART = re.compile(r'(?<=["/}])[^"/{}$\n]++(?=["/${])')
+"""The text between quotes, slashes and interpolations: `a` and `.png` in `"a/${name}.png"`."""
 
 
 def require_content(stack: Stack) -> None:
@@ -38,8 +44,8 @@ def require_content(stack: Stack) -> None:
                     "Commit its files, or load them as a module with a `git::` source"
                 )
         elif _is_pointer(stack.tree / path):
-            is_picture = _DOCUMENTATION.search(path) and not _may_read(stack, path)
-            if not is_picture:
+            is_unused_documentation = _DOCUMENTATION.search(path) and not _may_read(stack, path)
+            if not is_unused_documentation:
                 raise AgentRejected(
                     f"{path} is in Git LFS, so Terraform would get only a pointer to it. Commit "
                     "the file itself, or move it out of the stack, for example to a bucket"
@@ -47,31 +53,48 @@ def require_content(stack: Stack) -> None:
 
 
 def _is_pointer(path: Path) -> bool:
-    if path.is_symlink() or not path.is_file():  # the stack also has the target of a link
+    # Skip a link: its target is one of the stack's files too, and is checked on its own.
+    if path.is_symlink() or not path.is_file():
         return False
     with path.open("rb") as file:
         return file.read(len(_POINTER)) == _POINTER
 
 
 def _may_read(stack: Stack, path: str) -> bool:
-    """Return False if a path is only in a module's directory, and no code names a part of it."""
-    named = _list_named_parts(stack)
-    # In `file("${path.module}/${name}")`, the name comes from other code, such as a wildcard.
-    has_wildcard = any(part.endswith(("*", "*.")) for part in named)
-    patterns = (x for x in stack.read_paths if has_wildcard or not x.endswith(UNKNOWN))
-    if any(may_be_equal(pattern, path) for pattern in patterns):
+    """Return whether the stack's code may read one of its paths. If unsure, return True."""
+    named_parts = _list_named_parts(stack)
+    if _may_match_read_path(stack, path, named_parts):
         return True
+
     suffixes = *CONFIGURATION_SUFFIXES, "terragrunt.hcl"
     modules = {posixpath.dirname(file) for file in stack.files if file.endswith(suffixes)}
     module = next((directory for directory in list_parents(path) if directory in modules), None)
-    if module is None:  # the stack has it only because something refers to it
+    if module is None:
+        # Outside of the modules, a path is in the stack only because something refers to it.
         return True
-    parts = *path.removeprefix(module).split("/"), posixpath.splitext(path)[1]
-    return not named.isdisjoint(parts)
+
+    # A module's directory is in the stack as a whole, so look for any mention of the path.
+    extension = posixpath.splitext(path)[1]
+    parts = *path.removeprefix(module).split("/"), extension
+    return not named_parts.isdisjoint(parts)
+
+
+def _may_match_read_path(stack: Stack, path: str, named_parts: Set[str]) -> bool:
+    """Return whether a function such as `file` may get this path."""
+    # The path in `file("${path.module}/${name}")` ends with an unknown part, so it would match any
+    # file of the module. But `name` comes from other code, which has to either spell the name
+    # (`_may_read` checks that) or list files with a wildcard.
+    has_wildcard = any(part.endswith(("*", "*.")) for part in named_parts)
+    return any(
+        may_be_equal(pattern, path)
+        for pattern in stack.read_paths
+        if has_wildcard or not pattern.endswith(UNKNOWN)
+    )
 
 
 def _list_named_parts(stack: Stack) -> Set[str]:
-    """Return what may be the name of a file or directory in the stack's code, values and links."""
+    """Return the possible file and directory names in the stack's code, values and links."""
+    # Text that isn't code gets quotes, so that `_PATH_PART` treats it like a string in code.
     texts = [f'"{value}"' for value in stack.inputs.values()]
     for name in stack.files:
         if (stack.tree / name).is_symlink():

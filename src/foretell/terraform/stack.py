@@ -1,13 +1,22 @@
 """Find the files of a stack, and copy them. A stack is a root module with everything that it reads.
 
-Terraform runs in a copy that has only these files. So an approval covers each file of the
-repository that Terraform can read, even if the search here misses one.
+    live/prod/main.tf         the root module, with `source = "../../modules/db"`
+    live/prod/dns/main.tf     left out, if it's a root module of its own
+    modules/db/main.tf        included, because the root module names its directory
+    live/staging/main.tf      left out, because nothing refers to it
+
+`read_stack` starts at the root module, and follows the paths in the code and the links. Terraform
+runs in a copy that has only these files. So an approval covers each file of the repository that
+Terraform can read: if the search misses a file, Terraform doesn't get it either.
+
+A *unit* is a directory that Terragrunt runs, and its *upstreams* are the units that it depends on.
 """
 
 import hashlib
 import os
 import posixpath
 import re
+import stat
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
@@ -40,15 +49,23 @@ _HCL_SUFFIXES: Final = (*CONFIGURATION_SUFFIXES, *VAR_FILE_SUFFIXES, ".hcl", ".h
 _DATA_SUFFIXES: Final = (".json", ".yaml", ".yml", ".csv", ".tftpl", ".tpl", ".tmpl")
 _MAX_SEARCHED_BYTES: Final = 16 * 1024**2
 _DIRECTORY_DIGEST: Final = "folder"
+"""Approvals cover this text; see `digest_entry`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stack:
     """A stack in the checkout `tree`. All other paths are relative to that.
 
-    `module` is the root module. `files` has a digest for each file, link and empty directory.
-    `states` has those of the states outside of `module`. They change with each apply of their own
-    stack, so they're copied, but aren't in the scope. `unit` is set for a Terragrunt unit.
+    Attributes:
+        module: The directory of the root module, or "" for the top of the checkout.
+        files: A digest for each file, link and empty directory. An approval covers these.
+        states: A digest for each local state of another stack, and for those of units. These
+            change with each apply, so they're copied, but an approval doesn't cover them.
+        unit: Set for a Terragrunt unit.
+        read_paths: The paths that functions such as `file` get, whether or not they exist. They
+            may contain UNKNOWN for a part that only Terraform can compute.
+        backend_config: The settings of `backend_files`, merged with those given directly.
+        inputs: The values that the inventory gives to input variables.
     """
 
     tree: Path
@@ -58,11 +75,9 @@ class Stack:
     states: Mapping[str, str] = field(default_factory=dict)
     unit: Unit | None = None
     read_paths: frozenset[str] = frozenset()
-    """The paths that functions such as `file` get, whether or not they exist."""
     backend_files: tuple[str, ...] = ()
     backend_config: Mapping[str, Any] = field(default_factory=dict, repr=False)
     inputs: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """The values that the inventory gives to input variables."""
 
     @property
     def scope(self) -> Scope:
@@ -77,7 +92,7 @@ class Stack:
         )
 
     def with_backend(self, names: Sequence[str], values: Mapping[str, Any]) -> "Stack":
-        """Return the stack with the settings of backend files, and then `values`.
+        """Return the stack with the settings of the backend files `names`, overridden by `values`.
 
         Raises AgentRejected if a file is missing or invalid.
         """
@@ -102,7 +117,7 @@ class Stack:
             os.chmod(parent, 0o755)
             for path in (Path(parent, name) for name in names):
                 if not path.is_symlink():
-                    path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)
+                    path.chmod(0o755 if path.stat().st_mode & stat.S_IXUSR else 0o644)
         return destination / self.module
 
     def check_nesting(self) -> None:
@@ -125,9 +140,12 @@ class Stack:
 
 
 def read_module_files(tree: Path, directory: str, suffixes: Sequence[str] = ()) -> dict[str, str]:
-    """Like `Stack.read_directory`, with more `suffixes`. Links that leave `tree` are left out."""
-    suffixes = *CONFIGURATION_SUFFIXES, *VAR_FILE_SUFFIXES, *suffixes
-    files = (file for file in (tree / directory).glob("*") if file.name.endswith(suffixes))
+    """Return the text of a directory's configuration and variables files, by name.
+
+    Files with one of the `suffixes` are read too. Links that leave `tree` are left out.
+    """
+    all_suffixes = *CONFIGURATION_SUFFIXES, *VAR_FILE_SUFFIXES, *suffixes
+    files = (file for file in (tree / directory).glob("*") if file.name.endswith(all_suffixes))
     return {
         file.name: file.read_text("utf-8-sig", "replace")
         for file in files
@@ -148,12 +166,19 @@ def read_stack(
     is_standalone: bool = False,
     environment: Mapping[str, str] | None = None,
 ) -> Stack:
-    """Return the stack of a root module. `var_files` are relative to that module.
+    """Return the stack of a root module.
 
     It has the module's directory without nested stacks, the variables files, and each path that the
-    code or a link refers to. Terragrunt evaluates a unit's upstreams, so it has their files too,
-    unless `is_standalone` is set. With the values in `environment`, a unit has only the files that
-    it reads with those. Raises AgentRejected if the module or a variables file is missing.
+    code or a link refers to. Terragrunt evaluates a unit's upstreams, so it has their files too.
+
+    Args:
+        var_files: Paths relative to the root module.
+        is_standalone: Whether to leave out the files of a unit's upstreams.
+        environment: The environment variables that a unit's paths may depend on. If None, the
+            stack has the files for all of their possible values.
+
+    Raises:
+        AgentRejected: The module or a variables file is missing.
     """
     tree = tree.resolve()
     directory = safe_join(tree, module_path)
@@ -163,28 +188,50 @@ def read_stack(
         )
     module = "/".join(directory.relative_to(tree).parts)
     var_paths = tuple(_find_file(tree, module, name, "variables file") for name in var_files)
-    reads, disk = Reads(tree), _DiskTree(tree)
+
+    reads = Reads(tree)
     search = _StackSearch(reads, module, var_paths)
     search.visit([module, *var_paths, *find_version_files(tree, module)])
-    if unit := read_unit(disk, module, environment):
-        _visit_unit(reads, unit)
-    upstreams = list(_list_upstreams(disk, unit)) if unit and not is_standalone else []
-    for upstream in upstreams:
-        _visit_unit(reads, upstream)
-    files = {
-        path: digest_entry(tree / path)
-        for path in sorted(reads.paths)
-        if not _is_left_out(path, module) and _is_copied(tree / path)
-    }
-    states = {path: files.pop(path) for path in list(files) if _is_other_state(path, module)}
+
+    unit = read_unit(_DiskTree(tree), module, environment)
+    units = []  # the unit and its upstreams
     if unit:
-        units = unit, *upstreams
-        files |= {path: _DIRECTORY_DIGEST for item in units for path in item.markers}
-        unit = replace(unit, states={path for item in units for path in item.states})
-        paths = (path for path in unit.states if disk.find_file(path))
-        states |= {path: digest_entry(tree / path) for path in paths}
-    var_paths = tuple(map(posixpath.normpath, var_paths))
-    return Stack(tree, module, var_paths, files, states, unit, frozenset(search.read_paths))
+        _visit_unit(reads, unit)
+        upstreams = [] if is_standalone else list(_list_upstreams(_DiskTree(tree), unit))
+        for upstream in upstreams:
+            _visit_unit(reads, upstream)
+        units = [unit, *upstreams]
+
+    files: dict[str, str] = {}
+    states: dict[str, str] = {}
+    for path in sorted(reads.paths):
+        if not _is_left_out(path, module) and _is_copied(tree / path):
+            digests = states if _is_other_state(path, module) else files
+            digests[path] = digest_entry(tree / path)
+
+    stack = Stack(
+        tree=tree,
+        module=module,
+        var_files=tuple(map(posixpath.normpath, var_paths)),
+        files=files,
+        states=states,
+        read_paths=frozenset(search.read_paths),
+    )
+    return _add_unit(stack, unit, units) if unit else stack
+
+
+def _add_unit(stack: Stack, unit: Unit, all_units: Sequence[Unit]) -> Stack:
+    """Return the stack with its `unit`, and the required directories and states of `all_units`."""
+    markers = {path: _DIRECTORY_DIGEST for member in all_units for path in member.markers}
+    state_paths = {path for member in all_units for path in member.states}
+    disk = _DiskTree(stack.tree)
+    states = {path: digest_entry(stack.tree / path) for path in state_paths if disk.find_file(path)}
+    return replace(
+        stack,
+        files={**stack.files, **markers},
+        states={**stack.states, **states},
+        unit=replace(unit, states=state_paths),
+    )
 
 
 def find_version_files(tree: Path, module: str) -> Iterator[str]:
@@ -196,34 +243,40 @@ def find_version_files(tree: Path, module: str) -> Iterator[str]:
 
 @dataclass(frozen=True, slots=True)
 class _DiskTree:
-    """Implements `TextTree`."""
+    """Implements `TextTree` for a checkout. A path that leads out of `root` counts as missing."""
 
     root: Path
 
     def find_file(self, path: str) -> Path | None:
         real_path = Reads(self.root).add(path)
-        return (
-            self.root / real_path if real_path and os.path.isfile(self.root / real_path) else None
-        )
+        if real_path and os.path.isfile(self.root / real_path):
+            return self.root / real_path
+        return None
 
     def read_text(self, path: str) -> str | None:
-        if (found := self.find_file(path)) is None:
+        real_path = self.find_file(path)
+        if real_path is None:
             return None
-        with open(found, "rb") as file:
+        with open(real_path, "rb") as file:
             return file.read(_MAX_SEARCHED_BYTES).decode("utf-8-sig", "replace")
 
     def list_files(self, directory: str) -> Iterable[str]:
-        return () if Reads(self.root).add(directory) is None else list_entries(self.root, directory)
+        is_outside = Reads(self.root).add(directory) is None
+        return () if is_outside else list_entries(self.root, directory)
 
 
 def _list_upstreams(tree: _DiskTree, unit: Unit) -> Iterator[Unit]:
     """Yield the units that a unit depends on, at any distance."""
-    pending, seen = list(unit.dependencies), {unit.directory}
+    pending = list(unit.dependencies)
+    seen = {unit.directory}
     while pending:
-        if (directory := pending.pop()) not in seen and (upstream := read_unit(tree, directory)):
+        directory = pending.pop()
+        if directory in seen:
+            continue
+        seen.add(directory)
+        if upstream := read_unit(tree, directory):
             pending += upstream.dependencies
             yield upstream
-        seen.add(directory)
 
 
 def _visit_unit(reads: Reads, unit: Unit) -> None:
@@ -238,7 +291,7 @@ def digest_directory(
     """Return a digest for each file and link below `directory`, except git's and skipped names."""
     digests = {}
     for parent, directories, files in os.walk(directory):
-        for names in (directories, files):
+        for names in (directories, files):  # In place, so that `os.walk` skips them too.
             names[:] = (name for name in names if name != ".git" and not skips(name))
         for path in (Path(parent, name) for name in (*directories, *files)):
             if path.is_symlink() or path.is_file():
@@ -258,8 +311,10 @@ def _find_file(tree: Path, module: str, name: str, noun: str) -> str:
 def _is_left_out(path: str, module: str) -> bool:
     """Return whether a path is in a data directory, or is the root module's default state."""
     prefix = posixpath.join(module, "")
-    is_own = path.startswith(prefix) and is_generated(path.removeprefix(prefix).partition("/")[0])
-    return is_own or not {DATA_DIR, _UNIT_CACHE}.isdisjoint(path.split("/"))
+    top_entry = path.removeprefix(prefix).partition("/")[0]
+    if path.startswith(prefix) and is_generated(top_entry):
+        return True
+    return not {DATA_DIR, _UNIT_CACHE}.isdisjoint(path.split("/"))
 
 
 def _is_other_state(path: str, module: str) -> bool:
@@ -282,12 +337,18 @@ def digest_entry(path: Path) -> str:
         return _DIRECTORY_DIGEST
     with path.open("rb") as file:
         content = hashlib.file_digest(file, "sha256").hexdigest()
-    return f"program {content}" if path.stat().st_mode & 0o100 else f"file {content}"
+    return f"program {content}" if path.stat().st_mode & stat.S_IXUSR else f"file {content}"
 
 
 @dataclass(frozen=True, slots=True)
 class _StackSearch:
-    """Records in `reads` the paths that the root module `module` may read."""
+    """Records in `reads` the paths that the root module `module` may read.
+
+    Attributes:
+        reads: Collects the existing paths. Its `add` records a path and the links that lead to it,
+            and returns the real path, or None for a path outside of the checkout.
+        read_paths: Collects `Stack.read_paths`.
+    """
 
     reads: Reads
     module: str
@@ -295,57 +356,103 @@ class _StackSearch:
     read_paths: set[str] = field(default_factory=set)
 
     def visit(self, paths: Iterable[str]) -> None:
-        pending, seen = list(paths), set[str]()
+        """Record these paths, and everything that they lead to."""
+        pending = list(paths)
+        seen: set[str] = set()
         while pending:
             path = pending.pop()
-            real_path = None if _is_left_out(path, self.module) else self.reads.add(path)
+            if _is_left_out(path, self.module):
+                continue
+            real_path = self.reads.add(path)
             if real_path is None or real_path in seen:
                 continue
+
             seen.add(real_path)
             if os.path.isdir(self.reads.root / real_path):
                 pending += self._visit_directory(real_path)
 
     def _visit_directory(self, directory: str) -> Iterator[str]:
-        """Yield the files of a directory. If it's a module, also yield what its code refers to."""
-        disk, files = _DiskTree(self.reads.root), self.reads.list_files(directory)
-        own = [file for file in files if posixpath.dirname(file) == directory]
-        code = [file for file in own if file.endswith(CONFIGURATION_SUFFIXES)]
-        others = set(files) - set(own) if code or directory == self.module else ()
-        marks = (
-            x for x in others if x.endswith(UNIT_FILES) or marks_root_module(x, disk.read_text)
-        )
-        nested = set(map(posixpath.dirname, marks))
-        files = [file for file in files if nested.isdisjoint(list_parents(file))]
+        """Yield the files below a directory. For a module, also yield the paths in its code."""
+        all_files = self.reads.list_files(directory)
+        top_files = [file for file in all_files if posixpath.dirname(file) == directory]
+        code_files = [file for file in top_files if file.endswith(CONFIGURATION_SUFFIXES)]
+
+        nested_stacks: set[str] = set()
+        if code_files or directory == self.module:
+            nested_stacks = self._find_stack_directories(set(all_files) - set(top_files))
+        files = [file for file in all_files if nested_stacks.isdisjoint(list_parents(file))]
         yield from files
+
         if directory == self.module:
-            code += (file for file in own if AUTO_VAR_FILE.search(posixpath.basename(file)))
-            code += self.var_paths
-        paths = ModulePaths(directory, self.module)
-        texts = {file: disk.read_text(file) or "" for file in code}
-        paths.search_code(texts, in_subdirectories=bool(nested))
-        for file in files if paths.is_computed else ():
-            if file.endswith(_DATA_SUFFIXES) and not file.endswith(_HCL_SUFFIXES):
-                paths.search_text(disk.read_text(file) or "")
+            code_files += (
+                file for file in top_files if AUTO_VAR_FILE.search(posixpath.basename(file))
+            )
+            code_files += self.var_paths
+        paths = self._find_paths(
+            directory, code_files, files, has_nested_stacks=bool(nested_stacks)
+        )
         self.read_paths.update(map(join, paths.read))
         for path in paths.named:
-            yield from [path] if is_known(path) else self._list_matches(path)
+            if is_known(path):
+                yield path
+            else:
+                yield from self._list_matches(path)
 
-    def _list_matches(self, pattern: str) -> Iterator[str]:
-        """Yield the files and directories that a path with unknown parts can lead to."""
-        start = posixpath.dirname(pattern.partition(UNKNOWN)[0])
-        directory = self.reads.add(start)
+    def _find_stack_directories(self, files: Iterable[str]) -> set[str]:
+        """Return the directories that one of these files marks as a root module or a unit."""
+        disk = _DiskTree(self.reads.root)
+        return {
+            posixpath.dirname(file)
+            for file in files
+            if file.endswith(UNIT_FILES) or marks_root_module(file, disk.read_text)
+        }
+
+    def _find_paths(
+        self,
+        directory: str,
+        code_files: Iterable[str],
+        all_files: Iterable[str],
+        *,
+        has_nested_stacks: bool,
+    ) -> ModulePaths:
+        """Return the paths that a module's code, and possibly its data files, refer to."""
+        disk = _DiskTree(self.reads.root)
+        paths = ModulePaths(directory, self.module)
+        texts = {file: disk.read_text(file) or "" for file in code_files}
+        # Paths within the directory matter only if a part of it was left out as a nested stack.
+        paths.search_code(texts, in_subdirectories=has_nested_stacks)
+
+        # A computed path, as in `file(local.config.path)`, may come from a data file.
+        if paths.is_computed:
+            for file in all_files:
+                if file.endswith(_DATA_SUFFIXES) and not file.endswith(_HCL_SUFFIXES):
+                    paths.search_text(disk.read_text(file) or "")
+        return paths
+
+    def _list_matches(self, named_path: str) -> Iterator[str]:
+        """Yield the files and directories that a path with unknown parts can lead to.
+
+        For example, `config/${var.env}.json` leads to the JSON files in `config`.
+        """
+        known_directory = posixpath.dirname(named_path.partition(UNKNOWN)[0])
+        directory = self.reads.add(known_directory)
         if directory is None or not os.path.isdir(self.reads.root / directory):
             return
-        end = pattern.removeprefix(start).strip("/")
-        if ".." in end.split("/"):  # it can lead anywhere
-            directory, end = "", UNKNOWN + end.rpartition("..")[2].lstrip("/")
-        pattern = join(directory, end)
-        start = pattern.partition(UNKNOWN)[0]
-        files = (file for file in self.reads.list_files(directory) if file.startswith(start))
-        paths = {path for file in files for path in (file, *list_parents(file))}
-        for path in paths - {directory}:
+
+        rest = named_path.removeprefix(known_directory).strip("/")
+        if ".." in rest.split("/"):
+            # `${var.dir}/../a.json` can lead anywhere, so search the whole checkout for its end.
+            directory = ""
+            rest = UNKNOWN + rest.rpartition("..")[2].lstrip("/")
+        pattern = join(directory, rest)
+
+        prefix = pattern.partition(UNKNOWN)[0]
+        files = (file for file in self.reads.list_files(directory) if file.startswith(prefix))
+        candidates = {path for file in files for path in (file, *list_parents(file))}
+        for path in candidates - {directory}:
             if may_be_equal(pattern, path) or self._may_match_in_submodule(pattern, path):
                 yield path
 
     def _may_match_in_submodule(self, pattern: str, path: str) -> bool:
+        """Return whether `path` is a git submodule, which is empty here, that code may read."""
         return pattern in self.read_paths and is_empty_directory(self.reads.root / path)
