@@ -1,4 +1,11 @@
-"""Find the commit to plan, and check that it is allowed. A plan runs code from the repository."""
+"""Find the commit to plan, and check that it is allowed.
+
+A plan runs code from the repository. So a server plans only the repositories that its settings
+list, and only commits on their branches and tags. The repository is checked before it's contacted,
+and the commit before its files are checked out.
+
+A *side* is one of the two versions that a plan compares: the deployed one or the proposed one.
+"""
 
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -65,7 +72,8 @@ class Repositories:
         no commit is set or it isn't allowed, and AgentUnavailable if the repository can't be
         reached.
         """
-        role = side is context.proposed, side.is_merge_base
+        is_proposed = side is context.proposed
+        role = (is_proposed, side.is_merge_base)
         inputs = repr((side.checkout, side.version, _get_url_template(side), role, context.head))
         key = digest("terraform-commit", context.plan_id, location.url, location.token, inputs)
         return await self.cache.get_or_create(key, lambda: self._check_out(location, side, context))
@@ -74,27 +82,32 @@ class Repositories:
         self, location: RepositoryLocation, side: Side, context: DispatchContext
     ) -> VersionFiles:
         """Find the files without the cache. `?ref=` in the URL overrides any other revision."""
-        url, _, revision = location.url.partition(_REF_SEPARATOR)
+        url, _, url_revision = location.url.partition(_REF_SEPARATOR)
         checkout = _get_checkout_if_same_repository(url, side.checkout)
         if checkout is None and url == LOCAL_REPOSITORY:
             raise AgentRejected(
                 f"repository.url {LOCAL_REPOSITORY!r} works only with `foretell plan --local`. "
                 "Set the repository's URL"
             )
+
         repository = Path(checkout.repository) if checkout else parse_url_or_path(url)
         self._check_repository_allowed(repository)
-        if checkout and not (revision or checkout.revision):  # a local plan of uncommitted files
-            return VersionFiles(Path(checkout.repository))
+        if checkout and not url_revision and not checkout.revision:
+            return VersionFiles(Path(checkout.repository))  # a local plan of uncommitted files
         repository = _add_token(repository, location.token)
-        if not revision:
-            revision = (
-                checkout.revision if checkout else _require_revision(repository, side, context)
-            )
-        elif asks_for_version(_get_url_template(side), revision, side):
+
+        if url_revision and asks_for_version(_get_url_template(side), url_revision, side):
             revision = await find_version_revision(self.checkouts, repository, side, context)
+        elif url_revision:
+            revision = url_revision
+        elif checkout:
+            revision = checkout.revision
+        else:
+            revision = _require_revision(repository, side, context)
+
         sha = await self.checkouts.resolve(repository, revision, context.plan_id)
         await self._reject_fork_commit(repository, sha)
-        return await check_out_version(self.checkouts, repository, sha, side, context)
+        return await check_out_version(self.checkouts, repository, sha, side, context=context)
 
     def _check_repository_allowed(self, repository: UrlOrPath) -> None:
         if self.allow_list.allows(repository):
@@ -109,9 +122,8 @@ class Repositories:
 
         GitHub, for example, also serves a fork's commits at the URL of the parent repository.
         """
-        if self.allow_list.entries is None or await self.checkouts.is_on_branch_or_tag(
-            repository, sha
-        ):
+        is_server = self.allow_list.entries is not None
+        if not is_server or await self.checkouts.is_on_branch_or_tag(repository, sha):
             return
         raise AgentRejected(
             f"commit {sha[:12]} is not on a branch or tag of {repository}, so it may come "
@@ -128,14 +140,13 @@ def _add_token(repository: UrlOrPath, token: str) -> UrlOrPath:
 
 def _get_checkout_if_same_repository(url: str, checkout: Checkout | None) -> Checkout | None:
     """Return `checkout`, the repository being planned locally, if `url` refers to it."""
-    return (
-        checkout
-        if url == LOCAL_REPOSITORY or is_planned_repository(parse_url_or_path(url), checkout)
-        else None
-    )
+    if url == LOCAL_REPOSITORY or is_planned_repository(parse_url_or_path(url), checkout):
+        return checkout
+    return None
 
 
 def _get_url_template(side: Side) -> object:
+    """Return `repository.url` as it's configured, before its template is rendered."""
     return get_field(side.agent_config, "repository", "url")
 
 
@@ -144,10 +155,14 @@ def _require_revision(repository: UrlOrPath, side: Side, context: DispatchContex
 
     Raises AgentRejected if the version names none, because a branch could have the wrong code.
     """
-    version, head, is_deployed = side.version, context.head, side is not context.proposed
-    # The config doesn't say that the tag is in this repository. It may be the tag of an image.
-    is_own_pull_request = not is_deployed and _has_pull_request(repository, head)
-    is_in_git = FULL_SHA.fullmatch(version.tag) is not None and not is_own_pull_request
+    version = side.version
+    head = context.head
+    is_deployed = side is not context.proposed
+
+    # The version's tag may be that of an image, so it counts as a revision only if it's a full
+    # SHA. Even then, the proposed side prefers the head of a pull request in this repository.
+    proposes_pull_request = not is_deployed and _has_pull_request(repository, head)
+    is_in_git = FULL_SHA.fullmatch(version.tag) is not None and not proposes_pull_request
     if revision := choose_revision(version, head, is_deployed=is_deployed, is_tag_in_git=is_in_git):
         return revision
     raise AgentRejected(
