@@ -2,5 +2,16 @@
 
 Start reading at `local/agent.py`, which plans the stacks of a change with a local executable.
 `cloud/` plans in HCP Terraform instead. Both pass the plan to `plan/`, which masks and hashes it.
-`execution/` applies a plan if its hash was approved. `driver.py` runs the commands.
+`execution/` applies a plan if its hash was approved. `graph/` reads configurations without running
+them, and `terragrunt/` prepares Terragrunt's units.
+
+These packages share the modules in this directory. The main ones are:
+
+    stack          The files that a root module reads, and their clean copy.
+    repositories   The commit to plan, and whether it's allowed.
+    cli            The installed executables and their versions.
+    driver         The commands, such as `init` and `plan`.
+    isolation      The files that those commands can read and write.
+    installation   The backend, providers and modules that `init` has set up.
+    diagnostics    Short, masked messages for failed commands.
 """

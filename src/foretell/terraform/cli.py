@@ -31,7 +31,7 @@ _VERSION: Final = re.compile(r"(?<!\d)(\d++)\.(\d++)\.\S+")
 class TerraformCli:
     """An installed `terraform`, `tofu` or `terragrunt`.
 
-    The `version` is "" for conda-forge's build of Terragrunt, which doesn't know its own.
+    The `version` is "" for conda-forge's build of Terragrunt, which doesn't report one.
     """
 
     path: Path
@@ -41,10 +41,10 @@ class TerraformCli:
     @property
     def evaluates_variables_early(self) -> bool:
         """Whether a backend, a module's source and the state's encryption can use variables."""
-        return self.name == "tofu" and self._minor_version >= (1, 8)
+        return self.name == "tofu" and self._major_and_minor >= (1, 8)
 
     @property
-    def _minor_version(self) -> tuple[int, ...]:
+    def _major_and_minor(self) -> tuple[int, ...]:
         return tuple(map(int, self.version.split(".")[:2]))
 
     @property
@@ -54,7 +54,7 @@ class TerraformCli:
         The plan file omits ephemeral variables, and OpenTofu checks that the other variables still
         have their planned values. Older versions reject `-var-file` with a plan file.
         """
-        return self._minor_version >= (1, 11)
+        return self._major_and_minor >= (1, 11)
 
 
 async def find_terraform(executable: str) -> TerraformCli:
@@ -77,8 +77,11 @@ def choose_executable(module: Path, unit: Unit | None) -> str:
         # Terraform ignores these files, and would plan to destroy their resources.
         has_tofu_files = any(module.glob("*.tofu")) or any(module.glob("*.tofu.json"))
         return "tofu" if has_tofu_files else ""
+
     name = posixpath.basename(unit.executable)
-    return name if name in EXECUTABLE_NAMES else str(search_path("tofu") or "")
+    if name in EXECUTABLE_NAMES:
+        return name
+    return str(search_path("tofu") or "")  # Like Terragrunt, prefer OpenTofu if it's installed.
 
 
 async def find_terragrunt(toolchain: Toolchain) -> TerraformCli:
@@ -87,7 +90,9 @@ async def find_terragrunt(toolchain: Toolchain) -> TerraformCli:
         path = await toolchain.find(TERRAGRUNT)
     except ToolUnusable as error:
         raise AgentRejected(error.message) from error
-    match = _VERSION.search((await _run(path, "--version")).stdout.decode(errors="replace"))
+
+    completed = await _run(path, "--version")
+    match = _VERSION.search(completed.stdout.decode(errors="replace"))
     # Older versions create the state's bucket without being asked.
     if match and (int(match[1]), int(match[2])) < _MIN_VERSION:
         raise AgentRejected(f"{path} has version {match[0]}; Foretell needs 1.0 or newer")

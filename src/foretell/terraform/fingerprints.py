@@ -1,8 +1,11 @@
 """Keep the fingerprints of plans in the cache directory, one file per plan hash.
 
-`foretell apply` only uses them to explain why two plan hashes differ, so errors in reading or
-writing them are ignored. The files travel between CI jobs. So they're signed, and they don't
-reveal the hash, which would approve even a denied plan.
+A fingerprint has a digest for each change and each file of a plan. `foretell apply` uses it to
+explain why two plan hashes differ, and to refuse changed files early. It never approves anything,
+so an apply also works without the file, and errors in writing it are ignored.
+
+The files travel between CI jobs, so they're signed. They're named by a digest of the plan hash,
+because the hash itself would approve even a denied plan.
 """
 
 import hmac
@@ -29,10 +32,12 @@ class _SignedFingerprint(Fingerprint):
 
 def save_fingerprint(cache_dir: Path, plan_hash: str, fingerprint: Fingerprint, key: bytes) -> None:
     """Write the fingerprint, and remove those that are older than 30 days."""
-    file, signature = _get_path(cache_dir, plan_hash), _sign(plan_hash, fingerprint, key)
+    file = _get_path(cache_dir, plan_hash)
+    signature = _sign(plan_hash, fingerprint, key)
     signed = _SignedFingerprint(
         fingerprint.changes, fingerprint.scope, fingerprint.resources, signature
     )
+
     with suppress(OSError):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(msgspec.json.encode(signed))
@@ -48,6 +53,7 @@ def load_fingerprint(cache_dir: Path, plan_hash: str, key: bytes) -> Fingerprint
         signed = msgspec.json.decode(content, type=_SignedFingerprint)
     except (OSError, msgspec.DecodeError):
         raise InvalidRequest("the cache has no fingerprint of the approved plan") from None
+
     fingerprint = Fingerprint(signed.changes, signed.scope, signed.resources)
     expected = _sign(plan_hash, fingerprint, key)
     if not hmac.compare_digest(signed.signature.encode(), expected.encode()):

@@ -1,4 +1,9 @@
-"""Read what `init` has set up in a root module, and which state a plan file was made for."""
+"""Read what `init` has set up in a root module, and which state a plan file was made for.
+
+An approval covers the backend, the providers, the downloaded modules and the state's lineage, but
+`show -json` doesn't report these. So they're read from Terraform's own files: the data directory
+(`.terraform`), the lock file, and the plan file, which is a zip archive with copies of the state.
+"""
 
 import json
 import re
@@ -19,6 +24,10 @@ from foretell.terraform.stack import digest_directory
 
 LOCK_FILE: Final = ".terraform.lock.hcl"
 _REMOVED_WITH_PROVISIONER: Final = re.compile(r'(?s)(?>.*?\bremoved\s*+[{/"]).*\bprovisioner\b')
+"""The start of a `removed` block in HCL or JSON, and the word `provisioner` anywhere after it.
+
+This errs on the side of matching, because a missed provisioner would run without permission.
+"""
 _JSON_ESCAPE: Final = re.compile(r"\\u([0-9a-fA-F]{4})")
 _LINEAGE: Final = re.compile(rb'"lineage":\s*"([\w-]+)"')
 _STATE_HEADER_BYTES: Final = 1024
@@ -32,15 +41,20 @@ def read_installation(module: Path, data_dir: Path, workspace: str | None, top: 
     """
     downloads = data_dir / "modules"
     return StackSetup(
-        read_backend(data_dir, workspace),
-        _read_provider_locks(module / LOCK_FILE),
-        {path.name: digest("module1", digest_directory(path)) for path in downloads.glob("*/")},
-        _has_provisioner_in_removed_block(module, data_dir, top),
+        backend=read_backend(data_dir, workspace),
+        providers=_read_provider_locks(module / LOCK_FILE),
+        modules={
+            path.name: digest("module1", digest_directory(path)) for path in downloads.glob("*/")
+        },
+        has_removed_provisioner=_has_provisioner_in_removed_block(module, data_dir, top),
     )
 
 
 def read_backend(data_dir: Path, workspace: str | None) -> StateBackend:
-    """Return the backend that `init` has recorded in the data directory, with its set values."""
+    """Return the backend that `init` has recorded in the data directory, without null settings.
+
+    If there is no valid record, the backend's type is "", as for a module without a backend block.
+    """
     workspace = workspace or DEFAULT_WORKSPACE
     try:
         backend = json.loads(_read_text(data_dir / "terraform.tfstate"))["backend"]
@@ -51,7 +65,7 @@ def read_backend(data_dir: Path, workspace: str | None) -> StateBackend:
 
 
 def read_lineage(plan_file: Path) -> str:
-    """Return the id of the state that a plan file contains, or "", as for an encrypted plan."""
+    """Return the id of the state in a plan file, or "" if it's unreadable, as when encrypted."""
     match = _LINEAGE.search(_read_member(plan_file, "tfstate", _STATE_HEADER_BYTES))
     return match[1].decode() if match else ""
 
@@ -77,7 +91,8 @@ def _read_text(file: Path) -> str:
 def _read_provider_locks(file: Path) -> dict[str, list[str]]:
     """Return the version and the checksums of each provider (Terraform, "Dependency Lock File").
 
-    `init` adds the `h1:` checksum of its own platform, so these count only if there are no others.
+    `init` adds an `h1:` checksum for the platform that it runs on, so those can differ between the
+    plan and the apply. They're used only if a provider has no `zh:` checksums.
     """
     locks = {}
     for block in re.split(r'(?m)^provider "', _read_text(file))[1:]:
@@ -114,7 +129,9 @@ def list_module_directories(root: Path, data_dir: Path, top: Path) -> set[Path]:
 
 def _read_module_files(directories: Iterable[Path]) -> Iterator[str]:
     """Yield the text of each configuration file of the modules."""
-    for file in (file for directory in directories for file in directory.glob("[!.]*")):
-        if file.name.endswith(CONFIGURATION_SUFFIXES) and not file.is_dir():
-            text = file.read_text("utf-8", "replace")
-            yield _JSON_ESCAPE.sub(lambda escape: chr(int(escape[1], 16)), text)
+    for directory in directories:
+        for file in directory.glob("[!.]*"):
+            if file.name.endswith(CONFIGURATION_SUFFIXES) and not file.is_dir():
+                text = file.read_text("utf-8", "replace")
+                # Decode escapes, or a JSON file could disguise a key as "\u0072emoved".
+                yield _JSON_ESCAPE.sub(lambda escape: chr(int(escape[1], 16)), text)
