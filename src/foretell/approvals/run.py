@@ -41,7 +41,7 @@ from foretell.approvals.schedule import (
 )
 from foretell.approvals.stacks import MergedTarget
 from foretell.forges.pipeline import RepositoryClient, retry_request
-from foretell.terraform.execution.approved import ApplyPermit
+from foretell.terraform.execution.apply_inputs import ApplyPermit
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.text.wording import join_names
 

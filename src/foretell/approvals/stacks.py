@@ -44,19 +44,18 @@ from foretell.secrets.names import get_name_patterns
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.tree import safe_join
 from foretell.terraform.driver import EXIT_CODE_CHANGES
-from foretell.terraform.execution.approved import (
-    NO_STATE,
-    ApplyOutcome,
+from foretell.terraform.execution.apply_inputs import (
     ApplyPermit,
     ApprovedApply,
     MergedStack,
-    UnapprovedPlan,
-    apply_approved,
 )
+from foretell.terraform.execution.approved import ApplyOutcome, apply_approved
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
 from foretell.terraform.execution.progress import LOCK_ERROR
 from foretell.terraform.execution.result import ErrorKind, RunnerStep, RunResult
+from foretell.terraform.execution.review import UnapprovedPlan
+from foretell.terraform.execution.state import NO_STATE
 from foretell.terraform.execution.summary import describe_apply_counts
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner

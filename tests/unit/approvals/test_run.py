@@ -40,7 +40,7 @@ from foretell.model.pull_request_history import (
     ReviewState,
     Vote,
 )
-from foretell.terraform.execution.approved import ApplyPermit
+from foretell.terraform.execution.apply_inputs import ApplyPermit
 from foretell.terraform.execution.operations import Operation
 from foretell.terraform.execution.result import ErrorKind, RunError, RunnerStep, make_result
 from foretell.terraform.plan.fingerprint import PlanDigests

@@ -22,7 +22,7 @@ from foretell.system.settings import PREFIX, Settings
 from foretell.system.toolchain import Toolchain
 from foretell.system.tree import make_private_directory
 from foretell.terraform.cli import choose_executable, find_terraform, find_terragrunt
-from foretell.terraform.execution.approved import ApprovedApply
+from foretell.terraform.execution.apply_inputs import ApprovedApply
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import Operation, RunRequest
 from foretell.terraform.fingerprints import load_fingerprint

@@ -30,14 +30,13 @@ from msgspec import structs
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.scratch import make_staging_dir, make_tool_tmp_dir
-from foretell.terraform.execution.apply_inputs import ApplyPermit, ApprovedApply, MergedStack
+from foretell.terraform.execution.apply_inputs import ApprovedApply
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import RootModule, RunControl, Runner, RunRequest
 from foretell.terraform.execution.progress import ApplyProgress
 from foretell.terraform.execution.result import ErrorKind, RunError, RunResult, make_result
 from foretell.terraform.execution.review import ApprovalReviewer, UnapprovedPlan, list_changed_files
 from foretell.terraform.execution.state import (
-    NO_STATE,
     WORKSPACES_DIR,
     get_data_dir,
     keep_errored_state,
@@ -56,16 +55,6 @@ from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.remainder import ChangePattern, make_patterns
 from foretell.terraform.stack import DATA_DIR
 from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit
-
-__all__ = [
-    "NO_STATE",
-    "ApplyOutcome",
-    "ApplyPermit",
-    "ApprovedApply",
-    "MergedStack",
-    "UnapprovedPlan",
-    "apply_approved",
-]
 
 _TOOL_VARIABLE: Final = re.compile(r"HOME|T[FG]_\w+|AZURE_CONFIG_DIR|CLOUDSDK_CONFIG")
 """Of all the variables of a job, these name the directories that Terraform may have to write to."""
