@@ -1,4 +1,13 @@
-"""Run git safely: without the machine's configuration, and without credentials in arguments."""
+"""Run git safely on repositories and URLs that may come from a pull request.
+
+`run_git` is the entry point. It ensures that:
+
+- Git ignores the system's and the user's configuration, and runs no hooks or file system monitors.
+  A repository's own `.git/config` is still read, with `_SAFE_CONFIG` taking precedence.
+- Git has no network access without a `Remote`. With one, it reaches only allowed servers.
+- Credentials are passed in environment variables, and never in arguments or files.
+- Time, memory, output and the size of a fetch are limited.
+"""
 
 import base64
 import os
@@ -54,12 +63,13 @@ _SAFE_CONFIG: Final = {
     "advice.detachedHead": "false",
 }
 REMOTE: Final = "foretell"
+"""The name by which git arguments refer to the `Remote`, as in `fetch foretell`."""
 _PERMANENT_ERRORS: Final = (
     "authentication failed",
     "could not read username",
     "could not read password",
     "permission denied",
-    "returned error: 30",
+    "returned error: 30",  # any redirect that wasn't followed
     "returned error: 401",
     "returned error: 403",
     "returned error: 404",
@@ -70,6 +80,41 @@ _PERMANENT_ERRORS: Final = (
     "unable to find remote helper",
 )
 """Parts of git's messages for errors that a retry doesn't fix."""
+
+
+async def run_git(
+    *arguments: str,
+    remote: "Remote | None" = None,
+    env: Mapping[str, str],
+    timeout: timedelta | None = None,
+    stdin: bytes | None = None,
+) -> CompletedProcess:
+    """Run git and return the result, whatever its exit status.
+
+    Raises AgentUnavailable for a timeout or an unknown host. Raises AgentRejected if git exceeds
+    its memory or output limit, git isn't installed, or the server isn't allowed.
+    """
+    config = _SAFE_CONFIG | (remote.make_config() if remote else {})
+    limits = replace(LIMITS, timeout=timeout or LIMITS.timeout, network=remote is not None)
+    if "fetch" in arguments:
+        limits = replace(limits, file_bytes=MAX_FETCH_BYTES)
+
+    # Local commands must not fetch: a partial clone could run a command named in its git config.
+    protocol_env = {} if remote else {"GIT_ALLOW_PROTOCOL": "none"}
+    git_env = {**_SAFE_ENVIRONMENT, **protocol_env, **_make_config_env(config), **env}
+
+    run_process = remote.run if remote else run
+    try:
+        with explain_tools("to fetch a repository" if remote else "to read the revisions"):
+            return await run_process(["git", *arguments], limits=limits, env=git_env, stdin=stdin)
+    except TimedOut as error:
+        raise AgentUnavailable(error.message, reason="timeout") from error
+    except Killed:
+        raise  # unchanged, instead of being converted below
+    except Unavailable as error:
+        raise AgentUnavailable(error.message) from error
+    except (ProcessError, InvalidRequest) as error:
+        raise AgentRejected(error.message) from error
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,62 +144,40 @@ class Remote:
 
         Raises InvalidRequest if it needs any other server.
         """
-        url, network = self.url, self.network
         if ca_file := os.getenv("GIT_SSL_CAINFO") or os.getenv("SSL_CERT_FILE"):
             env = {**env, "GIT_SSL_CAINFO": ca_file}
-        if url.scheme in HTTP_SCHEMES and (proxy := await network.choose_proxy(url)):
-            # Nothing could check the address that a redirect leads to.
-            flags = () if network.private_hosts is None else ("-c", "http.followRedirects=false")
-            env = {**env, f"{url.scheme}_proxy": proxy}
+
+        scheme = self.url.scheme
+        is_restricted = self.network.private_hosts is not None
+        proxy = await self.network.choose_proxy(self.url) if scheme in HTTP_SCHEMES else ""
+        if proxy:
+            # Behind the user's proxy, we can't check the address that a redirect leads to.
+            flags = ("-c", "http.followRedirects=false") if is_restricted else ()
+            env = {**env, f"{scheme}_proxy": proxy}
             return await run([argv[0], *flags, *argv[1:]], limits=limits, env=env, stdin=stdin)
-        if url.scheme in HTTP_SCHEMES or network.private_hosts is None:
-            return await network.run(argv, limits=limits, env=env, stdin=stdin)
-        if url.scheme != "ssh":
-            raise InvalidRequest(f"{url}: use https or ssh, because {url.scheme} isn't encrypted")
+
+        if scheme in HTTP_SCHEMES or not is_restricted:
+            # On a restricted network, this sends each connection through a proxy that checks it.
+            return await self.network.run(argv, limits=limits, env=env, stdin=stdin)
+
+        if scheme != "ssh":
+            raise InvalidRequest(f"{self.url}: use https or ssh, because {scheme} isn't encrypted")
+        return await run(argv, limits=limits, env=await self._pin_ssh_address(env), stdin=stdin)
+
+    async def _pin_ssh_address(self, env: Mapping[str, str]) -> Mapping[str, str]:
+        """Check the host's IP address, and return `env` with ssh pinned to that address.
+
+        ssh doesn't use our SOCKS proxy, and a second DNS lookup could return another address.
+        """
+        host = self.url.host
         # Don't resolve a host that is allowed by name: it may be an alias in ~/.ssh/config.
-        if not network.allows_by_name(url.host):
-            # ssh doesn't use our SOCKS proxy, so pin it to the IP address that was checked.
-            address = await network.resolve(url.host)
-            name = url.host if url.port in (None, 22) else f"[{url.host}]:{url.port}"
-            options = f" -oHostName={address} -oHostKeyAlias={shlex.quote(name)}"
-            env = {**env, "GIT_SSH_COMMAND": env["GIT_SSH_COMMAND"] + options}
-        return await run(argv, limits=limits, env=env, stdin=stdin)
+        if self.network.allows_by_name(host):
+            return env
 
-
-async def run_git(
-    *arguments: str,
-    remote: Remote | None = None,
-    env: Mapping[str, str],
-    timeout: timedelta | None = None,
-    stdin: bytes | None = None,
-) -> CompletedProcess:
-    """Run git and return the result, whatever its exit status.
-
-    Raises AgentUnavailable for a timeout or an unknown host. Raises AgentRejected if git exceeds
-    its memory or output limit, git isn't installed, or the server isn't allowed.
-    """
-    config = _SAFE_CONFIG | (remote.make_config() if remote else {})
-    limits = replace(LIMITS, timeout=timeout or LIMITS.timeout, network=remote is not None)
-    if "fetch" in arguments:
-        limits = replace(limits, file_bytes=MAX_FETCH_BYTES)
-    # Local commands must not fetch: a partial clone could run a command named in its git config.
-    protocol_env = {} if remote else {"GIT_ALLOW_PROTOCOL": "none"}
-    try:
-        with explain_tools("to fetch a repository" if remote else "to read the revisions"):
-            return await (remote.run if remote else run)(
-                ["git", *arguments],
-                limits=limits,
-                env={**_SAFE_ENVIRONMENT, **protocol_env, **_make_config_env(config), **env},
-                stdin=stdin,
-            )
-    except TimedOut as error:
-        raise AgentUnavailable(error.message, reason="timeout") from error
-    except Killed:
-        raise
-    except Unavailable as error:
-        raise AgentUnavailable(error.message) from error
-    except (ProcessError, InvalidRequest) as error:
-        raise AgentRejected(error.message) from error
+        address = await self.network.resolve(host)
+        known_hosts_name = host if self.url.port in (None, 22) else f"[{host}]:{self.url.port}"
+        options = f" -oHostName={address} -oHostKeyAlias={shlex.quote(known_hosts_name)}"
+        return {**env, "GIT_SSH_COMMAND": env["GIT_SSH_COMMAND"] + options}
 
 
 def _make_config_env(config: Mapping[str, str]) -> dict[str, str]:
@@ -181,7 +204,9 @@ def parse_refs(output: bytes) -> dict[str, str]:
     lines = [line.split("\t") for line in output.decode("utf-8", "replace").splitlines()]
     refs = {name: sha for sha, name in lines}
     # An annotated tag has a second line, `NAME^{}`, with its commit.
-    return {name: refs.get(f"{name}^{{}}", sha) for name, sha in refs.items() if name[-3:] != "^{}"}
+    return {
+        name: refs.get(name + "^{}", sha) for name, sha in refs.items() if not name.endswith("^{}")
+    }
 
 
 def list_candidate_refs(revision: str) -> Sequence[str]:
@@ -197,6 +222,9 @@ def make_repository_with_alternates(git_dir: Path, objects_dir: Path, sha: str) 
     """Make an empty bare repository that reads its git objects from `objects_dir`.
 
     Writing the files of gitrepository-layout(5) directly is faster than running `git init`.
+
+    Args:
+        sha: Any full commit id in `objects_dir`. Its length identifies the hash algorithm.
     """
     (git_dir / "objects" / "info").mkdir(parents=True)
     (git_dir / "refs").mkdir()
@@ -206,6 +234,7 @@ def make_repository_with_alternates(git_dir: Path, objects_dir: Path, sha: str) 
     (git_dir / "objects" / "info" / "alternates").write_bytes(
         os.fsencode(objects_dir.resolve()) + b"\n"
     )
+
     if len(sha) == 64:  # a SHA-256 commit id
         (git_dir / "config").write_text(
             "[core]\nrepositoryformatversion = 1\n[extensions]\nobjectFormat = sha256\n"
