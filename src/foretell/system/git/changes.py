@@ -14,8 +14,10 @@ from foretell.system.isolation.process import EMPTY_ENV
 from foretell.system.output import tail
 from foretell.system.tree import WORKTREE
 
-_LINK, _SUBMODULE = b"120000", b"160000"
+_LINK_MODE = b"120000"
+_SUBMODULE_MODE = b"160000"
 _USERINFO = re.compile(r"//[^/]*@")
+"""Matches `//user:token@` in `https://user:token@host/repo`, but nothing in `git@host:repo`."""
 MAX_TEXT_BYTES = 1024**2
 """`read_commit_files` lists a larger file, but doesn't read its contents."""
 
@@ -61,6 +63,7 @@ async def read_commit_files(
         for entry in entries
         if entry.is_link or (entry.is_small_regular_file and should_read(entry.path))
     ]
+
     contents = await _read_blobs(repository, selected)
     contents_by_path = dict(zip((entry.path for entry in selected), contents, strict=True))
     links = {entry.path: contents_by_path.pop(entry.path) for entry in selected if entry.is_link}
@@ -73,6 +76,8 @@ async def find_branch(repository: Path, revision: str) -> str:
     completed = await run_git(
         "-C", str(repository.absolute()), "rev-parse", *options, revision, env=EMPTY_ENV
     )
+
+    # The output is `refs/heads/NAME`, `refs/remotes/REMOTE/NAME`, `refs/tags/NAME`, or empty.
     kind, _, name = completed.stdout.decode().strip().removeprefix("refs/").partition("/")
     if kind == "remotes":
         return name.partition("/")[2]
@@ -80,34 +85,47 @@ async def find_branch(repository: Path, revision: str) -> str:
 
 
 async def find_default_branch(repository: Path, name: str | None = None) -> str:
-    """Return the default branch, such as `origin/main`, or "". Prefers remote branches.
+    """Return the default branch, such as `origin/main`, or "" if there is none.
 
-    Unless `name` says which it is, it's the remote's HEAD, `main` or `master`. In a repository
-    without remote branches, it can also be the only branch.
+    Searches `origin`, then the other remotes, then the local branches.
+
+    Args:
+        name: The branch's name, if it's configured. Otherwise, it's the remote's HEAD, `main` or
+            `master`, or the only branch of a repository without remote branches.
     """
-    options = ("--format=%(refname) %(symref)", "refs/heads", "refs/remotes")
-    lines = (await _run_git(repository, "for-each-ref", *options)).decode(errors="replace")
-    fields = (line.partition(" ") for line in lines.splitlines())
-    targets = {ref: link or ref for ref, _, link in fields}
-    remotes = sorted({ref.split("/")[2] for ref in targets if ref.startswith("refs/remotes/")})
-    remotes.sort(key=lambda remote: remote != "origin")
-    directories = [*(f"refs/remotes/{remote}" for remote in remotes), "refs/heads"]
+    target_by_ref = await _read_branch_refs(repository)
+    remotes = {ref.split("/")[2] for ref in target_by_ref if ref.startswith("refs/remotes/")}
+    origin_first = sorted(remotes, key=lambda remote: (remote != "origin", remote))
+
+    prefixes = [*(f"refs/remotes/{remote}" for remote in origin_first), "refs/heads"]
     names = [name] if name else ["HEAD", "main", "master"]
-    refs = [f"{directory}/{branch}" for directory in directories for branch in names]
-    if len(targets) == 1 and not (remotes or name):
-        refs += targets
-    return next((targets[ref].split("/", 2)[2] for ref in refs if ref in targets), "")
+    candidates = [f"{prefix}/{branch}" for prefix in prefixes for branch in names]
+    if len(target_by_ref) == 1 and not remotes and not name:
+        candidates.extend(target_by_ref)
+
+    for ref in candidates:
+        if ref in target_by_ref:
+            return target_by_ref[ref].split("/", 2)[2]  # without `refs/heads/` or `refs/remotes/`
+    return ""
+
+
+async def _read_branch_refs(repository: Path) -> dict[str, str]:
+    """Map the ref of each branch to itself, and a symbolic one like `origin/HEAD` to its target."""
+    options = ("--format=%(refname) %(symref)", "refs/heads", "refs/remotes")
+    output = await _run_git(repository, "for-each-ref", *options)
+    fields = (line.partition(" ") for line in output.decode(errors="replace").splitlines())
+    return {ref: target or ref for ref, _, target in fields}
 
 
 async def has_ref(repository: Path, ref: str) -> bool:
-    """Return whether this very ref exists. `git rev-parse` would also take a tag of that name."""
+    """Return whether exactly this ref exists. `git rev-parse` also takes a tag of that name."""
     refs = await _run_git(repository, "for-each-ref", "--format=%(refname)", ref)
     return ref in refs.decode(errors="replace").splitlines()
 
 
 async def list_ignored(work_tree: Path) -> list[str]:
     """Return the files and directories that git ignores, or [] if there is no work tree."""
-    options = "--others", "--ignored", "--exclude-standard", "--directory", "-z"
+    options = ("--others", "--ignored", "--exclude-standard", "--directory", "-z")
     completed = await run_git("-C", str(work_tree), "ls-files", *options, env=EMPTY_ENV)
     return [os.fsdecode(name).rstrip("/") for name in completed.stdout.split(b"\0") if name]
 
@@ -126,6 +144,7 @@ async def get_outdated_branch_warning(repository: Path, base: str, head: str) ->
     """
     if base == "HEAD" or not await find_branch(repository, base):
         return ""
+
     tip = "HEAD" if head == WORKTREE else head
     merge_base = await find_merge_base(repository, base, tip)
     base_sha = (await _run_git(repository, "rev-parse", base)).decode().strip()
@@ -153,6 +172,7 @@ async def read_parents(repository: Path, sha: str) -> list[str]:
 
 async def read_commit_time(repository: Path, sha: str) -> datetime | None:
     """Return a commit's committer date, or None if the clone doesn't have the commit."""
+    # A commit is its own merge base, so this only tests whether it exists.
     if not await find_merge_base(repository, sha, sha):
         return None
     seconds = await _run_git(repository, "log", "-1", "--format=%ct", "--end-of-options", sha, "--")
@@ -165,19 +185,21 @@ async def merge_has_edits(repository: Path, sha: str) -> bool:
     Returns False if that is unknown: the clone lacks the history, or git is older than 2.36.
     """
     try:
-        first, second, *others = await read_parents(repository, sha)
+        first, second, *further_parents = await read_parents(repository, sha)
         if not await find_merge_base(repository, first, second):
             return False
-        options = "--remerge-diff", "--format=", "--name-only", "--end-of-options"
+        options = ("--remerge-diff", "--format=", "--name-only", "--end-of-options")
         edited_files = await _run_git(repository, "show", *options, sha)
     except InvalidRequest:
         return False
-    return bool(others or edited_files.strip())  # git can't repeat a merge of three branches
+
+    # Git can't repeat a merge of three or more branches, so such a merge counts as edited.
+    return bool(further_parents or edited_files.strip())
 
 
 async def list_ancestors(repository: Path, sha: str, count: int) -> list[str]:
     """Return a commit and its newest ancestors, children first. Raises InvalidRequest."""
-    options = "--topo-order", f"--max-count={count}", "--end-of-options"
+    options = ("--topo-order", f"--max-count={count}", "--end-of-options")
     return (await _run_git(repository, "rev-list", *options, sha, "--")).decode().split()
 
 
@@ -186,9 +208,10 @@ async def list_states_before_changes(
 ) -> list[str]:
     """Return the first parent of each commit that changes one of the paths, the newest first.
 
-    It looks at the last `count` commits of the branch whose tip is `sha`. A merge counts as one.
+    Each result is the state of the branch just before such a change. Only the last `count` commits
+    of the branch whose tip is `sha` are searched, and a merge counts as one commit.
     """
-    options = "--first-parent", f"--max-count={count + 1}", "--end-of-options"
+    options = ("--first-parent", f"--max-count={count + 1}", "--end-of-options")
     commits = (await _run_git(repository, "rev-list", *options, sha, "--")).decode().split()
     return [
         parent
@@ -213,6 +236,8 @@ async def read_origin_url(repository: Path) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _Entry:
+    """A file, symlink or submodule of a commit."""
+
     mode: bytes
     id: bytes
     size_bytes: int
@@ -227,27 +252,33 @@ class _Entry:
 
     @property
     def is_link(self) -> bool:
-        return self.mode == _LINK
+        return self.mode == _LINK_MODE
 
     @property
     def is_small_regular_file(self) -> bool:
-        return self.mode not in (_LINK, _SUBMODULE) and self.size_bytes <= MAX_TEXT_BYTES
+        return self.mode not in (_LINK_MODE, _SUBMODULE_MODE) and self.size_bytes <= MAX_TEXT_BYTES
 
 
 async def _read_blobs(repository: Path, entries: list[_Entry]) -> list[str]:
     """Return the text of each entry. git-cat-file prints `id type size<LF>content<LF>` for each."""
+    if not entries:
+        return []
     ids = b"".join(entry.id + b"\n" for entry in entries)
-    output = await _run_git(repository, "cat-file", "--batch", stdin=ids) if entries else b""
-    blobs, position = [], 0
+    output = await _run_git(repository, "cat-file", "--batch", stdin=ids)
+
+    blobs = []
+    header_start = 0
     for entry in entries:
-        start = output.index(b"\n", position) + 1
-        position = start + entry.size_bytes + 1
-        content = output[start : start + entry.size_bytes]
+        content_start = output.index(b"\n", header_start) + 1
+        content_end = content_start + entry.size_bytes
+        content = output[content_start:content_end]
+        header_start = content_end + 1
         blobs.append(os.fsdecode(content) if entry.is_link else content.decode(errors="replace"))
     return blobs
 
 
 async def _run_git(repository: Path, *arguments: str, stdin: bytes | None = None) -> bytes:
+    """Return git's output. Raises InvalidRequest if git fails, unlike `run_git`."""
     completed = await run_git(
         "-C", str(repository.absolute()), *arguments, env=EMPTY_ENV, stdin=stdin
     )
