@@ -1,6 +1,18 @@
 """Find the directory that an agent's config refers to: a chart, an overlay or plain manifests.
 
-This is the one place that decides which paths of this machine an agent may read.
+An *agent* plans a deployment with one tool, such as Helm. Its config has a `path`, which
+`CheckoutProvider.find` looks up in the first of these places that applies:
+
+1. The repository in the config's `repoURL`.
+2. The repository being planned (a `Checkout`).
+3. The directories of this machine.
+
+This is the one place that decides which paths of this machine an agent may read. On a server,
+each local path from a config must pass `_resolve_allowed_path`, which allows only the directories
+in `FORETELL_CHART_ROOTS`. The exception is the repository being planned, which Foretell has
+chosen itself. Only that repository may be opened with `_unrestricted_checkouts`.
+
+Finding a directory doesn't check the `path` inside a repository. `CheckoutTree.resolve` does.
 """
 
 import asyncio
@@ -33,8 +45,12 @@ from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
 class CheckoutTree:
     """A directory whose files never change, and the `path` in it that an agent's config refers to.
 
-    `root` is the top of the repository, or one of the directories that a server may read. `commit`
-    and `merged_into` are those of `VersionFiles`.
+    Attributes:
+        root: The top of the repository, or one of the directories that a server may read.
+        path: Relative to `root`, and untrusted. Use `resolve` to open it.
+        revision: The revision's name in messages, or "" for a plain directory.
+        commit: The full commit id if the files come from a `repoURL`, otherwise "".
+        merged_into: If set, the files are the result of merging `commit` into this commit.
     """
 
     root: Path
@@ -92,18 +108,14 @@ def is_planned_repository(location: UrlOrPath, checkout: Checkout | None) -> boo
 
 
 class CheckoutProvider:
-    """Checks out repositories, and reads directories of this machine where the settings allow it.
-
-    A server reads paths only in the directories of `FORETELL_CHART_ROOTS`. The repository being
-    planned may always be read.
-    """
+    """Checks out repositories, and reads directories of this machine where that is allowed."""
 
     def __init__(self, settings: AgentSettings) -> None:
         self.cache_limit = CacheLimit.from_settings(settings)
         self._cache_root = settings.cache_dir / "checkouts"
         self._allow_list = AllowedLocations.from_settings(settings, settings.chart_roots)
-        self._roots = (Path("/"),) if settings.trusted else settings.chart_roots
-        self._checkouts = self._allow_list.make_checkouts(settings)
+        self._search_roots = (Path("/"),) if settings.trusted else settings.chart_roots
+        self._restricted_checkouts = self._allow_list.make_checkouts(settings)
         self._unrestricted_checkouts = AllowedLocations(None).make_checkouts(settings)
         # A `Checkout` never changes, so git runs once for all targets.
         self._git_results = MemoryCache()
@@ -129,10 +141,13 @@ class CheckoutProvider:
             revision = revision or "HEAD"
             checkouts, repository = self._open_repository(repo_url, checkout)
             sha = await checkouts.resolve(repository, revision, plan_id)
-            return CheckoutTree(await checkouts.check_out(repository, sha), path, revision, sha)
+            root = await checkouts.check_out(repository, sha)
+            return CheckoutTree(root, path, revision, commit=sha)
+
         if checkout is not None:
             root = await self.check_out(checkout)
             return CheckoutTree(root, path, checkout.revision[:12])
+
         if revision is not None:
             raise AgentRejected(
                 f"revision {revision!r} needs a repository: set repoURL, or remove revision"
@@ -140,43 +155,50 @@ class CheckoutProvider:
         return await asyncio.to_thread(self._find_local, path)
 
     async def find_version(
-        self, path: str, repo_url: str, revision: str, side: Side, context: DispatchContext
+        self, path: str, repo_url: str, revision: str, *, side: Side, context: DispatchContext
     ) -> CheckoutTree:
-        """Like `find`, for the `repoURL` and the `revision` in a side's own config.
+        """Like `find`, for the `repoURL` and the `revision` in the config of one side of a plan.
 
         If the revision is the version's tag, checks out the commit that the version means.
         """
         checkouts, repository = self._open_repository(repo_url, side.checkout)
         if asks_for_version(side.agent_config.get("revision"), revision, side):
             revision = await find_version_revision(checkouts, repository, side, context)
+
         sha = await checkouts.resolve(repository, revision, context.plan_id)
-        files = await check_out_version(checkouts, repository, sha, side, context)
-        return CheckoutTree(files.root, path, revision, files.commit, files.merged_into)
+        files = await check_out_version(checkouts, repository, sha, side=side, context=context)
+        return CheckoutTree(
+            files.root, path, revision, commit=files.commit, merged_into=files.merged_into
+        )
 
     async def resolve(self, url: str, revision: str) -> str:
         """Return the commit that `revision` names now. Raises as `find` does."""
-        return await self._checkouts.resolve(self._parse_repository(url), revision)
+        return await self._restricted_checkouts.resolve(self._parse_repository(url), revision)
 
     async def fetch(self, url: str, sha: str) -> Path:
         """Return a repository on this machine that has the commit. Raises as `find` does."""
-        return await self._checkouts.fetch(self._parse_repository(url), sha)
+        return await self._restricted_checkouts.fetch(self._parse_repository(url), sha)
 
     async def fetch_history(self, url: str, sha: str, depth: int) -> Path:
         """Like `fetch`, for the `depth` commits that end at this one."""
-        return await self._checkouts.fetch_history(self._parse_repository(url), sha, depth)
-
-    def _parse_repository(self, url: str) -> UrlOrPath:
-        location = parse_url_or_path(url)
-        return self._resolve_allowed_path(location) if isinstance(location, Path) else location
+        return await self._restricted_checkouts.fetch_history(
+            self._parse_repository(url), sha, depth
+        )
 
     async def merge(self, checkout: Checkout) -> Checkout:
-        """Return the result of the source's `merges_into`. Raises AgentRejected for a conflict."""
+        """Merge a checkout into its target branch, if it has one. Raises MergeFailed."""
         if checkout.merges_into is None:
             return checkout
-        repository, sha = await merge_commits(
-            self._cache_root, Path(checkout.repository), *checkout.merges_into, checkout.revision
+
+        merge_base, tip = checkout.merges_into
+        merge = await merge_commits(
+            self._cache_root,
+            Path(checkout.repository),
+            merge_base=merge_base,
+            tip=tip,
+            head=checkout.revision,
         )
-        return Checkout(str(repository), sha, checkout.url)
+        return Checkout(str(merge.repository), merge.sha, checkout.url)
 
     async def check_out(self, checkout: Checkout) -> Path:
         """Return a directory with the files of the repository being planned."""
@@ -187,25 +209,37 @@ class CheckoutProvider:
 
     async def compare(self, base: Checkout, head: Checkout) -> Changes:
         """Return the differences between two revisions of the repository being planned."""
-        roots = await asyncio.gather(*map(self.check_out, (base, head)))
+        base_dir, head_dir = await asyncio.gather(self.check_out(base), self.check_out(head))
 
         async def find_changes() -> Changes:
-            commits = [checkout for checkout in (base, head) if checkout.revision]
-            shas = [await self._resolve_checkout(checkout) for checkout in commits]
-            checkouts, files = self._unrestricted_checkouts, set[str]()
-            if len(commits) == 2:
-                files.update(await checkouts.list_changes(Path(head.repository), *shas))
-            else:
-                # Git would compare the work tree as it is now, and not the copy that is planned.
-                files = await asyncio.to_thread(compare_directories, *roots)
-            if len(commits) == 1:  # the copy has an empty directory for each submodule
-                work_tree = Path(commits[0].repository)
-                files.update(await checkouts.list_changed_submodules(work_tree, *shas))
-            if not commits:  # without git, any submodule may have changed
-                files.update(await asyncio.to_thread(list_submodules, roots[1], ""))
-            return Changes.from_files(roots[0], roots[1], files)
+            files = await self._list_changed_files(base, head, base_dir, head_dir)
+            return Changes.from_files(base_dir, head_dir, files)
 
         return await self._git_results.get_or_create(repr((base, head)), find_changes)
+
+    async def _list_changed_files(
+        self, base: Checkout, head: Checkout, base_dir: Path, head_dir: Path
+    ) -> set[str]:
+        """Compare two checkouts. Each is a commit or, without a revision, a work tree's copy."""
+        checkouts = self._unrestricted_checkouts
+        if base.revision and head.revision:
+            base_sha = await self._resolve_checkout(base)
+            head_sha = await self._resolve_checkout(head)
+            return set(await checkouts.list_changes(Path(head.repository), base_sha, head_sha))
+
+        # Git would compare the work tree as it is now, and not the copy that is planned. So compare
+        # the directories. Submodules are empty there, and need a separate check.
+        if base.revision or head.revision:
+            commit = base if base.revision else head
+            sha = await self._resolve_checkout(commit)
+            files = await asyncio.to_thread(compare_directories, base_dir, head_dir)
+            files.update(await checkouts.list_changed_submodules(Path(commit.repository), sha))
+            return files
+
+        # Without a commit to compare with, any submodule may have changed.
+        files = await asyncio.to_thread(compare_directories, base_dir, head_dir)
+        files.update(await asyncio.to_thread(list_submodules, head_dir, ""))
+        return files
 
     async def _resolve_checkout(self, checkout: Checkout) -> str:
         if FULL_SHA.fullmatch(checkout.revision):
@@ -219,26 +253,37 @@ class CheckoutProvider:
 
     def _open_repository(self, url: str, checkout: Checkout | None) -> tuple[Checkouts, UrlOrPath]:
         """Return a repository and its cache. A local path other than `checkout` must be allowed."""
-        checkouts, repository = self._checkouts, parse_url_or_path(url)
-        if isinstance(repository, Path):
-            if is_planned_repository(repository, checkout):
-                checkouts = self._unrestricted_checkouts
-            elif repository.is_absolute():
-                repository = self._resolve_allowed_path(repository)
-            else:
-                raise AgentRejected(
-                    f"repoURL {str(repository)!r} is a relative path: write a URL or an absolute "
-                    "path"
-                )
-        return checkouts, repository
+        repository = parse_url_or_path(url)
+        if not isinstance(repository, Path):
+            return self._restricted_checkouts, repository
+        if is_planned_repository(repository, checkout):
+            return self._unrestricted_checkouts, repository
+
+        if not repository.is_absolute():
+            raise AgentRejected(
+                f"repoURL {str(repository)!r} is a relative path: write a URL or an absolute path"
+            )
+        return self._restricted_checkouts, self._resolve_allowed_path(repository)
+
+    def _parse_repository(self, url: str) -> UrlOrPath:
+        """Parse a URL or a local path. Raises AgentRejected for a path that isn't allowed."""
+        location = parse_url_or_path(url)
+        return self._resolve_allowed_path(location) if isinstance(location, Path) else location
 
     def _find_local(self, path: str) -> CheckoutTree:
         """Find `path` in the allowed directories. A relative path is tried in each, in order."""
-        candidates = [Path(path)] if Path(path).is_absolute() else [r / path for r in self._roots]
-        existing = next((candidate for candidate in candidates if candidate.exists()), Path(path))
-        resolved = self._resolve_allowed_path(existing)
-        root = next(r.resolve() for r in self._roots if resolved.is_relative_to(r.resolve()))
-        return CheckoutTree(root, str(resolved.relative_to(root)))
+        location = Path(path)
+        if location.is_absolute():
+            candidates = [location]
+        else:
+            candidates = [root / path for root in self._search_roots]
+        # If a relative path exists nowhere, it stays relative, and the next step rejects it.
+        chosen = next((candidate for candidate in candidates if candidate.exists()), location)
+        real_path = self._resolve_allowed_path(chosen)
+
+        real_roots = (root.resolve() for root in self._search_roots)
+        real_root = next(root for root in real_roots if real_path.is_relative_to(root))
+        return CheckoutTree(real_root, str(real_path.relative_to(real_root)))
 
     def _resolve_allowed_path(self, path: Path) -> Path:
         """Return the real path. Raises AgentRejected unless `path` is absolute and allowed."""
@@ -251,20 +296,29 @@ class CheckoutProvider:
 
 
 def _is_within(location: UrlOrPath, parent: UrlOrPath) -> bool:
-    """Return whether `location` equals `parent` or is below it. `acme-evil` isn't below `acme`."""
+    """Return whether `location` equals `parent` or is below it."""
     if isinstance(location, Path) and isinstance(parent, Path):
         return location.is_absolute() and is_inside_any(location, [parent])
-    if isinstance(location, Path) or isinstance(parent, Path):
+    if isinstance(location, Url) and isinstance(parent, Url):
+        return _is_url_within(location, parent)
+    return False
+
+
+def _is_url_within(url: Url, parent: Url) -> bool:
+    """Return whether `url` equals `parent` or is below it, with the same server and credentials.
+
+    >>> parent = Url("https", "git.example.com", "/acme")
+    >>> paths = ["/acme", "/acme/web.git", "/acme-evil", "/acme/../evil", "/acme/%2e%2e/evil"]
+    >>> [path for path in paths if _is_url_within(Url("https", "git.example.com", path), parent)]
+    ['/acme', '/acme/web.git']
+    """
+    if ".." in url.path or "%" in url.path:
         return False
-    if (
-        ".." in location.path
-        or "%" in location.path
-        or _get_origin_and_credentials(location) != _get_origin_and_credentials(parent)
-    ):
+    if _get_origin_and_credentials(url) != _get_origin_and_credentials(parent):
         return False
-    path, parent_path = (
-        url.path.removesuffix("/").removesuffix(".git") for url in (location, parent)
-    )
+
+    path = url.path.removesuffix("/").removesuffix(".git")
+    parent_path = parent.path.removesuffix("/").removesuffix(".git")
     return path == parent_path or path.startswith(f"{parent_path}/")
 
 

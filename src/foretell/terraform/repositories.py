@@ -107,7 +107,7 @@ class Repositories:
 
         sha = await self.checkouts.resolve(repository, revision, context.plan_id)
         await self._reject_fork_commit(repository, sha)
-        return await check_out_version(self.checkouts, repository, sha, side, context=context)
+        return await check_out_version(self.checkouts, repository, sha, side=side, context=context)
 
     def _check_repository_allowed(self, repository: UrlOrPath) -> None:
         if self.allow_list.allows(repository):

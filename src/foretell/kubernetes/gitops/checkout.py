@@ -35,7 +35,9 @@ async def find_checkout(
     url = config.repo_url
     revision = config.revision
     if url and revision:
-        find = partial(checkouts.find_version, config.path, url, revision, raw, context)
+        find = partial(
+            checkouts.find_version, config.path, url, revision, side=raw, context=context
+        )
         # The side's role is in the cache key, because it can change which commit is chosen.
         is_proposed = raw is context.proposed
         role = (is_proposed, raw.is_merge_base)

@@ -1,8 +1,9 @@
-"""Run git: `checkouts` of revisions, `changes` between commits, and the `command` itself.
+"""Read git repositories whose content may be hostile, without changing them.
 
-Start reading at `checkouts.py`, which gives each revision a read-only directory in the cache.
-`command.py` runs git without hooks and without the machine's configuration. Nothing here changes
-the user's repository.
+Start reading at `checkouts.py`, which gives each commit a read-only directory in the cache.
+`versions.py` chooses the commit for a deployed or proposed version, and `merge.py` computes the
+merge of a pull request. `changes.py` queries a local repository without a checkout. All of them
+run git through `command.py`, which turns off hooks and the machine's configuration.
 """
 
 from foretell.system.git.checkouts import Checkouts

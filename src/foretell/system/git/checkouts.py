@@ -1,8 +1,27 @@
 """Check out revisions of repositories into read-only directories in the cache.
 
-A local repository is read in place. A remote one is fetched into a *mirror*, a bare repository in
-the cache. If the git server allows it, only the requested commits are fetched, without their
-history. Submodules are not checked out, and Git LFS files are checked out as pointer files.
+`Checkouts.resolve` turns a revision into a commit id, and `Checkouts.check_out` turns the id into
+a directory. A local repository is read in place. A remote one is fetched into a *mirror*, a bare
+repository in the cache, without history if the git server allows that.
+
+    mirrors/HASH.git      the mirror of a URL; HASH covers the URL and its credentials
+    mirrors/HASH.lock     locked while a process uses that mirror
+    trees/HASH/COMMIT     the files of a commit
+    trees/worktree/NAME   a copy of a work tree, with its uncommitted changes
+
+Submodules are checked out as empty directories, and Git LFS files as pointer files.
+
+Repositories and revisions can come from a pull request, so this module ensures that:
+
+- `resolve` and `check_out` reject a revision that git could take for an option. Methods that take
+  commit ids expect results of `resolve`.
+- Checking out a commit runs no filter or hook of the repository, its size is checked before any
+  file is written, and other processes never see it half written (`_write_tree`).
+- On a server, a local repository can't lead to git objects outside of the allowed directories
+  (`_find_objects_dir`).
+- Files fetched with one set of credentials aren't returned for another (`_make_directory_name`).
+
+Symlinks are checked out as they are. Callers must check them with `foretell.system.tree`.
 """
 
 import asyncio
@@ -45,17 +64,25 @@ MAX_TREE_BYTES: Final = 1024**3
 MAX_FILES: Final = 200_000
 _MAX_DEPTH: Final = 200
 """Python 3.11 can't walk or delete about 1,000 nested directories."""
-_MAX_PACK_FILES: Final = 3_000
-_MAX_CACHED_REF_BYTES: Final = 16 * 1024**2
+
 FULL_SHA: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
+"""A complete SHA-1 or SHA-256 commit id."""
 _REVISION: Final = re.compile(r"[\w.+=,#@][\w./+=,#@{}~^-]{0,254}")
+"""A name, or an expression from gitrevisions(7) such as `main~1`. It can't start with `-`."""
 _REF_NAME: Final = re.compile(r"\A(?!.*(?:\.\.|@\{|_HEAD$))[\w+][\w./+=,#@-]{0,254}")
-"""A branch, a tag or a commit, but no expression from gitrevisions(7), such as `main~1`."""
+"""A branch, a tag or a commit, but no expression."""
+
+_MAX_PACK_FILES: Final = 3_000
+_MAX_MIRROR_BYTES: Final = 2 * MAX_FETCH_BYTES
+_MAX_CACHED_REF_BYTES: Final = 16 * 1024**2
+_LOCK_POLL_SECONDS: Final = 0.05
 _PRUNE_INTERVAL: Final = timedelta(hours=1)
 _UNUSED_TTL: Final = timedelta(days=7)
 _MAX_DIRECTORIES: Final = 500
-_SUBMODULE_MODES: Final = b":160000 160000 "
 _WORKTREE_COPIES: Final = "worktree"
+
+_SUBMODULE_MODES: Final = b":160000 160000 "
+"""How `git diff-index` starts an entry that is a submodule both before and after."""
 
 
 class RevisionNotFound(AgentRejected):
@@ -65,12 +92,13 @@ class RevisionNotFound(AgentRejected):
 class Checkouts:
     """Resolves revisions, and checks out each commit of a repository once.
 
-    `env` has variables for git, such as SSH_AUTH_SOCK, or HOME for known_hosts. Checkouts stay in
-    the cache until they have been unused for a week, or until the cache is too full.
+    Checkouts stay in the cache until they have been unused for a week, or until it's too full.
 
-    A server sets `roots`: the git objects of a local repository must be in one of these
-    directories. With `roots`, a revision must be a branch, a tag or a commit, not an expression
-    like `main~1`.
+    Args:
+        env: Variables for git, such as SSH_AUTH_SOCK, or HOME for known_hosts.
+        roots: On a server, the directories that must contain the git objects of a local
+            repository. Revisions then can't be expressions like `main~1`. None lifts both
+            restrictions, while an empty list allows no local repository.
     """
 
     def __init__(
@@ -84,8 +112,9 @@ class Checkouts:
     ) -> None:
         self._network = network
         self._cache_limit = limit
-        self._revision_pattern = _REVISION if roots is None else _REF_NAME
+        self._revision_pattern = _choose_revision_pattern(on_server=roots is not None)
         self._allowed_roots = roots
+        self._cache_root = cache_root
         self._mirrors_dir = cache_root / "mirrors"
         self._checkouts_dir = cache_root / "trees"
         self._env = env
@@ -104,12 +133,12 @@ class Checkouts:
         """
         if not self._revision_pattern.fullmatch(revision):
             raise AgentRejected(f"{revision!r} is not a revision: name a branch, a tag or a commit")
+
         if isinstance(repository, Path):
-            if self._allowed_roots is not None or not repository.is_dir():
-                await self._find_objects_dir(repository)  # raises if it can't or mustn't be read
-            sha = await self._resolve_commit(("-C", str(repository.absolute())), revision)
+            sha = await self._resolve_local(repository, revision)
         else:
             sha = await self._resolve_remote(repository, revision, plan_id)
+
         if sha is None and revision == "HEAD":
             raise AgentRejected(f"{repository} has no commits yet: make one first")
         if sha is None:
@@ -124,37 +153,40 @@ class Checkouts:
         """
         if not FULL_SHA.fullmatch(sha):
             raise AgentRejected(f"{sha!r} is not a full commit id: resolve it first")
-        directory = self._checkouts_dir / _make_directory_name(repository) / sha
-        try:
-            os.utime(directory)  # marks it as recently used
-        except FileNotFoundError:
+
+        directory = self._get_checkout_path(repository, sha)
+        if not _mark_used_if_exists(directory):
             await self._extract_once(repository, sha, directory)
         return directory
 
     async def check_out_merge(
-        self, repository: UrlOrPath, merge_base: str, tip: str, head: str
+        self, repository: UrlOrPath, *, merge_base: str, tip: str, head: str
     ) -> Path:
         """Return a read-only directory with the result of merging `head` into `tip`.
 
         The commits are full ids. Raises MergeFailed for a conflict, and otherwise as `resolve`.
         """
-        for sha in (merge_base, tip, head):
-            clone = await self.fetch(repository, sha)
-        merges, sha = await merge_commits(self._mirrors_dir.parent, clone, merge_base, tip, head)
-        directory = self._checkouts_dir / _make_directory_name(repository) / sha
-        try:
-            os.utime(directory)  # marks it as recently used
-        except FileNotFoundError:
-            await self._write_tree(merges / "objects", repository, sha, directory)
+        await self.fetch(repository, merge_base)
+        await self.fetch(repository, tip)
+        clone = await self.fetch(repository, head)
+        merge = await merge_commits(
+            self._cache_root, clone, merge_base=merge_base, tip=tip, head=head
+        )
+
+        directory = self._get_checkout_path(repository, merge.sha)
+        if not _mark_used_if_exists(directory):
+            await self._write_tree(merge.repository / "objects", repository, merge.sha, directory)
         return directory
 
     async def has_tag(self, repository: UrlOrPath, name: str, plan_id: str = "") -> bool:
         """Return whether the repository has a tag of this name. Raises as `resolve` does."""
         if not _REF_NAME.fullmatch(name):
             return False
+
         ref = f"refs/tags/{name}"
         if isinstance(repository, Url):
             return ref in await self._get_refs(repository, plan_id)
+
         try:
             await self.resolve(repository, ref)
         except RevisionNotFound:
@@ -164,9 +196,7 @@ class Checkouts:
     async def list_changes(self, repository: Path, base: str, head: str) -> list[str]:
         """Return the files, links and submodules that differ between two commits, by full id."""
         options = ("-r", "--name-only", "--no-renames", "--ignore-submodules=none", "-z")
-        completed = await self._run_git(
-            "-C", str(repository.absolute()), "diff-tree", *options, base, head
-        )
+        completed = await self._open(repository.absolute()).run("diff-tree", *options, base, head)
         if completed.returncode != 0:
             reason = tail(completed.stderr)
             raise AgentRejected(f"cannot compare commit {base} with {head}: {reason}")
@@ -175,10 +205,12 @@ class Checkouts:
     async def list_changed_submodules(self, work_tree: Path, sha: str) -> list[str]:
         """Return the submodules that point to another commit in the work tree than in `sha`."""
         options = ("--no-renames", "--ignore-submodules=dirty", "-z")
-        completed = await self._run_git("-C", str(work_tree), "diff-index", *options, sha)
+        completed = await self._open(work_tree).run("diff-index", *options, sha)
         if completed.returncode != 0:
             reason = tail(completed.stderr)
             raise AgentRejected(f"cannot compare commit {sha} with the work tree: {reason}")
+
+        # Each entry is two fields: `:OLD_MODE NEW_MODE ...`, and then the path.
         fields = completed.stdout.split(b"\0")
         entries = zip(fields[::2], fields[1::2], strict=False)
         return [os.fsdecode(name) for modes, name in entries if modes.startswith(_SUBMODULE_MODES)]
@@ -193,7 +225,7 @@ class Checkouts:
         clone = await self.fetch(repository, sha)
         if isinstance(repository, Url):
             async with self._lock_mirror(repository) as mirror:
-                await self._fetch_commit(mirror, repository, sha, depth)
+                await mirror.fetch_commit(sha, depth)
         return clone
 
     async def is_on_branch_or_tag(self, repository: UrlOrPath, sha: str) -> bool:
@@ -202,15 +234,13 @@ class Checkouts:
         Fetches a remote repository's whole history, unless a branch or tag points at the commit.
         """
         if isinstance(repository, Path):
-            return await self._is_on_branch_or_tag(("-C", str(repository.absolute())), sha)
+            return await self._open(repository.absolute()).is_on_branch_or_tag(sha)
+
         async with self._lock_mirror(repository) as mirror:
-            refs = await self._run_remote_git(
-                mirror, repository, "ls-remote", "--heads", "--tags", REMOTE
-            )
-            if sha in parse_refs(refs.stdout).values():
+            if sha in await mirror.list_branch_and_tag_commits():
                 return True
-            await self._fetch_all(mirror, repository)
-            return await self._is_on_branch_or_tag((f"--git-dir={mirror}",), sha)
+            await mirror.fetch_all()
+            return await mirror.git.is_on_branch_or_tag(sha)
 
     async def copy_worktree(self, repository: Path) -> Path:
         """Return a read-only copy of the work tree, without the files that git ignores.
@@ -218,38 +248,27 @@ class Checkouts:
         Unmodified files come from the commit. In the work tree, they may have other line endings,
         be decrypted by a filter, or be missing from a sparse checkout.
         """
-        toplevel = await self._run_git(
-            "-C", str(repository.absolute()), "rev-parse", "--show-toplevel"
-        )
-        if toplevel.returncode != 0:
-            raise AgentRejected(f"{repository} is not a git work tree: {tail(toplevel.stderr)}")
-        source = Path(os.fsdecode(toplevel.stdout.rstrip(b"\n")))
-        statuses = await self._read_statuses(source)
-        head = await self._resolve_commit(("-C", str(source)), "HEAD")
-        committed = await self.check_out(source, head) if head else None
+        work_tree = await self._find_work_tree(repository)
+        statuses = await self._read_statuses(work_tree)
+        head = await self._open(work_tree).resolve_commit("HEAD")
+        head_dir = await self.check_out(work_tree, head) if head else None
         await self._prune_if_due()
-        directory = self._checkouts_dir / _WORKTREE_COPIES
-        with make_staging_dir(directory) as staging_dir:
+
+        copies_dir = self._checkouts_dir / _WORKTREE_COPIES
+        with make_staging_dir(copies_dir) as staging_dir:
             content = staging_dir / "tree"
             content.mkdir()
-            if committed:
-                names = (name for name in tree.list_entries(committed, "") if name not in statuses)
-                await asyncio.to_thread(tree.copy_entries, committed, names, content)
-            edited = (name for name, status in statuses.items() if "D" not in status)
-            await asyncio.to_thread(tree.copy_entries, source, edited, content)
-            return await asyncio.to_thread(
-                tree.publish_read_only, content, directory / staging_dir.stem.lstrip(".")
-            )
+            if head_dir:
+                head_names = tree.list_entries(head_dir, "")
+                unmodified = (name for name in head_names if name not in statuses)
+                await asyncio.to_thread(tree.copy_entries, head_dir, unmodified, content)
 
-    async def _read_statuses(self, work_tree: Path) -> dict[str, str]:
-        """Return the two letters of `git status` for each path that differs from the commit."""
-        options = ("--untracked-files=all", "--no-renames", "--ignore-submodules=dirty", "-z")
-        completed = await self._run_git("-C", str(work_tree), "status", *options)
-        if completed.returncode != 0:
-            raise AgentRejected(f"cannot read the work tree {work_tree}: {tail(completed.stderr)}")
-        entries = map(os.fsdecode, completed.stdout.split(b"\0")[:-1])
-        # A name with a final slash is another repository, which isn't a submodule.
-        return {entry[3:]: entry[:2] for entry in entries if not entry.endswith("/")}
+            added_or_edited = (name for name, status in statuses.items() if "D" not in status)
+            await asyncio.to_thread(tree.copy_entries, work_tree, added_or_edited, content)
+
+            # Reuse the staging directory's unique name, without the dot that marks it unfinished.
+            copy_dir = copies_dir / staging_dir.stem.lstrip(".")
+            return await asyncio.to_thread(tree.publish_read_only, content, copy_dir)
 
     async def prune(self, older_than: timedelta, *, max_directories: int = _MAX_DIRECTORIES) -> int:
         """Delete checkouts and mirrors that were unused for `older_than`, and return how many.
@@ -268,39 +287,54 @@ class Checkouts:
             with suppress(OSError):  # retried at the next interval
                 await self.prune(_UNUSED_TTL)
 
-    async def _run_git(self, *arguments: str, **env: str) -> CompletedProcess:
-        return await run_git(*arguments, env={**self._env, **env})
+    def _open(self, directory: Path) -> "_Git":
+        return _Git(("-C", str(directory)), name=str(directory), env=self._env)
 
-    async def _resolve_commit(self, repo_args: tuple[str, ...], revision: str) -> str | None:
-        """Return the full commit id, or None. `repo_args` is `-C <path>` or `--git-dir=<path>`."""
-        name = f"{revision}^{{commit}}"
-        completed = await self._run_git(*repo_args, "rev-parse", "--verify", name)
-        if b"not a git repository" in completed.stderr:
-            path = "the cached clone" if repo_args[0] != "-C" else repo_args[-1]
-            raise AgentRejected(f"{path} is not a git repository")
-        return completed.stdout.decode().strip() if completed.returncode == 0 else None
+    def _get_checkout_path(self, repository: UrlOrPath, sha: str) -> Path:
+        return self._checkouts_dir / _make_directory_name(repository) / sha
 
-    async def _is_on_branch_or_tag(self, repo_args: tuple[str, ...], sha: str) -> bool:
-        options = ("--contains", sha, "--count=1", "refs/heads", "refs/tags")
-        return bool((await self._run_git(*repo_args, "for-each-ref", *options)).stdout)
+    async def _find_work_tree(self, path: Path) -> Path:
+        """Return the top directory of the work tree that contains `path`."""
+        completed = await self._open(path.absolute()).run("rev-parse", "--show-toplevel")
+        if completed.returncode != 0:
+            raise AgentRejected(f"{path} is not a git work tree: {tail(completed.stderr)}")
+        return Path(os.fsdecode(completed.stdout.rstrip(b"\n")))
+
+    async def _read_statuses(self, work_tree: Path) -> dict[str, str]:
+        """Return the two letters of `git status` for each path that differs from the commit."""
+        options = ("--untracked-files=all", "--no-renames", "--ignore-submodules=dirty", "-z")
+        completed = await self._open(work_tree).run("status", *options)
+        if completed.returncode != 0:
+            raise AgentRejected(f"cannot read the work tree {work_tree}: {tail(completed.stderr)}")
+
+        # Entries look like `?? new.yaml` or ` D deleted.yaml`. A name with a final slash is a
+        # nested repository that isn't a submodule.
+        entries = map(os.fsdecode, completed.stdout.split(b"\0")[:-1])
+        return {entry[3:]: entry[:2] for entry in entries if not entry.endswith("/")}
+
+    async def _resolve_local(self, repository: Path, revision: str) -> str | None:
+        if self._allowed_roots is not None or not repository.is_dir():
+            # Called only for its errors: the repository is missing, or isn't allowed.
+            await self._find_objects_dir(repository)
+        return await self._open(repository.absolute()).resolve_commit(revision)
 
     async def _resolve_remote(self, repository: Url, revision: str, plan_id: str) -> str | None:
-        is_commit = FULL_SHA.fullmatch(revision)
-        if not is_commit:
-            refs = await self._get_refs(repository, plan_id)
-            for name in list_candidate_refs(revision):
-                if name in refs:
-                    return refs[name]
+        if FULL_SHA.fullmatch(revision):
+            async with self._lock_mirror(repository) as mirror:
+                return await mirror.fetch_commit_if_missing(revision)
+
+        refs = await self._get_refs(repository, plan_id)
+        for name in list_candidate_refs(revision):
+            if name in refs:
+                return refs[name]
+
+        # An abbreviated id, or an expression such as `main~1`, needs the history.
         async with self._lock_mirror(repository) as mirror:
-            repo_args = (f"--git-dir={mirror}",)
-            if is_commit:
-                cached_sha = await self._resolve_commit(repo_args, revision)
-                return cached_sha or await self._fetch_commit(mirror, repository, revision)
-            await self._fetch_all(mirror, repository)
-            return await self._resolve_commit(repo_args, revision)
+            await mirror.fetch_all()
+            return await mirror.git.resolve_commit(revision)
 
     async def _get_refs(self, repository: Url, plan_id: str) -> dict[str, str]:
-        """Return the commit of each reference. Calls with the same `plan_id` share one answer."""
+        """Return the commit of each reference. Calls with the same `plan_id` share one result."""
         if not plan_id:
             return await self._list_refs(repository)
         key = f"{plan_id} {_make_directory_name(repository)}"
@@ -308,70 +342,31 @@ class Checkouts:
 
     async def _list_refs(self, repository: Url) -> dict[str, str]:
         async with self._lock_mirror(repository) as mirror:
-            completed = await self._run_remote_git(mirror, repository, "ls-remote", REMOTE)
-        if completed.returncode != 0:
-            raise make_remote_error(repository, completed)
-        return parse_refs(completed.stdout)
-
-    async def _run_remote_git(
-        self, mirror: Path, repository: Url, *arguments: str
-    ) -> CompletedProcess:
-        """Run a git command that contacts the remote, such as `fetch`, in the mirror.
-
-        Makes room in the cache before a fetch. If the fetch is too large, deletes the mirror and
-        raises AgentRejected.
-        """
-        if arguments[0] == "fetch":
-            await self._cache_limit.evict_if_full()
-        remote = Remote(repository, self._network)
-        completed = await run_git(f"--git-dir={mirror}", *arguments, remote=remote, env=self._env)
-        if completed.returncode != 0 and b"File too large" in completed.stderr:
-            await asyncio.to_thread(tree.remove_read_only, mirror)
-            raise AgentRejected(
-                f"{repository} is too large: a fetch is limited to {MAX_FETCH_BYTES:,} bytes. Move "
-                "large files to Git LFS or to another repository"
-            )
-        return completed
-
-    async def _fetch_commit(
-        self, mirror: Path, repository: Url, sha: str, depth: int = 1
-    ) -> str | None:
-        """Fetch `depth` commits up to this one, or everything if the server doesn't allow that."""
-        shallow = ("fetch", "--quiet", "--no-tags", f"--depth={depth}", REMOTE, sha)
-        completed = await self._run_remote_git(mirror, repository, *shallow)
-        if completed.returncode != 0:
-            await self._fetch_all(mirror, repository)
-        return await self._resolve_commit((f"--git-dir={mirror}",), sha)
-
-    async def _fetch_all(self, mirror: Path, repository: Url) -> None:
-        refs = ("+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*")
-        options = ("--unshallow",) if (mirror / "shallow").exists() else ()
-        completed = await self._run_remote_git(
-            mirror, repository, "fetch", "--quiet", "--prune", *options, REMOTE, *refs
-        )
-        if completed.returncode != 0:
-            raise make_remote_error(repository, completed)
+            return await mirror.list_refs()
 
     def _get_mirror_path(self, repository: Url) -> Path:
         return self._mirrors_dir / f"{_make_directory_name(repository)}.git"
 
     @asynccontextmanager
-    async def _lock_mirror(self, repository: Url) -> AsyncIterator[Path]:
+    async def _lock_mirror(self, repository: Url) -> AsyncIterator["_Mirror"]:
         """Lock and yield the repository's bare clone in the cache, creating it if needed.
 
         Other workers wait for the lock, because concurrent git commands in one clone can fail.
         If the clone is too large, or a fetch in it was killed, it's replaced with an empty clone.
         """
         self._mirrors_dir.mkdir(parents=True, exist_ok=True)
-        mirror = self._get_mirror_path(repository)
-        with open(mirror.with_suffix(".lock"), "w") as lock:
+        path = self._get_mirror_path(repository)
+        with open(path.with_suffix(".lock"), "w") as lock:
             await _acquire_lock(lock)
-            if _must_recreate_mirror(mirror):
-                await asyncio.to_thread(tree.remove_read_only, mirror)
-            if not (mirror / "HEAD").exists():
-                await self._run_git("init", "--quiet", "--bare", "--template=", str(mirror))
-            os.utime(mirror)  # marks it as recently used
-            yield mirror
+            if _must_recreate_mirror(path):
+                await asyncio.to_thread(tree.remove_read_only, path)
+            if not (path / "HEAD").exists():
+                await run_git("init", "--quiet", "--bare", "--template=", str(path), env=self._env)
+
+            os.utime(path)  # marks it as recently used
+            yield _Mirror(
+                path, Remote(repository, self._network), env=self._env, limit=self._cache_limit
+            )
 
     async def _extract_once(self, repository: UrlOrPath, sha: str, directory: Path) -> None:
         """Check out a commit once for all concurrent callers, even if some are canceled."""
@@ -391,13 +386,12 @@ class Checkouts:
     async def _extract(self, repository: UrlOrPath, sha: str, directory: Path) -> Path:
         """Write a commit's files to `directory`. Fetch the commit first if the mirror lacks it."""
         if isinstance(repository, Path):
-            return await self._write_tree(
-                await self._find_objects_dir(repository), repository, sha, directory
-            )
+            objects_dir = await self._find_objects_dir(repository)
+            return await self._write_tree(objects_dir, repository, sha, directory)
+
         async with self._lock_mirror(repository) as mirror:
-            if await self._resolve_commit((f"--git-dir={mirror}",), sha) is None:
-                await self._fetch_commit(mirror, repository, sha)
-            return await self._write_tree(mirror / "objects", repository, sha, directory)
+            await mirror.fetch_commit_if_missing(sha)
+            return await self._write_tree(mirror.path / "objects", repository, sha, directory)
 
     async def _find_objects_dir(self, repository: Path) -> Path:
         """Return the git object directory of a local repository.
@@ -406,12 +400,13 @@ class Checkouts:
         (git's "alternates"), or if the directory or a symlink in it is outside the allowed roots. A
         crafted repository could otherwise read another repository's objects.
         """
-        completed = await self._run_git(
-            "-C", str(repository.absolute()), "rev-parse", "--git-path", "objects"
+        completed = await self._open(repository.absolute()).run(
+            "rev-parse", "--git-path", "objects"
         )
         if completed.returncode != 0:
             raise AgentRejected(f"{repository} is not a git repository")
         objects_dir = Path(repository, os.fsdecode(completed.stdout.rstrip(b"\n")))
+
         if self._allowed_roots is not None:
             if (objects_dir / "info" / "alternates").exists():
                 raise AgentRejected(
@@ -426,47 +421,172 @@ class Checkouts:
         """Check out `sha` into `directory`, using a temporary repository that shares `objects_dir`.
 
         A checkout in the original repository would be unsafe: its config and attributes could make
-        git run arbitrary programs.
+        git run arbitrary programs. `repository` is used only in messages.
         """
         await self._prune_if_due()
         await self._cache_limit.evict_if_full()
+
         with make_staging_dir(directory.parent) as staging_dir:
-            git_dir, content = staging_dir / "git", staging_dir / "tree"
+            git_dir = staging_dir / "git"
+            content = staging_dir / "tree"
             make_repository_with_alternates(git_dir, objects_dir, sha)
             content.mkdir()
-            await self._check_size(git_dir, repository, sha)
-            repo_args = (f"--git-dir={git_dir}", f"--work-tree={content}")
-            for step in (("read-tree", sha), ("checkout-index", "--all", "--quiet")):
-                completed = await self._run_git(*repo_args, *step)
+
+            listing = await run_git(
+                f"--git-dir={git_dir}", "ls-tree", "-r", "-l", "-z", sha, env=self._env
+            )
+            if listing.returncode != 0:
+                raise AgentRejected(f"revision {sha} not found in {repository}")
+            commit_name = f"commit {sha} of {repository}"
+            _check_tree_listing(listing.stdout, commit_name)
+
+            location = (f"--git-dir={git_dir}", f"--work-tree={content}")
+            for command in (("read-tree", sha), ("checkout-index", "--all", "--quiet")):
+                completed = await run_git(*location, *command, env=self._env)
                 if completed.returncode != 0:
-                    raise AgentRejected(
-                        f"cannot check out commit {sha} of {repository}: {tail(completed.stderr)}"
-                    )
+                    raise AgentRejected(f"cannot check out {commit_name}: {tail(completed.stderr)}")
+
             return await asyncio.to_thread(tree.publish_read_only, content, directory)
 
-    async def _check_size(self, git_dir: Path, repository: UrlOrPath, sha: str) -> None:
-        completed = await self._run_git(f"--git-dir={git_dir}", "ls-tree", "-r", "-l", "-z", sha)
+
+class _Git:
+    """Runs git without network access in one repository on this machine.
+
+    Args:
+        location: The options that select the repository: `-C PATH` or `--git-dir=PATH`.
+        name: The repository's name in messages.
+    """
+
+    def __init__(self, location: Sequence[str], *, name: str, env: Mapping[str, str]) -> None:
+        self._location = location
+        self._name = name
+        self._env = env
+
+    async def run(self, *arguments: str) -> CompletedProcess:
+        return await run_git(*self._location, *arguments, env=self._env)
+
+    async def resolve_commit(self, revision: str) -> str | None:
+        """Return the full commit id, or None if the repository doesn't have the revision."""
+        completed = await self.run("rev-parse", "--verify", f"{revision}^{{commit}}")
+        if b"not a git repository" in completed.stderr:
+            raise AgentRejected(f"{self._name} is not a git repository")
+        return completed.stdout.decode().strip() if completed.returncode == 0 else None
+
+    async def is_on_branch_or_tag(self, sha: str) -> bool:
+        options = ("--contains", sha, "--count=1", "refs/heads", "refs/tags")
+        completed = await self.run("for-each-ref", *options)
+        return bool(completed.stdout)
+
+
+class _Mirror:
+    """The bare clone of a remote repository. Use it only inside `Checkouts._lock_mirror`."""
+
+    def __init__(
+        self, path: Path, remote: Remote, *, env: Mapping[str, str], limit: CacheLimit
+    ) -> None:
+        self.path = path
+        self.git = _Git((f"--git-dir={path}",), name="the cached clone", env=env)
+        self._remote = remote
+        self._env = env
+        self._cache_limit = limit
+
+    async def list_refs(self) -> dict[str, str]:
+        """Return the commit of each reference on the remote."""
+        completed = await self._run_with_remote("ls-remote", REMOTE)
         if completed.returncode != 0:
-            raise AgentRejected(f"revision {sha} not found in {repository}")
-        entries = completed.stdout.split(b"\0")
-        if any(entry.count(b"/") > _MAX_DEPTH for entry in entries):
+            raise make_remote_error(self._remote.url, completed)
+        return parse_refs(completed.stdout)
+
+    async def list_branch_and_tag_commits(self) -> list[str]:
+        """Return the commits that the remote's branches and tags point at. Empty if git fails."""
+        completed = await self._run_with_remote("ls-remote", "--heads", "--tags", REMOTE)
+        return list(parse_refs(completed.stdout).values())
+
+    async def fetch_commit_if_missing(self, sha: str) -> str | None:
+        """Return the commit's id, or None if neither the mirror nor the remote has it."""
+        return await self.git.resolve_commit(sha) or await self.fetch_commit(sha, depth=1)
+
+    async def fetch_commit(self, sha: str, depth: int) -> str | None:
+        """Fetch `depth` commits up to this one, or everything if the server doesn't allow that.
+
+        Returns the commit's id, or None if it's still missing.
+        """
+        completed = await self._fetch("--no-tags", f"--depth={depth}", REMOTE, sha)
+        if completed.returncode != 0:
+            await self.fetch_all()
+        return await self.git.resolve_commit(sha)
+
+    async def fetch_all(self) -> None:
+        """Fetch all branches and tags with their whole history."""
+        refs = ("+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*")
+        options = ("--unshallow",) if (self.path / "shallow").exists() else ()
+        completed = await self._fetch("--prune", *options, REMOTE, *refs)
+        if completed.returncode != 0:
+            raise make_remote_error(self._remote.url, completed)
+
+    async def _fetch(self, *arguments: str) -> CompletedProcess:
+        await self._cache_limit.evict_if_full()
+        return await self._run_with_remote("fetch", "--quiet", *arguments)
+
+    async def _run_with_remote(self, *arguments: str) -> CompletedProcess:
+        """Run git with network access. If a fetch is too large, delete the mirror and raise."""
+        completed = await run_git(
+            f"--git-dir={self.path}", *arguments, remote=self._remote, env=self._env
+        )
+        if completed.returncode != 0 and b"File too large" in completed.stderr:
+            await asyncio.to_thread(tree.remove_read_only, self.path)
             raise AgentRejected(
-                f"commit {sha} of {repository} nests directories deeper than {_MAX_DEPTH} levels"
+                f"{self._remote.url} is too large: a fetch is limited to {MAX_FETCH_BYTES:,} "
+                "bytes. Move large files to Git LFS or to another repository"
             )
-        sizes = [entry.split(maxsplit=4)[3] for entry in entries if entry]
-        if b"BAD" in sizes:
-            path = entries[sizes.index(b"BAD")].partition(b"\t")[2].decode(errors="replace")
-            raise AgentRejected(
-                f"cannot check out commit {sha} of {repository}: the clone lacks the content of "
-                f"{path}. Clone it again, without `--filter`"
-            )
-        total = sum(int(size) for size in sizes if size != b"-")
-        if len(sizes) > MAX_FILES or total > MAX_TREE_BYTES:
-            raise AgentRejected(
-                f"commit {sha} of {repository} is too large: it has {len(sizes):,} files "
-                f"with {total:,} bytes, and the limit is {MAX_FILES:,} files with "
-                f"{MAX_TREE_BYTES:,} bytes"
-            )
+        return completed
+
+
+def _choose_revision_pattern(*, on_server: bool) -> re.Pattern[str]:
+    """Return the pattern that a revision must match before it's passed to git.
+
+    >>> revisions = ["release/1.2", "main~1", "main@{1}", "a..b", "FETCH_HEAD", "-h", "a b", ":/x"]
+    >>> list(filter(_choose_revision_pattern(on_server=False).fullmatch, revisions))
+    ['release/1.2', 'main~1', 'main@{1}', 'a..b', 'FETCH_HEAD']
+    >>> list(filter(_choose_revision_pattern(on_server=True).fullmatch, revisions))
+    ['release/1.2']
+    """
+    return _REF_NAME if on_server else _REVISION
+
+
+def _check_tree_listing(listing: bytes, commit_name: str) -> None:
+    """Raise AgentRejected if a commit is too deep, incomplete or too large to check out.
+
+    `listing` is the output of `git ls-tree -r -l -z`, with entries `MODE TYPE ID SIZE<TAB>PATH`.
+    SIZE is `-` for a submodule, and `BAD` for a file whose content the clone lacks.
+    """
+    entries = listing.split(b"\0")
+    if any(entry.count(b"/") > _MAX_DEPTH for entry in entries):
+        raise AgentRejected(f"{commit_name} nests directories deeper than {_MAX_DEPTH} levels")
+
+    sizes = [entry.split(maxsplit=4)[3] for entry in entries if entry]
+    if b"BAD" in sizes:
+        path = entries[sizes.index(b"BAD")].partition(b"\t")[2].decode(errors="replace")
+        raise AgentRejected(
+            f"cannot check out {commit_name}: the clone lacks the content of {path}. "
+            "Clone it again, without `--filter`"
+        )
+
+    total_bytes = sum(int(size) for size in sizes if size != b"-")
+    if len(sizes) > MAX_FILES or total_bytes > MAX_TREE_BYTES:
+        raise AgentRejected(
+            f"{commit_name} is too large: it has {len(sizes):,} files with {total_bytes:,} bytes, "
+            f"and the limit is {MAX_FILES:,} files with {MAX_TREE_BYTES:,} bytes"
+        )
+
+
+def _mark_used_if_exists(directory: Path) -> bool:
+    """Return whether a checkout exists. If so, update its time, which protects it from pruning."""
+    try:
+        os.utime(directory)
+    except FileNotFoundError:
+        return False
+    return True
 
 
 def _must_recreate_mirror(mirror: Path) -> bool:
@@ -476,7 +596,7 @@ def _must_recreate_mirror(mirror: Path) -> bool:
         any(mirror.glob("*.lock"))
         or any(pack.name.startswith("tmp_") for pack in packs)
         or len(packs) > _MAX_PACK_FILES
-        or sum(pack.stat().st_size for pack in packs) > 2 * MAX_FETCH_BYTES
+        or sum(pack.stat().st_size for pack in packs) > _MAX_MIRROR_BYTES
     )
 
 
@@ -510,7 +630,7 @@ async def _acquire_lock(file: IO[str]) -> None:
         try:
             return fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(_LOCK_POLL_SECONDS)
 
 
 def _prune(
@@ -522,6 +642,7 @@ def _prune(
     newest_first = sorted(
         (timedelta(seconds=now - path.stat().st_mtime), path) for path in directories
     )
+
     deleted = 0
     for index, (age, directory) in enumerate(newest_first):
         # A copy of a work tree is never reused.

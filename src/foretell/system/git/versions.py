@@ -1,10 +1,19 @@
-"""Find the commit and the files of a version, for the agents that read a git repository."""
+"""Find the commit and the files of a version, for the agents that read a git repository.
+
+A plan compares two *sides*, the current and the proposed one. Each has a *version* from the plan
+request, whose tag may be a git tag or commit, but also something else, such as an image tag. An
+agent with `revision: "{{ version.tag }}"` in its config gets a side's files in three steps:
+
+1. `asks_for_version` recognizes that the revision refers to the version.
+2. `find_version_revision` chooses the git revision for that version.
+3. `check_out_version` checks it out, merged into the target branch where that applies.
+"""
 
 from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import AgentRejected
-from foretell.model.context import DispatchContext, Side
+from foretell.model.context import DispatchContext, Side, TargetBranch
 from foretell.model.revision import choose_revision, is_commit_id
 from foretell.system.git.checkouts import FULL_SHA, Checkouts
 from foretell.system.git.merge import MergeFailed
@@ -16,6 +25,7 @@ class VersionFiles:
     """A read-only directory with the files of `commit`.
 
     If `merged_into` is set, the directory has the result of merging `commit` into that commit.
+    `commit` is "" for a directory that wasn't checked out from a commit.
     """
 
     root: Path
@@ -46,10 +56,15 @@ async def find_version_revision(
         is_deployed=side is not context.proposed,
         is_tag_in_git=is_in_git,
     )
+
     is_abbreviated = is_commit_id(revision) and not FULL_SHA.fullmatch(revision)
-    if not is_abbreviated or (is_in_git and revision == tag):
+    # A version's own git tag, such as `20240131`, can look like an abbreviated id.
+    is_git_tag = is_in_git and revision == tag
+    if not is_abbreviated or is_git_tag:
         return revision or tag
-    # Git prefers a branch or a tag of that name, which anybody with write access can push.
+
+    # For an abbreviated id, git prefers a branch or a tag of that name, which anybody with write
+    # access can push. So check that the result is really that commit.
     sha = await checkouts.resolve(repository, revision, context.plan_id)
     if not sha.startswith(revision):
         raise AgentRejected(
@@ -59,39 +74,56 @@ async def find_version_revision(
 
 
 async def check_out_version(
-    checkouts: Checkouts, repository: UrlOrPath, sha: str, side: Side, context: DispatchContext
+    checkouts: Checkouts, repository: UrlOrPath, sha: str, *, side: Side, context: DispatchContext
 ) -> VersionFiles:
     """Return the files to plan for a side whose commit is `sha`. Raises AgentError.
 
-    For the webhook, a pull request's head stands for its merge into the target branch. If the
-    other side is the merge base, it moves to the tip of that branch too, so that only the pull
-    request's changes are left. After a conflict, both sides stay as they are.
+    These are normally the files of `sha`. But if the target branch has `plans_merge` set and has
+    moved on, both sides move with it, so that they differ only by the pull request's changes:
+
+        the pull request's head  ->  its merge into the tip of the target branch
+        the merge base           ->  the tip of the target branch
+
+    If the merge has a conflict, neither side moves.
     """
-    branch, head = context.target_branch, context.head
+    branch = context.target_branch
+    head = context.head
     if branch and head and branch.plans_merge:
         is_head = side is context.proposed and sha == head.sha
         is_merge_base = side.is_merge_base and sha == side.version.tag
-        if (is_head or is_merge_base) and (merge := await _merge(checkouts, repository, context)):
-            if is_head:
+        if is_head or is_merge_base:
+            merge = await _check_out_merge(
+                checkouts, repository, branch=branch, head_sha=head.sha, plan_id=context.plan_id
+            )
+            if merge and is_head:
                 return merge
-            sha = merge.merged_into
-    return VersionFiles(await checkouts.check_out(repository, sha), sha)
+            if merge:
+                return await _check_out_commit(checkouts, repository, merge.merged_into)
+
+    return await _check_out_commit(checkouts, repository, sha)
 
 
-async def _merge(
-    checkouts: Checkouts, repository: UrlOrPath, context: DispatchContext
+async def _check_out_commit(checkouts: Checkouts, repository: UrlOrPath, sha: str) -> VersionFiles:
+    return VersionFiles(await checkouts.check_out(repository, sha), commit=sha)
+
+
+async def _check_out_merge(
+    checkouts: Checkouts,
+    repository: UrlOrPath,
+    *,
+    branch: TargetBranch,
+    head_sha: str,
+    plan_id: str,
 ) -> VersionFiles | None:
     """Return the merge of the pull request. None if it's up to date, or has a conflict."""
-    branch, head = context.target_branch, context.head
-    assert branch
-    assert head
-    tip = branch.tip
-    if not tip:
-        tip = await checkouts.resolve(repository, f"refs/heads/{branch.name}", context.plan_id)
+    tip = branch.tip or await checkouts.resolve(repository, f"refs/heads/{branch.name}", plan_id)
     if tip == branch.merge_base:
         return None
+
     try:
-        root = await checkouts.check_out_merge(repository, branch.merge_base, tip, head.sha)
+        root = await checkouts.check_out_merge(
+            repository, merge_base=branch.merge_base, tip=tip, head=head_sha
+        )
     except MergeFailed:
         return None
-    return VersionFiles(root, head.sha, tip)
+    return VersionFiles(root, commit=head_sha, merged_into=tip)
