@@ -1,4 +1,16 @@
-"""Work with untrusted directories: no path and no link may lead out of them."""
+"""Work with untrusted directories: no path and no symlink may lead out of them.
+
+A pull request can commit a symlink such as `values.yaml -> /etc/passwd`, or refer to `../../x`.
+So pass each path from a checkout through one of these before you open it:
+
+    safe_join            one path
+    safe_join_tree       a directory and all symlinks below it, before a tool reads it
+    join_without_links   a fast path for `safe_join`, which gives up at the first symlink
+
+These checks hold only while the directory doesn't change, as in a checkout that has been made
+read-only by `publish_read_only`. The functions that list and copy entries don't check the paths
+that they are given. They treat a symlink that they find as an entry, and don't descend into it.
+"""
 
 import os
 import posixpath
@@ -44,7 +56,10 @@ def safe_join(root: Path, relative: str) -> Path:
     except (OSError, RuntimeError, ValueError) as error:
         reason = getattr(error, "strerror", None) or error
         raise AgentRejected(f"cannot follow path {relative!r}: {reason}") from error
-    if not f"{path}/".startswith(os.path.join(os.path.realpath(root), "")):
+
+    # Both strings end with a slash, so that `/repo-evil` doesn't count as inside `/repo`.
+    root_prefix = os.path.join(os.path.realpath(root), "")
+    if not f"{path}/".startswith(root_prefix):
         raise AgentRejected(f"path {relative!r} leads outside the repository: use a path inside it")
     return path
 
@@ -56,22 +71,28 @@ def join_without_links(root: Path, relative: str) -> Path | None:
     """
     if relative.startswith("/"):
         return None
+
     names: list[str] = []
     for name in relative.split("/"):
-        if name == ".." and names:
-            names.pop()
+        if name == "..":
+            if not names:
+                return None
+            names.pop()  # correct only because the previous name isn't a symlink
         elif name not in ("", "."):
             names.append(name)
-            if name == ".." or not _is_known_to_be_no_link("/".join((str(root), *names))):
+            if _may_be_link("/".join((str(root), *names))):
                 return None
     return root.joinpath("/".join(names))
 
 
-def _is_known_to_be_no_link(path: str) -> bool:
+def _may_be_link(path: str) -> bool:
+    """Return whether the path is a symlink, or can't be inspected."""
     try:
-        return not stat.S_ISLNK(os.lstat(path).st_mode)
-    except (OSError, ValueError) as error:
-        return isinstance(error, FileNotFoundError)
+        return stat.S_ISLNK(os.lstat(path).st_mode)
+    except FileNotFoundError:
+        return False
+    except (OSError, ValueError):
+        return True
 
 
 def _resolve(path: str) -> Path:
@@ -84,7 +105,7 @@ def _resolve(path: str) -> Path:
         return Path(os.path.realpath(path, strict=True))
     except (FileNotFoundError, NotADirectoryError):
         resolved = Path(path).resolve()
-        # `missing/../name` can lead to something that exists.
+        # `missing/../name` can lead to something that exists, which must be resolved strictly.
         return resolved.resolve(strict=os.path.lexists(resolved))
 
 
@@ -94,14 +115,18 @@ def safe_join_tree(root: Path, relative: str) -> Path:
     Call it before you pass a directory to a tool that follows symlinks, such as Helm.
     """
     top = safe_join(root, relative)
-    pending, checked = [top], set[Path]()
+
+    pending = [top]
+    checked: set[Path] = set()  # symlinks can form cycles
     while pending:
         directory = pending.pop()
         if directory in checked or not directory.is_dir():
             continue
         checked.add(directory)
+
         for entry in list(os.scandir(directory)):
             if entry.is_symlink():
+                # A link to a directory inside `root` is fine, but its links need checking too.
                 pending.append(safe_join(root, os.path.relpath(entry, root.resolve())))
             elif entry.is_dir():
                 pending.append(Path(entry).resolve(strict=True))
@@ -115,7 +140,8 @@ def make_private_directory(directory: Path) -> None:
     """
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     status = directory.stat()
-    if status.st_uid == os.geteuid() and not status.st_mode & stat.S_ISVTX:
+    is_shared = bool(status.st_mode & stat.S_ISVTX)  # the sticky bit
+    if status.st_uid == os.geteuid() and not is_shared:
         directory.chmod(0o700)
 
 
@@ -126,12 +152,14 @@ def publish_read_only(staging_dir: Path, directory: Path) -> Path:
     """
     for entry in list(_walk(str(staging_dir))):
         os.chmod(entry, stat.S_IMODE(entry.stat().st_mode) & 0o500)
+
     try:
         staging_dir.rename(directory)
     except OSError:
         if not directory.is_dir():
             raise
         return directory
+
     # A read-only directory cannot be moved, so this comes last.
     directory.chmod(0o500)
     return directory
@@ -139,6 +167,7 @@ def publish_read_only(staging_dir: Path, directory: Path) -> Path:
 
 def remove_read_only(directory: Path) -> None:
     """Delete a read-only directory, if it exists. Other processes never see it partly deleted."""
+    # The staging directory is deleted with its content at the end of the block.
     with make_staging_dir(directory.parent) as trash, suppress(FileNotFoundError):
         directory.chmod(0o700)
         directory.rename(trash / "tree")
@@ -155,7 +184,10 @@ def list_submodules(checkout: Path, top: str) -> list[str]:
 
 
 def list_entries(root: Path, top: str) -> Iterator[str]:
-    """Yield the files, links and empty directories below `top`. A submodule counts as empty."""
+    """Yield the files, links and empty directories below `top`. A submodule counts as empty.
+
+    `top` and the results are relative to `root`. Pass "" for all of `root`.
+    """
     pending = [top] if os.path.isdir(root / top) else []
     while pending:
         directory = pending.pop()
@@ -173,7 +205,8 @@ def list_entries(root: Path, top: str) -> Iterator[str]:
 def copy_entries(source: Path, names: Iterable[str], destination: Path) -> None:
     """Copy files and links, and directories without their content. Skip names that don't exist."""
     for name in names:
-        path, copy = source / name, destination / name
+        path = source / name
+        copy = destination / name
         if path.is_symlink() or path.is_file():
             copy.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(path, copy, follow_symlinks=False)
