@@ -1,7 +1,13 @@
 """Read a conda channel: find a package's build, download it, and unpack one file.
 
-Source of the formats: conda's documentation, "Package specification" and "Channels and generating
-an index".
+A *channel*, such as conda-forge, is a package repository. It has a directory for each platform,
+with the packages and their index, `repodata.json`. See "Package specification" and "Channels and
+generating an index" in conda's documentation. `toolchain.py` downloads tools this way.
+
+- This module doesn't verify downloads. Call `toolchain.verify_checksum` before `unpack_file`.
+- An archive can't choose where files are written: `unpack_file` copies the content of one regular
+  file to a path from the caller.
+- A mirror's URL can have a token in its credentials or its path, so errors never contain the URL.
 """
 
 import asyncio
@@ -35,9 +41,10 @@ else:
 
 _MAX_BYTES: Final = 512 * 1024**2
 _TIMEOUT: Final = timedelta(minutes=15)
-_NAME: Final = re.compile(r"[\w-]+")
+_CHANNEL_NAME: Final = re.compile(r"[\w-]+")
 _INVALID_CHANNEL: Final = "FORETELL_TOOL_CHANNEL: expected a name or an http(s) URL"
 _URL: Final = re.compile(r"\b\w++://\S+")
+_ZIP_MAGIC: Final = b"PK"
 
 
 class IndexRecord(msgspec.Struct, frozen=True):
@@ -51,6 +58,8 @@ class IndexRecord(msgspec.Struct, frozen=True):
 
 
 class _Index(msgspec.Struct):
+    """The undecoded records of `repodata.json` by file name, for `.tar.bz2` and `.conda` files."""
+
     packages: dict[str, msgspec.Raw] = {}
     conda_packages: dict[str, msgspec.Raw] = msgspec.field(default={}, name="packages.conda")
 
@@ -67,26 +76,33 @@ class Channel:
 
     async def find_builds(self, platform: str, name: str, version: str) -> dict[str, IndexRecord]:
         """Return the builds of a version by file name. Downloads each platform's index once."""
-        if not (index := self._indexes.get(platform)):
-            try:
-                index = await download(self.locate(platform, "repodata.json.zst"))
-            except Unavailable:  # some mirrors have no compressed index
-                index = await download(self.locate(platform, "repodata.json"))
+        index = self._indexes.get(platform) or await self._download_index(platform)
         builds = await asyncio.to_thread(_read_builds, index, name, version)
-        self._indexes[platform] = index
+        self._indexes[platform] = index  # only now, so that an invalid index isn't cached
         return builds
+
+    async def _download_index(self, platform: str) -> bytes:
+        try:
+            return await download(self.locate(platform, "repodata.json.zst"))
+        except Unavailable:  # some mirrors have no compressed index
+            return await download(self.locate(platform, "repodata.json"))
 
     def locate(self, platform: str, file: str) -> str:
         """Return the URL of a file in a platform's directory, such as `osx-arm64`."""
         if "://" in self.location:
             return f"{self.location.rstrip('/')}/{platform}/{file}"
-        if not _NAME.fullmatch(self.location):
-            # Otherwise, a mirror's credentials would go to the public server.
+        if not _CHANNEL_NAME.fullmatch(self.location):
+            # This may be a mirror's URL without its scheme. As a channel name, it would be sent
+            # to the public server, including any credentials.
             raise Unavailable(_INVALID_CHANNEL)
-        # The library resolves only packages, and all files of a platform are in one directory.
+
+        # packageurl computes only the URLs of packages. All files of a platform are in the same
+        # directory, so take the directory from the URL of a made-up package.
         qualifiers = {"channel": self.location, "subdir": platform}
         package = PackageURL("conda", name="any", version="1", qualifiers=qualifiers)
-        return f"{get_download_url(str(package)).rpartition('/')[0]}/{file}"  # type: ignore[no-untyped-call]
+        package_url = get_download_url(str(package))  # type: ignore[no-untyped-call]
+        directory_url = package_url.rpartition("/")[0]
+        return f"{directory_url}/{file}"
 
 
 def read_host(address: str) -> str:
@@ -107,15 +123,29 @@ async def download(address: str) -> bytes:
     credentials = base64.b64encode(f"{url.user}:{url.password}".encode()).decode()
     authorization = f"Basic {credentials}" if url.user or url.password else ""
     downloader = Downloader(Network(uses_proxy=True), _MAX_BYTES, authorization, timeout=_TIMEOUT)
+
     try:
         return await downloader.read(url)
     except AgentError as error:
-        source = f"{url.path.rpartition('/')[2]} from {url.server}:"
-        reason = _URL.split(error.message)[-1].strip()
-        raise Unavailable(f"{source} {reason}") from None
+        file = url.path.rpartition("/")[2]
+        reason = _get_text_after_urls(error.message)
+        # `from None`, because the original error contains the URL.
+        raise Unavailable(f"{file} from {url.server}: {reason}") from None
+
+
+def _get_text_after_urls(message: str) -> str:
+    """Return the part of a message after its last URL, or all of it if it has none.
+
+    >>> _get_text_after_urls("cannot read https://mirror.example.com/t/TOKEN/a.conda: timed out")
+    'timed out'
+    >>> _get_text_after_urls("unknown host mirror.example.com")
+    'unknown host mirror.example.com'
+    """
+    return _URL.split(message)[-1].strip()
 
 
 def _read_builds(content: bytes, name: str, version: str) -> dict[str, IndexRecord]:
+    """Return the builds of a version from an index, which may be compressed."""
     try:
         is_plain = content.lstrip().startswith(b"{")
         index = msgspec.json.decode(content if is_plain else zstd.decompress(content), type=_Index)
@@ -126,15 +156,23 @@ def _read_builds(content: bytes, name: str, version: str) -> dict[str, IndexReco
         }
     except (msgspec.DecodeError, zstd.ZstdError) as error:
         raise Unavailable(f"the channel's index is invalid: {error}") from None
-    return {file: x for file, x in builds.items() if (x.name, x.version) == (name, version)}
+
+    # A file name only suggests the package, because package names can contain dashes too.
+    return {
+        file: build
+        for file, build in builds.items()
+        if build.name == name and build.version == version
+    }
 
 
 def unpack_file(archive: bytes, member: str, destination: Path) -> None:
     """Write one regular file of a `.conda` package or a tar archive. Raises Unavailable."""
     try:
         with open_tar(archive) as tar:
-            entry = next((x for x in tar if x.name == member and x.isfile()), None)
-            if not (content := entry and tar.extractfile(entry)):
+            matches = (entry for entry in tar if entry.name == member and entry.isfile())
+            first_match = next(matches, None)
+            content = tar.extractfile(first_match) if first_match else None
+            if content is None:
                 raise Unavailable(f"the package has no file {member}")
             with destination.open("wb") as output:
                 shutil.copyfileobj(content, output)
@@ -147,8 +185,9 @@ def open_tar(archive: bytes) -> Iterator[tarfile.TarFile]:
     """Open the files as a stream. A `.conda` package is a ZIP archive with `pkg-NAME.tar.zst`."""
     with ExitStack() as stack:
         stream: Any = io.BytesIO(archive)
-        if archive.startswith(b"PK"):
+        if archive.startswith(_ZIP_MAGIC):
             package = stack.enter_context(zipfile.ZipFile(stream))
+            # The first name that starts with `pkg-`, or else the first name.
             name = max(package.namelist(), key=lambda name: name.startswith("pkg-"))
             stream = stack.enter_context(zstd.open(package.open(name)))
         yield stack.enter_context(tarfile.open(fileobj=stream, mode="r|*", bufsize=1024**2))

@@ -16,7 +16,7 @@ from datetime import timedelta
 from functools import cached_property
 from pathlib import Path
 from time import monotonic
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -40,19 +40,27 @@ PLATFORMS: Final = {
 """The channel's name for each system and processor."""
 _RETRY_SECONDS: Final = 60.0
 """How long a failed download isn't repeated. Otherwise, each target of a plan would wait for it."""
-_NO_DEPENDENCIES: Final = {
+_IGNORABLE_DEPENDENCIES: Final = {
     *("__glibc", "__osx", "libgcc", "libgcc-ng"),
     *("git", "kubernetes-helm", "kubernetes-node", "terraform"),
 }
-"""Only one executable is unpacked. It may need what every system has, and other executables."""
-_SHIM_LIMITS: Final = Limits(timedelta(seconds=30), 1024**3, 65_536, network=True)
+"""The packages that a usable build may depend on: system libraries, and other executables.
+
+Foretell unpacks only one executable, and installs no dependencies.
+"""
+_SHIM_LIMITS: Final = Limits(
+    timeout=timedelta(seconds=30), memory_bytes=1024**3, output_bytes=65_536, network=True
+)
 
 
 @dataclass(frozen=True, slots=True)
 class ExternalTool:
-    """`name` is the executable. `alternatives` are used if they're on PATH and `name` isn't.
+    """A third-party executable.
 
-    `directory_variable` is an environment variable with a directory that is searched before PATH.
+    Attributes:
+        advice: How to install it, for the error that it's missing.
+        alternatives: Executables that are used if they're on PATH and `name` isn't.
+        directory_variable: An environment variable with a directory to search before PATH.
     """
 
     name: str
@@ -71,18 +79,21 @@ KUSTOMIZE: Final = ExternalTool(
 OPA: Final = ExternalTool("opa", "Install opa 1.0 or newer on PATH, or set FORETELL_OPA")
 TOFU: Final = ExternalTool("tofu", "Install OpenTofu on PATH")
 TERRAGRUNT: Final = ExternalTool("terragrunt", "Install terragrunt 1.0 or newer on PATH")
-KUBE_APISERVER, ETCD = (
-    ExternalTool(name, "Install it on PATH, or set KUBEBUILDER_ASSETS", (), "KUBEBUILDER_ASSETS")
-    for name in ("kube-apiserver", "etcd")
+_ENVTEST_ADVICE: Final = "Install it on PATH, or set KUBEBUILDER_ASSETS"
+KUBE_APISERVER: Final = ExternalTool(
+    "kube-apiserver", _ENVTEST_ADVICE, directory_variable="KUBEBUILDER_ASSETS"
 )
+ETCD: Final = ExternalTool("etcd", _ENVTEST_ADVICE, directory_variable="KUBEBUILDER_ASSETS")
 
 
 @dataclass(frozen=True, slots=True)
 class PackageFile:
     """The file of a package for one platform, such as `osx-arm64`.
 
-    `file` is a name in the channel, or the URL of an archive of envtest. `checksum` is a SHA-256 or
-    a SHA-512 in hexadecimal.
+    Attributes:
+        file: A file name in the conda channel, or the URL of an envtest archive. These are the
+            releases of controller-tools that contain kube-apiserver and etcd.
+        checksum: A SHA-256 or a SHA-512 in hexadecimal.
     """
 
     platform: str
@@ -110,26 +121,38 @@ class Pin:
     async def find_archive(self, channel: "Channel") -> PackageFile:
         """Return this machine's pinned archive, or else the channel's. Raises Unavailable."""
         machine = f"{platform.system()} {platform.machine()}"
-        if name := PLATFORMS.get(machine):
-            pinned = (archive for archive in self.archives if archive.platform == name)
-            if archive := next(pinned, None) or await self.search_index(channel, name):
-                return archive
+        if platform_name := PLATFORMS.get(machine):
+            for archive in self.archives:
+                if archive.platform == platform_name:
+                    return archive
+            if indexed_archive := await self.search_index(channel, platform_name):
+                return indexed_archive
         raise Unavailable(f"no package of {self.package} {self.version} exists for {machine}")
 
     async def search_index(self, channel: "Channel", platform_name: str) -> PackageFile | None:
         """Return the channel's latest build that needs no other package. Raises Unavailable."""
         records = await channel.find_builds(platform_name, self.package, self.version)
-        builds = [
-            (build.build_number, file, build.sha256)
-            for file, build in records.items()
-            if build.sha256 and {x.partition(" ")[0] for x in build.depends} <= _NO_DEPENDENCIES
-        ]
-        return PackageFile(platform_name, *max(builds)[1:]) if builds else None
+        usable_builds = []
+        for file, build in records.items():
+            # A dependency looks like `libgcc >=13`.
+            dependencies = {dependency.partition(" ")[0] for dependency in build.depends}
+            if build.sha256 and dependencies <= _IGNORABLE_DEPENDENCIES:
+                usable_builds.append((build.build_number, file, build.sha256))
+        if not usable_builds:
+            return None
+
+        _, latest_file, checksum = max(usable_builds)
+        return PackageFile(platform_name, latest_file, checksum)
 
 
 def read_pins(file: Path = PINS_FILE) -> dict[str, Pin]:
     """Return the pinned packages by tool."""
     return msgspec.json.decode(file.read_bytes(), type=dict[str, Pin])
+
+
+class _DownloadFailure(NamedTuple):
+    retry_at: float  # in seconds of `time.monotonic`
+    reason: str
 
 
 class Toolchain:
@@ -141,48 +164,46 @@ class Toolchain:
     def __init__(
         self, settings: "Settings", *, on_server: bool = False, pins_file: Path = PINS_FILE
     ) -> None:
-        self._settings, self._on_server, self._pins_file = settings, on_server, pins_file
-        self._paths = {
+        self._settings = settings
+        self._on_server = on_server
+        self._pins_file = pins_file
+        self._configured_paths = {
             HELM: settings.helm,
             HELMFILE: settings.helmfile,
             KUSTOMIZE: settings.kustomize,
             OPA: settings.opa,
         }
         self._lock = asyncio.Lock()
-        self._shims: dict[Path, Path] = {}
-        self._failures: dict[ExternalTool, tuple[float, str]] = {}
+        self._tool_by_shim: dict[Path, Path] = {}
+        self._failures: dict[ExternalTool, _DownloadFailure] = {}
 
     async def find(self, tool: ExternalTool, variant: str = "") -> Path:
         """Return the executable. Raises ToolUnusable if it's missing and can't be downloaded.
 
         `variant` is the version to download if it's pinned too, such as `1.32`.
         """
-        if configured := self._paths.get(tool):
+        if configured := self._configured_paths.get(tool):
             return configured
+
         directory = os.environ.get(tool.directory_variable)
         if directory and (installed := search_path(os.path.join(directory, tool.name))):
             return installed
+
         for name in (tool.name, *tool.alternatives):
             if installed := search_path(name):
                 return await self._follow_shim(installed)
         return await self.find_pinned(tool, variant)
 
     async def _follow_shim(self, path: Path) -> Path:
-        """Return the tool behind a shim of mise or asdf, which needs the user's environment.
+        """Return the real executable if `path` is a shim of the version manager mise or asdf.
 
-        It's asked in the home directory, because a checkout could name any file as a version.
+        A shim needs the user's environment, which tools don't get.
         """
-        if path.parent.name == "shims" and path not in self._shims:
-            found = path
-            for manager in filter(search_path, ("mise", "asdf")):
-                with suppress(ProcessError):
-                    argv = [manager, "which", path.name]
-                    answer = await run(argv, limits=_SHIM_LIMITS, cwd=Path.home(), env=os.environ)
-                    if tool := search_path(os.fsdecode(answer.stdout).strip()):
-                        found = tool
-                        break
-            self._shims[path] = found
-        return self._shims.get(path, path)
+        if path.parent.name != "shims":
+            return path
+        if path not in self._tool_by_shim:
+            self._tool_by_shim[path] = await _query_version_managers(path.name) or path
+        return self._tool_by_shim[path]
 
     async def find_pinned(self, tool: ExternalTool, variant: str = "") -> Path:
         """Return the pinned version from the cache, or download it. Raises ToolUnusable."""
@@ -191,7 +212,7 @@ class Toolchain:
         path = self._settings.cache_dir / "programs" / f"{tool.name}-{pin.version}" / tool.name
         if not path.exists():
             async with self._lock:
-                if not path.exists():
+                if not path.exists():  # another task may have downloaded it meanwhile
                     await self._download(tool, pin, path)
         return path
 
@@ -206,21 +227,24 @@ class Toolchain:
 
         if not self._settings.download_tools:
             raise _make_missing_error(tool, "FORETELL_DOWNLOAD_TOOLS is false")
-        retry_at, reason = self._failures.get(tool, (0.0, ""))
-        if monotonic() < retry_at:
-            raise _make_missing_error(tool, reason)
+        failure = self._failures.get(tool)
+        if failure and monotonic() < failure.retry_at:
+            raise _make_missing_error(tool, failure.reason)
+
         try:
             archive = await pin.find_archive(self._channel)
             version = pin.version if archive.is_in_channel else f"in {Path(archive.file).name}"
-            name, host = tool.name, read_host(archive.locate(self._channel))
+            name = tool.name
+            host = read_host(archive.locate(self._channel))
             line = f"Downloading {name} {version} from {host}"
             self._announce(line, "tool.downloading", tool=name, version=version, host=host)
+
             with report_activity(f"downloading {name}"):
                 size = await download_executable(self._channel, archive, path)
             line = f"Downloaded {size / 1e6:.1f} MB to {path}"
             self._announce(line, "tool.downloaded", tool=name, bytes=size)
         except Unavailable as error:
-            self._failures[tool] = (monotonic() + _RETRY_SECONDS, error.message)
+            self._failures[tool] = _DownloadFailure(monotonic() + _RETRY_SECONDS, error.message)
             raise _make_missing_error(tool, error.message) from error
 
     def _announce(self, line: str, event: str, **fields: object) -> None:
@@ -230,6 +254,20 @@ class Toolchain:
             print(line, file=sys.stderr)
 
 
+async def _query_version_managers(name: str) -> Path | None:
+    """Return the executable that mise or asdf would run for `name`.
+
+    They run in the home directory, because a checkout could name any file as a version.
+    """
+    for manager in filter(search_path, ("mise", "asdf")):
+        with suppress(ProcessError):
+            argv = [manager, "which", name]
+            completed = await run(argv, limits=_SHIM_LIMITS, cwd=Path.home(), env=os.environ)
+            if executable := search_path(os.fsdecode(completed.stdout).strip()):
+                return executable
+    return None
+
+
 def _make_missing_error(tool: ExternalTool, reason: str) -> ToolUnusable:
     return ToolUnusable(
         f"{tool.name} not found, and it can't be downloaded: {reason}. {tool.advice}"
@@ -237,15 +275,17 @@ def _make_missing_error(tool: ExternalTool, reason: str) -> ToolUnusable:
 
 
 async def download_executable(channel: "Channel", archive: PackageFile, destination: Path) -> int:
-    """Download a package, and atomically move its executable of that name to `destination`.
+    """Download a package, verify it, and atomically move one executable to `destination`.
 
-    Return the package's size in bytes. Raises Unavailable.
+    The executable is the one with the same name as `destination`. Returns the package's size in
+    bytes. Raises Unavailable.
     """
     from foretell.system.conda import download, unpack_file
 
     directory = "bin" if archive.is_in_channel else "controller-tools/envtest"
     content = await download(archive.locate(channel))
     await asyncio.to_thread(verify_checksum, content, archive)
+
     try:
         with make_staging_dir(destination.parent) as staging_dir:
             executable = staging_dir / destination.name
@@ -261,7 +301,8 @@ async def download_executable(channel: "Channel", archive: PackageFile, destinat
 
 def verify_checksum(content: bytes, archive: PackageFile) -> None:
     """Raise Unavailable unless `content` has the archive's pinned checksum."""
-    name, bits = Path(archive.file).name, len(archive.checksum) * 4
+    name = Path(archive.file).name
+    bits = len(archive.checksum) * 4  # a hexadecimal digit has 4 bits
     actual = hashlib.new(f"sha{bits}", content).hexdigest()
     if actual != archive.checksum:
         raise Unavailable(f"{name} has the SHA-{bits} {actual}, expected {archive.checksum}")
