@@ -1,5 +1,12 @@
 """Record which paths of a checkout are read, and find those that differ in another checkout.
 
+Rendering every chart and overlay for each commit is slow. So Foretell records the paths that a
+render depends on (`Reads`), and skips the render if none of them is among the `Changes`. A path
+that is missing from `Reads` can therefore cause a false "No changes".
+
+The way to a file counts too. If `apps/web` is a symlink to `../common`, then reading
+`apps/web/values.yaml` records `apps`, `apps/web`, `common` and `common/values.yaml`.
+
 Paths are relative to the top of the checkout, which is "". See
 docs/adr/0023-render-only-what-a-commit-can-affect.md.
 """
@@ -21,8 +28,12 @@ _MAX_LINKS = 40
 """Linux follows this many links in one path."""
 _MAX_SEARCHED_BYTES = 1024**2
 _VARIABLE_START = re.compile(r"[{$*?%\[]")
+"""The first character of a variable or a wildcard, as in `${ENV}`, `{{ env }}` or `*.yaml`."""
 _PATH_TO_PARENT = re.compile(rb"\.(?<![\w.-]\.)\.(?:/[\w.@+\x80-\xff-]+)*(?![\w.-])[{$*%]?")
-"""Matches a path such as `../base`, and the start of a variable in its last name."""
+"""Matches a path such as `../base`, and the start of a variable in its last name.
+
+See `list_paths_to_parents` for examples.
+"""
 
 
 class FrozenCheckout:
@@ -36,33 +47,46 @@ class FrozenCheckout:
         self.resolve = cache(self._resolve)
         self.list_entries = cache(lambda directory: tuple(list_entries(root, directory)))
         self.find_paths_to_parents = cache(self._find_paths_to_parents)
-        self.known_steps: dict[Hashable, Reads] = {}
         self._read_link = cache(partial(_read_link, root))
+        self.reads_by_step: dict[Hashable, Reads] = {}  # the cache of `Reads.add_once`
 
     def __reduce__(self) -> tuple[type["FrozenCheckout"], tuple[Path]]:
         """Send only the root to a sandbox."""
         return FrozenCheckout, (self.root,)
 
     def _resolve(self, path: str) -> tuple[str | None, tuple[str, ...]]:
-        """Return the path without links or None if it leads out, and each entry on the way."""
-        current, links_left, entries = "", _MAX_LINKS, list[str]()
-        pending = path.split("/")[::-1]
+        """Follow a path one name at a time, as the operating system does.
+
+        Returns:
+            The path without links, and each directory, link and file on the way. The path is None
+            if it leads out of the checkout, or through too many links.
+        """
+        current = ""
+        visited: list[str] = []
+        link_count = 0
+        pending = path.split("/")[::-1]  # a stack with the next name on top
         while pending:
             name = pending.pop()
+            if name in ("", "."):
+                continue
             if name == "..":
                 if not current:
-                    return None, tuple(entries)
+                    return None, tuple(visited)
                 current = posixpath.dirname(current)
-            elif name not in ("", "."):
-                entries.append(entry := sys.intern(f"{current}/{name}" if current else name))
-                target = self._read_link(entry)
-                if target is None:
-                    current = entry
-                elif (links_left := links_left - 1) < 0 or target.startswith("/"):
-                    return None, tuple(entries)
-                else:
-                    pending += target.split("/")[::-1]
-        return current, tuple(entries)
+                continue
+
+            entry = sys.intern(f"{current}/{name}" if current else name)
+            visited.append(entry)
+            target = self._read_link(entry)
+            if target is None:
+                current = entry
+                continue
+
+            link_count += 1
+            if link_count > _MAX_LINKS or target.startswith("/"):
+                return None, tuple(visited)
+            pending += target.split("/")[::-1]
+        return current, tuple(visited)
 
     def _find_paths_to_parents(self, path: str) -> list[str] | None:
         """Return the paths such as `../base` in a file, or None for a directory."""
@@ -75,7 +99,13 @@ class FrozenCheckout:
 
 
 def list_paths_to_parents(content: bytes) -> list[str]:
-    """Return the paths such as `../base` in a text."""
+    """Return the paths such as `../base` in a text, in any order.
+
+    >>> sorted(list_paths_to_parents(b"bases: [../../base, ../env-${NAME}.yaml]"))
+    ['../../base', '../env-$']
+    >>> list_paths_to_parents(b"wait... 1..5 ./local")
+    []
+    """
     return list(map(os.fsdecode, set(_PATH_TO_PARENT.findall(content))))
 
 
@@ -87,53 +117,64 @@ def _read_link(root: Path, path: str) -> str | None:
 
 
 class Reads:
-    """The paths that one step has read in a checkout.
+    """The paths that one step, such as a render, has read in a checkout.
 
-    `paths` has each file, directory and link that the step used, and those that it needed but
-    didn't find. `searched` has the directories in which it also looked for other entries.
+    Attributes:
+        paths: Each file, directory and link that the step used, or needed but didn't find.
+        searched: The directories that it listed, so that a new file there affects it too.
+        excluded: The files and directories that Flux or Argo CD finds, but leaves out on purpose.
     """
 
     def __init__(self, checkout: Path | FrozenCheckout) -> None:
-        """Pass a path without symbolic links, or a snapshot that several steps share."""
-        self._snapshot = FrozenCheckout(checkout) if isinstance(checkout, Path) else checkout
-        self.root = self._snapshot.root
+        """Pass a path without symbolic links, or a `FrozenCheckout` that several steps share."""
+        self._checkout = FrozenCheckout(checkout) if isinstance(checkout, Path) else checkout
+        self.root = self._checkout.root
         self.paths: set[str] = set()
         self.searched: set[str] = set()
         self.excluded: set[str] = set()
-        """The files and directories that the deployer finds, and leaves out on purpose."""
 
     def add(self, path: str) -> str | None:
         """Record a path, and each directory and link that leads to it.
 
         Return the path without links, or None if it leads out of the checkout.
         """
-        real_path, entries = self._snapshot.resolve(path)
+        real_path, entries = self._checkout.resolve(path)
         self.paths.update(entries)
         return real_path
 
     def add_once(self, key: Hashable, step: Callable[["Reads"], bool]) -> None:
-        """Record what a step reads. If it returns True, it never runs again for this key."""
-        known = self._snapshot.known_steps
-        own = known.get(key) or Reads(self._snapshot)
+        """Record the reads of a shared step, such as a Kustomize base of many overlays.
+
+        Args:
+            key: Identifies the step among all `Reads` of the same `FrozenCheckout`.
+            step: Records into the `Reads` that it gets, and returns whether those can be reused.
+                If so, it doesn't run again for this key. If it raises, its reads still count.
+        """
+        reads_by_step = self._checkout.reads_by_step
+        step_reads = reads_by_step.get(key) or Reads(self._checkout)
         try:
-            if key not in known and step(own):
-                known[key] = own
+            if key not in reads_by_step:
+                is_reusable = step(step_reads)
+                if is_reusable:
+                    reads_by_step[key] = step_reads
         finally:
-            self.paths |= own.paths
-            self.searched |= own.searched
-            self.excluded |= own.excluded
+            self.paths |= step_reads.paths
+            self.searched |= step_reads.searched
+            self.excluded |= step_reads.excluded
 
     def list_files(self, directory: str) -> Sequence[str]:
         """Record that a directory is searched, and return the files and links below it."""
         self.searched.add(directory)
-        return self._snapshot.list_entries(directory)
+        return self._checkout.list_entries(directory)
 
     def add_files(self, pattern: str) -> list[str]:
         """Record and return the files at or below a path, or those that links there lead to.
 
         A variable or a wildcard in `pattern` matches the rest of any path.
         """
-        pending, files, seen = self._expand(pattern), [], set[str]()
+        pending = self._expand(pattern)
+        seen: set[str] = set()
+        files = []
         while pending:
             path = self.add(pending.pop())
             if path is None or path in seen:
@@ -151,32 +192,47 @@ class Reads:
         These are the files below that path, and the paths that they link to or name as `../…`,
         recursively. A variable or a wildcard in `pattern` matches the rest of any path.
         """
-        pending, seen = self._expand(pattern), set[str]()
+        pending = self._expand(pattern)
+        seen: set[str] = set()
         while pending:
             path = self.add(pending.pop())
             if path is None or path in seen:
                 continue
             seen.add(path)
-            if (names := self._snapshot.find_paths_to_parents(path)) is None:
+
+            references = self._checkout.find_paths_to_parents(path)
+            if references is None:  # a directory
                 pending += self.list_files(path)
-            for name in names or ():
-                pending += self._expand(posixpath.join(posixpath.dirname(path), name))
+                continue
+            for reference in references:
+                pending += self._expand(posixpath.join(posixpath.dirname(path), reference))
 
     def _expand(self, pattern: str) -> list[str]:
-        prefix, *variable = _VARIABLE_START.split(pattern, maxsplit=1)
-        parent, _, name = prefix.rpartition("/")
-        if not variable or (directory := self.add(parent)) is None:
+        """Return the files that a pattern may match, or the pattern itself if it's a plain path.
+
+        For `envs/prod-${REGION}.yaml`, these are all files whose path starts with `envs/prod-`.
+        """
+        fixed_prefix, *variable_part = _VARIABLE_START.split(pattern, maxsplit=1)
+        if not variable_part:
             return [pattern]
-        start = posixpath.join(directory, name)
-        return [file for file in self.list_files(directory) if file.startswith(start)]
+
+        parent, _, name_prefix = fixed_prefix.rpartition("/")
+        directory = self.add(parent)
+        if directory is None:
+            return [pattern]
+
+        real_prefix = posixpath.join(directory, name_prefix)
+        return [file for file in self.list_files(directory) if file.startswith(real_prefix)]
 
 
 @dataclass(frozen=True, slots=True)
 class Changes:
     """The differences between the checkouts `base` and `head`.
 
-    `files` are the added, removed and modified files, links and submodules. `directories` has all
-    directories above them. `paths` has `files`, and the directories that only one checkout has.
+    Attributes:
+        files: The added, removed and modified files, links and submodules.
+        directories: All directories above `files`, including "".
+        paths: `files`, and the directories that only one checkout has.
     """
 
     base: Path
@@ -188,23 +244,36 @@ class Changes:
     @classmethod
     def from_files(cls, base: Path, head: Path, files: Iterable[str]) -> Self:
         """Return the changes, given the files that differ."""
-        files, directories = frozenset(files), set[str]()
-        for path in files:
-            while path and (path := posixpath.dirname(path)) not in directories:
-                directories.add(path)
+        changed_files = frozenset(files)
+        directories = _collect_parents(changed_files)
         added_or_removed = (
             directory
             for directory in directories
             if os.path.isdir(base / directory) != os.path.isdir(head / directory)
         )
-        return cls(base, head, files, frozenset(directories), files.union(added_or_removed))
+        paths = changed_files.union(added_or_removed)
+        return cls(base, head, files=changed_files, directories=directories, paths=paths)
+
+
+def _collect_parents(paths: Iterable[str]) -> frozenset[str]:
+    parents: set[str] = set()
+    for path in paths:
+        ancestor = path
+        while ancestor:
+            ancestor = posixpath.dirname(ancestor)
+            if ancestor in parents:
+                break  # and so are all directories above it
+            parents.add(ancestor)
+    return frozenset(parents)
 
 
 def compare_directories(base: Path, head: Path) -> set[str]:
     """Return the files and links that differ, and the empty directories that only one side has."""
-    before, after = (set(list_entries(root, "")) for root in (base, head))
-    modified = {path for path in before & after if not _is_same_entry(base / path, head / path)}
-    return (before ^ after) | modified
+    base_paths = set(list_entries(base, ""))
+    head_paths = set(list_entries(head, ""))
+    common_paths = base_paths & head_paths
+    modified = {path for path in common_paths if not _is_same_entry(base / path, head / path)}
+    return (base_paths ^ head_paths) | modified
 
 
 def _is_same_entry(first: Path, second: Path) -> bool:
