@@ -1,7 +1,11 @@
 """Start a private Kubernetes API server: kube-apiserver and etcd, without controllers or nodes.
 
-etcd listens on a Unix socket in a private directory. kube-apiserver listens on the loopback
-address, needs a random token, and can't open TCP connections to others. See ADR 34.
+Foretell sends changed manifests to this server to find out whether a cluster would reject them.
+`ApiServers.borrow` is the entry point. It keeps a server running between uses.
+
+The manifests are untrusted. etcd listens on a Unix socket in a private directory. kube-apiserver
+listens on the loopback address, needs a random token, and can't open TCP connections to others.
+See ADR 34.
 """
 
 import asyncio
@@ -15,7 +19,7 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
 from time import monotonic
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from foretell.errors import ForetellError, Unavailable
 from foretell.system.isolation.process import CompletedProcess, Limits, run
@@ -52,7 +56,7 @@ _DISABLED_PLUGINS: Final = (
     # These call the URLs that manifests name.
     "MutatingAdmissionWebhook",
     "ValidatingAdmissionWebhook",
-    # These need objects or controllers that a real cluster has, and a repository often hasn't.
+    # These need objects or controllers that exist in a real cluster, but often not in git.
     "ServiceAccount",
     "Priority",
     "RuntimeClass",
@@ -93,7 +97,9 @@ def make_etcd_command(tool: Path) -> list[str]:
     ]
 
 
-def prepare_api_server(tool: Path, directory: Path, port: int, user: str, token: str) -> list[str]:
+def prepare_api_server(
+    tool: Path, directory: Path, port: int, *, user: str, token: str
+) -> list[str]:
     """Make `user` an administrator, and return the command to run in `directory`, next to etcd."""
     tokens = directory / "tokens.csv"
     tokens.touch(0o600)
@@ -117,11 +123,14 @@ def prepare_api_server(tool: Path, directory: Path, port: int, user: str, token:
 
 @dataclass(slots=True)
 class ApiServer:
-    """A running server. `version` is like `1.34.3`. `numbers` never repeats a number.
+    """A running server.
 
-    `marker_name` is for objects of our own. No manifest can know it.
-    `api_versions` has those of each built-in API group, such as `{"apps": ["apps/v1"]}`.
-    Clear `is_reusable` if you leave something behind.
+    Attributes:
+        version: The version of Kubernetes, such as `1.34.3`.
+        api_versions: The versions of each built-in API group, such as `{"apps": ["apps/v1"]}`.
+        numbers: A counter that all borrowers share, so that it never repeats a number.
+        marker_name: A random name for Foretell's own objects, which no manifest can guess.
+        is_reusable: A borrower that leaves objects behind must clear this, which stops the server.
     """
 
     version: str
@@ -132,10 +141,22 @@ class ApiServer:
     is_reusable: bool = True
 
 
-class ApiServers:
-    """Starts a server when it's first needed, and lends it to one user at a time.
+class _RunningServer(NamedTuple):
+    server: ApiServer
+    cleanup: AsyncExitStack
 
-    `results` is a cache for what users found out. `catalog` has schemas in place of missing CRDs.
+
+class _StartFailure(NamedTuple):
+    retry_at: float  # in seconds of `time.monotonic`
+    reason: str
+
+
+class ApiServers:
+    """Starts a server when it's first needed, and lends it to one borrower at a time.
+
+    Attributes:
+        catalog: Schemas for custom resources whose CRD is missing, if a catalog is configured.
+        results: A cache in which borrowers can keep their validation results.
     """
 
     def __init__(self, toolchain: Toolchain, crd_schemas: str | None = None) -> None:
@@ -143,8 +164,9 @@ class ApiServers:
         self.results = MemoryCache(max_results=4096)
         self._toolchain = toolchain
         self._lock = asyncio.Lock()
-        self._running: dict[Path, tuple[ApiServer, AsyncExitStack]] = {}
-        self._failures: dict[Path, tuple[float, str]] = {}
+        # Both are keyed by the kube-apiserver executable, of which each version has its own.
+        self._running: dict[Path, _RunningServer] = {}
+        self._failures: dict[Path, _StartFailure] = {}
         self._idle_timer: asyncio.Task[None] | None = None
 
     @asynccontextmanager
@@ -154,23 +176,15 @@ class ApiServers:
         If the block raises, the server is stopped. Raises CannotStart.
         """
         async with self._lock:
-            try:
-                variant = f"1.{read_minor_version(kube_version)}"
-                tool = await self._toolchain.find(KUBE_APISERVER, variant)
-                if tool not in self._running:
-                    await self._start(tool, await self._toolchain.find(ETCD))
-            except ForetellError as error:
-                raise CannotStart(error.message) from error
-            server, _ = self._running[tool]
+            tool = await self._ensure_running(kube_version)
+            server = self._running[tool].server
             try:
                 yield server
             except BaseException:
                 server.is_reusable = False
                 raise
             finally:
-                if self._idle_timer:
-                    self._idle_timer.cancel()
-                self._idle_timer = asyncio.create_task(self._stop_when_idle())
+                self._restart_idle_timer()
                 if not server.is_reusable:
                     await self._stop(tool)
 
@@ -179,6 +193,22 @@ class ApiServers:
         if self._idle_timer:
             await _cancel([self._idle_timer])
         await self._stop_all()
+
+    async def _ensure_running(self, kube_version: str) -> Path:
+        """Start the server for a version unless it's running, and return its executable."""
+        try:
+            variant = f"1.{read_minor_version(kube_version)}"
+            tool = await self._toolchain.find(KUBE_APISERVER, variant)
+            if tool not in self._running:
+                await self._start(tool, await self._toolchain.find(ETCD))
+        except ForetellError as error:
+            raise CannotStart(error.message) from error
+        return tool
+
+    def _restart_idle_timer(self) -> None:
+        if self._idle_timer:
+            self._idle_timer.cancel()
+        self._idle_timer = asyncio.create_task(self._stop_when_idle())
 
     async def _stop_when_idle(self) -> None:
         await asyncio.sleep(IDLE_SECONDS)
@@ -190,64 +220,78 @@ class ApiServers:
             await self._stop(tool)
 
     async def _start(self, tool: Path, etcd: Path) -> None:
+        """Start a server with all beta features, or without them if that fails."""
         if len(self._running) >= _MAX_RUNNING:
-            await self._stop(next(iter(self._running)))
-        retry_at, reason = self._failures.get(tool, (0.0, ""))
-        for options in (_BETA_OPTIONS, ()) if monotonic() >= retry_at else ():
-            stack = AsyncExitStack()
+            oldest = next(iter(self._running))
+            await self._stop(oldest)
+
+        failure = self._failures.get(tool)
+        if failure and monotonic() < failure.retry_at:
+            raise Unavailable(failure.reason)
+
+        for options in (_BETA_OPTIONS, ()):
+            cleanup = AsyncExitStack()
             try:
-                server = await stack.enter_async_context(_serve(tool, etcd, options))
+                server = await cleanup.enter_async_context(_serve(tool, etcd, options))
             except ForetellError as error:
-                reason = error.message
-                self._failures[tool] = monotonic() + _RETRY_SECONDS, reason
+                self._failures[tool] = _StartFailure(monotonic() + _RETRY_SECONDS, error.message)
             else:
-                self._running[tool] = server, stack
+                self._running[tool] = _RunningServer(server, cleanup)
                 self._failures.pop(tool, None)
                 return
-        raise Unavailable(reason)
+        raise Unavailable(self._failures[tool].reason)
 
     async def _stop(self, tool: Path) -> None:
         if running := self._running.pop(tool, None):
-            await running[1].aclose()
+            await running.cleanup.aclose()
 
 
 @asynccontextmanager
 async def _serve(tool: Path, etcd: Path, options: Sequence[str]) -> AsyncIterator[ApiServer]:
+    """Run etcd and kube-apiserver during the block. Raises Unavailable if they don't start."""
     async with AsyncExitStack() as stack:
         directory = Path(
             stack.enter_context(tempfile.TemporaryDirectory(dir=get_scratch_directory()))
         )
-        port, token = _find_free_port(), secrets.token_urlsafe()
-        server = [
-            *prepare_api_server(tool, directory, port, "foretell", token),
+        port = _find_free_port()
+        token = secrets.token_urlsafe()
+        server_command = [
+            *prepare_api_server(tool, directory, port, user="foretell", token=token),
             *_PRIVATE_OPTIONS,
             *options,
         ]
+
         limits = replace(_LIMITS, allowed_port=port)
-        tasks = [
+        processes = [
             asyncio.create_task(run(command, limits=limits, cwd=directory, env={"GOGC": "150"}))
-            for command in (make_etcd_command(etcd), server)
+            for command in (make_etcd_command(etcd), server_command)
         ]
-        stack.push_async_callback(_cancel, tasks)
+        stack.push_async_callback(_cancel, processes)
+
+        # Wait until the server is ready, a process exits, or the time is up.
         connecting = asyncio.create_task(_connect(directory, port, token, stack))
         try:
             await asyncio.wait(
-                [connecting, *tasks], timeout=_START_SECONDS, return_when=asyncio.FIRST_COMPLETED
+                [connecting, *processes],
+                timeout=_START_SECONDS,
+                return_when=asyncio.FIRST_COMPLETED,
             )
         finally:
             await _cancel([connecting])
-        for name, task in zip((ETCD.name, KUBE_APISERVER.name), tasks, strict=True):
-            if task.done():
-                raise Unavailable(_describe_exit(name, task.result()))
+
+        for name, process in zip((ETCD.name, KUBE_APISERVER.name), processes, strict=True):
+            if process.done():
+                raise Unavailable(_describe_exit(name, process.result()))
         if connecting.cancelled():
             raise Unavailable(f"kube-apiserver wasn't ready after {_START_SECONDS} s")
         yield connecting.result()
 
 
 async def _connect(directory: Path, port: int, token: str, stack: AsyncExitStack) -> ApiServer:
-    """Wait until the server is ready."""
+    """Wait until the server is ready. The caller limits the time, and closes `stack`."""
     from foretell.system.http import HttpClient, HttpOptions, RetryPolicy  # slow to import
 
+    # The server generates its certificate and key when it starts.
     while not (directory / _KEY_FILE).exists():
         await asyncio.sleep(_POLL_SECONDS)
     options = HttpOptions(
@@ -258,18 +302,30 @@ async def _connect(directory: Path, port: int, token: str, stack: AsyncExitStack
         uses_proxy=False,
     )
     http = await stack.enter_async_context(HttpClient(f"https://127.0.0.1:{port}", options))
-    while True:
-        with suppress(Unavailable):
-            if (await http.request("GET", "/readyz")).body == b"ok":
-                break
+
+    while not await _is_ready(http):
         await asyncio.sleep(_POLL_SECONDS)
-    version = (await http.request("GET", "/version")).json()["gitVersion"]
-    match = KUBE_VERSION.match(version)
-    api_versions = {"": ["v1"]} | {
-        group["name"]: [item["groupVersion"] for item in group["versions"]]
-        for group in (await http.request("GET", "/apis")).json()["groups"]
-    }
-    return ApiServer((match[0] if match else version).removeprefix("v"), api_versions, http)
+    return ApiServer(await _read_version(http), await _read_api_versions(http), http)
+
+
+async def _is_ready(http: "HttpClient") -> bool:
+    with suppress(Unavailable):
+        return (await http.request("GET", "/readyz")).body == b"ok"
+    return False
+
+
+async def _read_version(http: "HttpClient") -> str:
+    git_version: str = (await http.request("GET", "/version")).json()["gitVersion"]
+    match = KUBE_VERSION.match(git_version)
+    return (match[0] if match else git_version).removeprefix("v")
+
+
+async def _read_api_versions(http: "HttpClient") -> dict[str, list[str]]:
+    response = await http.request("GET", "/apis")
+    api_versions = {"": ["v1"]}  # `/apis` doesn't list the core group
+    for group in response.json()["groups"]:
+        api_versions[group["name"]] = [version["groupVersion"] for version in group["versions"]]
+    return api_versions
 
 
 def _describe_exit(name: str, process: CompletedProcess) -> str:

@@ -95,7 +95,7 @@ def start_kubernetes(
     """Start etcd, and kube-apiserver with the environment `variables`. Wait until it's ready."""
     (port,), token = find_free_ports(1), secrets.token_urlsafe(16)
     processes.start("etcd", make_etcd_command(find("etcd")), GO_ENVIRONMENT)
-    command = prepare_api_server(find("kube-apiserver"), directory, port, "alice", token)
+    command = prepare_api_server(find("kube-apiserver"), directory, port, user="alice", token=token)
     options = (
         "--service-cluster-ip-range=10.0.0.0/24",
         "--authorization-mode=RBAC",
