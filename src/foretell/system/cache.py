@@ -27,6 +27,8 @@ _MIN_FILE_BYTES: Final = 4096
 
 
 class _Entry(NamedTuple):
+    """A mirror, checkout or chart. Entries sort by `used_at`, their modification time."""
+
     used_at: float
     size_bytes: int
     path: Path
@@ -87,18 +89,20 @@ def _delete_if_unused(path: Path) -> bool:
 
 def _list_entries(cache_dir: Path) -> list[_Entry]:
     """Return all entries. Checkouts and charts never change, so each is measured only once."""
-    known_sizes, sizes = _read_sizes(cache_dir), dict[str, int]()
+    saved_sizes = _read_sizes(cache_dir)
+    sizes_to_save: dict[str, int] = {}
     entries = []
     for pattern in _ENTRY_GLOBS:
         for path in cache_dir.glob(pattern):
             name = path.relative_to(cache_dir).as_posix()
             with suppress(FileNotFoundError):  # another worker deleted it
-                size = known_sizes.get(name) or _measure_bytes(path)
+                size = saved_sizes.get(name) or _measure_bytes(path)
                 entries.append(_Entry(path.stat().st_mtime, size, path))
-                if pattern != _MIRROR_GLOB:
-                    sizes[name] = size
-    if sizes != known_sizes:
-        _write_sizes(cache_dir, sizes)
+                if pattern != _MIRROR_GLOB:  # a mirror grows with each fetch
+                    sizes_to_save[name] = size
+
+    if sizes_to_save != saved_sizes:
+        _write_sizes(cache_dir, sizes_to_save)
     return entries
 
 

@@ -31,11 +31,16 @@ class MemoryCache:
         cancels_unused: bool = False,
     ) -> None:
         self._cancels_unused = cancels_unused
-        self._callers: dict[asyncio.Task[Any], int] = {}
-        self._max_results, self._max_bytes = max_results, max_bytes
+        self._max_results = max_results
+        self._max_bytes = max_bytes
+
+        # Running and successful calls, with the least recently used first.
         self._tasks: OrderedDict[str, asyncio.Task[Any]] = OrderedDict()
+        # Only keys whose call has succeeded have a size. `_total_bytes` is the sum.
         self._sizes: dict[str, int] = {}
         self._total_bytes = 0
+        # By task rather than key, because callers can still wait for an evicted task.
+        self._caller_counts: dict[asyncio.Task[Any], int] = {}
 
     async def get_or_create(self, key: str, create: Callable[[], Awaitable[T]]) -> T:
         """Return the result for `key`. Canceling one caller doesn't cancel the others."""
@@ -44,21 +49,28 @@ class MemoryCache:
             task = asyncio.ensure_future(create())
             self._cache_task(key, task)
         self._tasks.move_to_end(key, last=True)
-        self._callers[task] = self._callers.get(task, 0) + 1
+
+        self._caller_counts[task] = self._caller_counts.get(task, 0) + 1
         try:
             result: T = await asyncio.shield(task)
             return result
         finally:
-            if others := self._callers.pop(task) - 1:
-                self._callers[task] = others
-            elif self._cancels_unused and task.cancel():
-                if self._tasks.get(key) is task:
-                    self._evict(key)
-                await asyncio.wait([task])  # until it has stopped its processes
+            self._caller_counts[task] -= 1
+            if self._caller_counts[task] == 0:
+                del self._caller_counts[task]
+                if self._cancels_unused:
+                    await self._cancel_if_running(key, task)
 
     def find(self, key: str) -> Any:
         """Return the result for `key`, or None unless it's ready."""
         return self._tasks[key].result() if key in self._sizes else None
+
+    async def _cancel_if_running(self, key: str, task: "asyncio.Task[Any]") -> None:
+        was_running = task.cancel()
+        if was_running:
+            if self._tasks.get(key) is task:
+                self._evict(key)
+            await asyncio.wait([task])  # until it has stopped its processes
 
     def _cache_task(self, key: str, task: "asyncio.Task[Any]") -> None:
         self._tasks[key] = task
@@ -68,15 +80,19 @@ class MemoryCache:
 
     def _record_result(self, key: str, task: "asyncio.Task[Any]") -> None:
         """Remove a failed call from the cache. Evict older results if the cache is too large."""
+        # Read the exception even for an evicted task. Otherwise, asyncio logs it as unretrieved.
         failed = task.cancelled() or task.exception() is not None
         if self._tasks.get(key) is not task:
-            return
+            return  # it was evicted while it ran
         if failed:
-            return self._evict(key)
+            self._evict(key)
+            return
+
         self._sizes[key] = _estimate_memory_bytes(task.result())
         self._total_bytes += self._sizes[key]
         while self._total_bytes > self._max_bytes:
-            self._evict(next(key for key in self._tasks if key in self._sizes))
+            finished_keys = (cached_key for cached_key in self._tasks if cached_key in self._sizes)
+            self._evict(next(finished_keys))
 
     def _evict(self, key: str) -> None:
         del self._tasks[key]

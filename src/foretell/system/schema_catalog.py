@@ -11,6 +11,7 @@ from foretell.errors import InvalidRequest, Unavailable
 from foretell.system.memory_cache import MemoryCache
 
 _FILE = re.compile(r"[a-z0-9][a-z0-9.-]*+/[a-z0-9]++_[a-z0-9]++\.json")
+"""Matches `cert-manager.io/issuer_v1.json`, but no name with `../` or further directories."""
 _MAX_BYTES = 8 * 1024**2
 
 
@@ -18,10 +19,11 @@ class SchemaCatalog:
     """The catalog at `location`, which an administrator has chosen. It reads each file once."""
 
     def __init__(self, location: str) -> None:
-        self._location, self._files = location, MemoryCache()
+        self._location = location
+        self._files = MemoryCache()
 
     async def read(self, api_version: str, kind: str) -> bytes:
-        """Return a schema, or nothing if there is none. Raises InvalidRequest or Unavailable."""
+        """Return a schema, or b"" if there is none. Raises InvalidRequest or Unavailable."""
         group, _, version = api_version.rpartition("/")
         name = f"{group}/{kind}_{version}.json".lower()
         if not _FILE.fullmatch(name):  # a manifest must not choose any other path
@@ -31,6 +33,7 @@ class SchemaCatalog:
     async def _read(self, name: str) -> bytes:
         if "://" not in self._location:
             return await asyncio.to_thread(_read_file, Path(self._location), name)
+
         from foretell.system.http import HttpClient, HttpOptions, RetryPolicy  # slow to import
 
         options = HttpOptions(retry_policy=RetryPolicy(attempts=2), max_bytes=_MAX_BYTES)
