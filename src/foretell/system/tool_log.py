@@ -1,4 +1,14 @@
-"""Tell why a plan is slow: what it's working on, and in the debug log each tool that has run."""
+"""Help users find out why a plan is slow. There are two independent mechanisms.
+
+Code inside `report_activity` blocks is listed by `describe_activity` while it runs:
+
+>>> with report_activity("prod"), report_activity("helm template"):
+...     describe_activity()
+'prod, helm template'
+
+`log_tool` writes each finished tool to the debug log, with the reasons from the enclosing
+`explain_tools` blocks.
+"""
 
 import logging
 import os
@@ -13,14 +23,15 @@ LOGGER: Final = logging.getLogger("foretell.tools")
 _REASONS: Final = ContextVar[tuple[str, ...]]("reasons", default=())
 _SUBJECTS: Final = ContextVar[tuple[str, ...]]("subjects", default=())
 _ACTIVITIES: Final[dict[object, tuple[str, ...]]] = {}
+"""The nested subjects of each open `report_activity` block in any task, oldest first."""
 _SUBCOMMAND: Final = re.compile(r"[a-z][a-z-]{1,20}")
 
 
 @contextmanager
 def explain_tools(reason: str) -> Iterator[None]:
-    """Give the tools that this block starts a reason, after those of the blocks around it.
+    """Add a reason to the log entry of each tool that this block starts.
 
-    A reason is logged as it is, so it must not have a value from a manifest, other than a name.
+    Reasons aren't masked, so they must not contain values from a manifest, other than names.
     """
     token = _REASONS.set((*_REASONS.get(), reason))
     try:
@@ -31,11 +42,12 @@ def explain_tools(reason: str) -> Iterator[None]:
 
 @contextmanager
 def report_activity(subject: str) -> Iterator[None]:
-    """Say what this block works on, such as a target, and inside of that a source or a tool.
+    """Register what this block works on, such as a target or a tool. Blocks can be nested.
 
-    A subject is printed as it is, like a reason.
+    Subjects aren't masked, so they must not contain values from a manifest, other than names.
     """
-    subjects, key = (*_SUBJECTS.get(), subject), object()
+    subjects = (*_SUBJECTS.get(), subject)
+    key = object()
     token = _SUBJECTS.set(subjects)
     _ACTIVITIES[key] = subjects
     try:
@@ -46,13 +58,19 @@ def report_activity(subject: str) -> Iterator[None]:
 
 
 def describe_activity() -> str:
-    """Return the oldest of the most specific activities, or "". Any thread may call this."""
+    """Return the most deeply nested activity (the oldest in a tie), or "". Safe in any thread."""
     subjects: tuple[str, ...] = max(_ACTIVITIES.copy().values(), key=len, default=())
     return ", ".join(subjects)
 
 
 def describe_command(argv: Sequence[str]) -> str:
-    """Return a tool with its command, such as `helm template`. Other arguments may be secret."""
+    """Return a tool with its command, such as `helm template`. Other arguments may be secret.
+
+    >>> describe_command(["/usr/bin/helm", "template", "--set", "password=hunter2"])
+    'helm template'
+    >>> describe_command(["curl", "https://user:token@example.com"])
+    'curl'
+    """
     tool = os.path.basename(argv[0])
     first_word = next((word for word in argv[1:] if not word.startswith(("-", "/"))), "")
     return f"{tool} {first_word}" if _SUBCOMMAND.fullmatch(first_word) else tool
