@@ -10,17 +10,24 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class AgentSettings:
-    """The settings that an agent can read.
+    """The settings that an agent (the code that plans with one tool, such as Helm) can read.
 
-    `trusted` is true only on a person's own machine. There, an agent may read files, run tools
-    and connect to servers as that person may. On a server, an agent may only use what the lists in
-    the settings allow, and an empty list allows nothing. A CI job (`in_pipeline`) trusts the files
-    of a pull request as little as a server does, but it trusts the target branch's inventory.
+    Foretell runs in one of three modes:
 
-    `chart_roots` are the directories in which a server may read files by path. `private_hosts` are
-    the names and networks that it may connect to besides public servers. `declared` holds an
-    instance of each settings class that an agent declares. `private_paths` are the files and
-    directories with Foretell's own secrets, which an agent must hide from any code that it runs.
+    - On a person's own machine (`trusted`), an agent may read files, run tools and connect to
+      servers as that person may.
+    - A CI job (`in_pipeline`) trusts the target branch's inventory, but trusts the files of a pull
+      request as little as a server does.
+    - On a server (neither), an agent may use only what the lists in the settings allow. An empty
+      list allows nothing.
+
+    Attributes:
+        chart_roots: The directories in which a server may read files by path.
+        private_hosts: The names and networks that a server may connect to besides public servers.
+        private_paths: The files and directories with Foretell's own secrets. An agent must hide
+            them from any code that it runs.
+        declared: An instance of each settings class that an agent declares. Read it with `get`.
+        unlisted_sources: None if it isn't set. Read it with `allows_unlisted_sources`.
     """
 
     trusted: bool

@@ -62,22 +62,28 @@ def make_agent_settings(
     settings: Settings, *, trusted: bool, in_pipeline: bool = False
 ) -> AgentSettings:
     """Return the settings that agents can read."""
-    values = dict(settings)
-    names = (settings.github_private_key_file, os.environ.get("FORETELL_CONFIG"))
-    files = (Path(name) for name in names if name)
+    secret_files = (settings.github_private_key_file, os.environ.get("FORETELL_CONFIG"))
+    secret_paths = [Path(file) for file in secret_files if file]
     return AgentSettings(
         trusted=trusted,
         cache_dir=settings.cache_dir,
         max_cache_bytes=settings.max_cache_size,
         chart_roots=settings.chart_roots,
         private_hosts=settings.private_hosts,
-        private_paths=(settings.data_dir, settings.cache_dir, *files),
+        private_paths=(settings.data_dir, settings.cache_dir, *secret_paths),
         in_pipeline=in_pipeline,
         runs_unconfined_helmfile=trusted and settings.unconfined_helmfile,
         unlisted_sources=settings.unlisted_sources,
         use_proxy=settings.use_proxy,
-        declared={
-            model: model(**{name: values[name] for name in model.model_fields if name in values})
-            for model in load_agent_settings_models()
-        },
+        declared=_split_by_agent(settings),
     )
+
+
+def _split_by_agent(settings: Settings) -> dict[type[BaseModel], BaseModel]:
+    """Return an instance of each agent's model, filled from the combined settings."""
+    values = dict(settings)
+    instances = {}
+    for model in load_agent_settings_models():
+        model_values = {name: values[name] for name in model.model_fields if name in values}
+        instances[model] = model(**model_values)
+    return instances

@@ -38,14 +38,17 @@ def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
     file = environ.get("FORETELL_CONFIG", "")
     env_values = dict(_read_env_vars(environ))
     _warn_about_typos(environ)
+    file_values = _read_settings_file(file)
+
     try:
-        settings = make_settings_model().model_validate({**_read_settings_file(file), **env_values})
+        settings = make_settings_model().model_validate({**file_values, **env_values})
     except ValidationError as error:
-        problems = [
-            _make_problem(detail, "" if detail["loc"][0] in env_values else file)
-            for detail in error.errors(include_input=False, include_url=False)
-        ]
+        problems = []
+        for detail in error.errors(include_input=False, include_url=False):
+            is_from_env = detail["loc"][0] in env_values
+            problems.append(_make_problem(detail, file="" if is_from_env else file))
         raise InvalidRequest("the settings are invalid", problems) from error
+
     if problems := list(_find_ambiguous_lists(environ, settings)):
         raise InvalidRequest("the settings are invalid", problems)
     return settings
@@ -61,7 +64,8 @@ def _find_ambiguous_lists(environ: Mapping[str, str], settings: Settings) -> Ite
     for name, value in settings:
         variable = _get_env_var_name(name)
         text = environ.get(variable)
-        if isinstance(value, tuple) and value and text is not None and not text.strip():
+        is_blank = text is not None and not text.strip()
+        if is_blank and isinstance(value, tuple) and value:
             yield Problem(
                 "",
                 variable,
@@ -70,6 +74,7 @@ def _find_ambiguous_lists(environ: Mapping[str, str], settings: Settings) -> Ite
 
 
 def _read_env_vars(environ: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
+    """Yield the name and the unvalidated value of each setting that a variable sets."""
     for name, field in make_settings_model().model_fields.items():
         text = environ.get(_get_env_var_name(name))
         if text is None or _is_service_link(text):
@@ -111,12 +116,12 @@ def _warn_about_typos(environ: Mapping[str, str]) -> None:
     names = [*make_settings_model().model_fields, *_CLI_ENV_VARS]
     for variable in environ:
         name = variable.removeprefix(PREFIX).lower()
-        if (
-            variable.startswith(PREFIX)
-            and name not in names
-            and not name.startswith("service_")  # Kubernetes sets these for a Service `foretell`
-            and (match := _find_similar_name(name, names))
-        ):
+        if not variable.startswith(PREFIX) or name in names:
+            continue
+        if name.startswith("service_"):  # Kubernetes sets these for a Service `foretell`
+            continue
+
+        if match := _find_similar_name(name, names):
             _log.warning(
                 f"warning: {variable} is not a setting; did you mean {_get_env_var_name(match)}?"
             )
@@ -139,6 +144,7 @@ def _read_settings_file(path: str) -> Mapping[str, Any]:
         raise InvalidRequest(
             f"cannot read FORETELL_CONFIG={path}: {getattr(error, 'strerror', None) or error}"
         ) from error
+
     documents = load_documents(text, source=path, limits=YamlLimits(documents=1), unique_keys=True)
     content = documents[0].value if documents else {}
     if not isinstance(content, Mapping):

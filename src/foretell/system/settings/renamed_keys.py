@@ -31,6 +31,7 @@ def replace_old_names(
 
         _warn_once(old_key, new_key)
         if renamed.get(new_key, "") == "":
+            # A number of days becomes a duration: `approval_days: 7` is `approval_ttl: 7d`.
             renamed[new_key] = f"{value}d" if old_name.endswith("_days") else value
     return renamed
 

@@ -190,6 +190,7 @@ class ServerSettings(_SettingsGroup):
         if value and not is_secure_url(value):
             raise ValueError("expected an https:// URL, such as https://login.example.com")
         required = ("public_url", "sign_in_client_id", "sign_in_grants")
+        # A field that failed its own validation isn't in `info.data`, and is reported already.
         missing = [f"FORETELL_{name.upper()}" for name in required if not info.data.get(name, True)]
         if value and missing:
             raise ValueError(f"to let people sign in, also set {', '.join(missing)}")
