@@ -1,5 +1,8 @@
 """Protect a machine pool from destructive changes of its cluster's exports.
 
+A cluster's *exports* are the output `exports` of its Terraform module, and an input of each of its
+pools. So an edit of the cluster can replace a pool's resources although nobody edited the pool.
+
 While such a change waits for approval, the pool is *held*: it keeps applying with the previous
 exports. Applies must go on because Cluster API rotates the pool's bootstrap data, which new
 machines need to join the cluster.
@@ -17,6 +20,7 @@ class Exports:
     """The hashes of a pool that depend on its cluster's exports."""
 
     hash: str
+    """The hash of the cluster's current exports."""
     approval_hash: str
     """The hash that an approval refers to: all inputs except the bootstrap data, which rotates."""
     held_inputs_hash: str = ""
@@ -41,19 +45,27 @@ def choose_exports_mode(
 ) -> ExportsMode:
     """Decide which exports a machine pool's next apply uses, and whether deletions need approval.
 
-    `plan` is the pending or approved plan.
+    Args:
+        plan: The pending or approved plan.
+        state_hash: The inputs hash of the Terraform state, or "" if there is none.
     """
+    # Some resources may already use other exports than the last successful apply did. So check for
+    # deletions even if the exports have changed back since.
     if history.partial_apply:
         return ExportsMode.NEW_WITHOUT_FALLBACK
+
+    # With a state but no recorded apply, the previous exports are unknown.
     if history.applied is None:
         return ExportsMode.NEW_WITHOUT_FALLBACK if state_hash else ExportsMode.UNCHANGED
+
     if exports.hash == history.applied.exports_hash:
         return ExportsMode.UNCHANGED
     if history.vanished_apply or not exports.held_inputs_hash:
         return ExportsMode.NEW_WITHOUT_FALLBACK
-    is_pending = (
-        plan and plan.phase is PlanPhase.PENDING and plan.reason is ApprovalReason.EXPORTS_CHANGE
+
+    awaits_approval = (
+        plan is not None
+        and plan.phase is PlanPhase.PENDING
+        and plan.covers(ApprovalReason.EXPORTS_CHANGE, exports.approval_hash)
     )
-    if plan and is_pending and plan.inputs_hash == exports.approval_hash:
-        return ExportsMode.HELD
-    return ExportsMode.NEW
+    return ExportsMode.HELD if awaits_approval else ExportsMode.NEW

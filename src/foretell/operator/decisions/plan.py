@@ -1,4 +1,7 @@
-"""A TerraformPlan: its summary, phase, labels and conditions."""
+"""A TerraformPlan, which requests the approval of a plan: its summary, phase and conditions.
+
+`lifecycle.py` changes the phases, and `crd.py` parses the Kubernetes object.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -27,8 +30,11 @@ class ApprovalReason(StrEnum):
     """Why a plan needs an approval."""
 
     MANUAL = "Manual"
+    """The target has `applyPolicy: Manual`."""
     DESTRUCTIVE = "Destructive"
+    """A cluster's plan deletes or replaces resources."""
     EXPORTS_CHANGE = "ExportsChange"
+    """A machine pool's plan does so after its cluster's exports changed. See `exports.py`."""
 
 
 class Condition(NamedTuple):
@@ -41,7 +47,14 @@ class Condition(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TerraformPlan:
-    """A TerraformPlan. If `reason` is ExportsChange, `inputs_hash` is `Exports.approval_hash`."""
+    """A request to approve one Terraform plan.
+
+    Attributes:
+        inputs_hash: The hash of the inputs that were planned. If `reason` is ExportsChange, it's
+            `Exports.approval_hash`.
+        approved_by: The approver's username, or "" if the plan isn't approved.
+        phase_label: The value of `PHASE_LABEL`, which lags behind an approval. Read `phase`.
+    """
 
     name: str
     reason: ApprovalReason
@@ -50,6 +63,10 @@ class TerraformPlan:
     summary: Summary = field(default_factory=dict)
     approved_by: str = ""
     phase_label: str = PlanPhase.PENDING
+
+    def covers(self, reason: ApprovalReason, inputs_hash: str) -> bool:
+        """Return whether the plan requests an approval for this reason and these inputs."""
+        return self.reason is reason and self.inputs_hash == inputs_hash
 
     @property
     def phase(self) -> PlanPhase:
@@ -83,6 +100,7 @@ class TerraformPlan:
             approved = Condition(False, "ApprovalIgnored", message)
         else:
             approved = Condition(True, "Approved", f"Approved by {self.approved_by}")
+
         is_ready = self.phase not in (PlanPhase.SUPERSEDED, PlanPhase.FAILED)
         return {"Ready": Condition(is_ready, self.phase), "Approved": approved}
 
