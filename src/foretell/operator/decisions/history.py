@@ -1,6 +1,11 @@
-"""Jobs, and the history that a target keeps of their results.
+"""Jobs, and the history that a target (a TerraformCluster or a machine pool) keeps of them.
 
-Decisions read the history and not the Jobs, which can be pruned and don't move with a target.
+Decisions read the history and not the Jobs, which can be pruned, and which `clusterctl move`
+doesn't copy. `record_start` and `record_run` return an updated history.
+
+The history is stored as JSON in a Secret, so the field names of these classes are a storage format.
+To rename a field of `History`, keep its stored name with `msgspec.field(name=…)`. `exports.py`
+explains a pool's *exports*, and when a pool is *held*.
 """
 
 from collections.abc import Mapping
@@ -54,8 +59,11 @@ class RunnerJob:
     expect_plan: str = ""
     """If set, the Job applies only a plan with this hash."""
     allow_deletes_hash: str = ""
+    """The hash of a pool's inputs for which deletions were approved."""
     is_remediation: bool = False
+    """Whether the Job is an apply that corrects drift."""
     exports_hash: str = ""
+    """The hash of the exports that a pool's apply uses."""
     approval_hash: str = ""
     """`Exports.approval_hash` if this is a pool's apply whose deletions need approval."""
     is_held: bool = False
@@ -122,6 +130,12 @@ class History(msgspec.Struct, frozen=True):
     drift_checked_at: datetime | None = None
     has_drift: bool = False
     remediation_failures: int = 0
+    """Failed attempts to correct drift since the last successful drift check or apply."""
+
+    def last_run_was(self, operation: JobOperation, outcome: Outcome) -> bool:
+        """Return whether the newest finished Job had this operation and this outcome."""
+        run = self.last_run
+        return run is not None and run.job.operation is operation and run.outcome is outcome
 
 
 def record_start(history: History, job: RunnerJob) -> History:
@@ -133,25 +147,38 @@ def record_run(history: History, run: FinishedJob) -> History:
     """Return the history with `run` added, or unchanged if `run` isn't the active Job's result."""
     if run.job != history.active:
         return history
-    operation = run.job.operation
+
     history = replace(history, active=None, last_run=run, failures=_count_failures(history, run))
-    if operation in (JobOperation.DRIFT, JobOperation.REFRESH) and run.outcome is Outcome.SUCCEEDED:
-        history = replace(history, refreshed_at=run.finished_at)
-    if operation is JobOperation.DRIFT and run.outcome is Outcome.SUCCEEDED:
-        history = replace(history, drift_checked_at=run.finished_at, remediation_failures=0)
-        return replace(history, has_drift=run.has_drift)
-    if operation in (JobOperation.PLAN, JobOperation.APPLY):
-        # Remember whether the newest plan is empty. It comes from a plan Job, or from an apply Job
-        # that computed a different plan than expected.
-        plan_outcome = Outcome.SUCCEEDED if operation is JobOperation.PLAN else Outcome.PLAN_CHANGED
-        is_empty = run.outcome is plan_outcome and run.plan_hash == EMPTY_HASH
-        history = replace(history, empty_plan_inputs_hash=run.job.inputs_hash if is_empty else "")
-    return _record_apply(history, run) if operation is JobOperation.APPLY else history
+    match run.job.operation, run.outcome:
+        case JobOperation.REFRESH, Outcome.SUCCEEDED:
+            return replace(history, refreshed_at=run.finished_at)
+        case JobOperation.DRIFT, Outcome.SUCCEEDED:
+            return replace(
+                history,
+                refreshed_at=run.finished_at,
+                drift_checked_at=run.finished_at,
+                has_drift=run.has_drift,
+                remediation_failures=0,
+            )
+        case JobOperation.PLAN, outcome:
+            return _record_plan(history, run, has_new_plan=outcome is Outcome.SUCCEEDED)
+        case JobOperation.APPLY, outcome:
+            history = _record_plan(history, run, has_new_plan=outcome is Outcome.PLAN_CHANGED)
+            return _record_apply(history, run)
+        case _:
+            return history
+
+
+def _record_plan(history: History, run: FinishedJob, *, has_new_plan: bool) -> History:
+    """Set `empty_plan_inputs_hash` if `run` computed a new, empty plan. Otherwise, clear it."""
+    is_empty = has_new_plan and run.plan_hash == EMPTY_HASH
+    return replace(history, empty_plan_inputs_hash=run.job.inputs_hash if is_empty else "")
 
 
 def _count_failures(history: History, run: FinishedJob) -> dict[JobOperation, Failures]:
     """Return the consecutive failures of each operation, updated with the outcome of `run`."""
-    failures, operation = dict(history.failures), run.job.operation
+    failures = dict(history.failures)
+    operation = run.job.operation
     if run.outcome is Outcome.SUCCEEDED:
         failures.pop(operation, None)
     elif run.outcome is Outcome.FAILED:
@@ -165,9 +192,11 @@ def _record_apply(history: History, run: FinishedJob) -> History:
     job = run.job
     if run.outcome in (Outcome.BLOCKED, Outcome.PLAN_CHANGED):
         return replace(history, stopped_apply=run)
+
     # A held apply uses the previous exports, so the apply of the new exports stays blocked.
     stopped_apply = history.stopped_apply if job.is_held else None
     if run.outcome is Outcome.SUCCEEDED:
+        # All other fields, such as `failed` and `has_drift`, are reset to their defaults.
         return History(
             attempt=history.attempt,
             last_run=run,
@@ -177,15 +206,18 @@ def _record_apply(history: History, run: FinishedJob) -> History:
             refreshed_at=run.finished_at,
             drift_checked_at=history.drift_checked_at or run.finished_at,
         )
+
     was_deleted = run.outcome is Outcome.VANISHED
     is_partial = bool(job.approval_hash) and run.may_have_applied
     remediation_failed = job.is_remediation and run.outcome is Outcome.FAILED
+    # A remediation is normally repeated because of `has_drift`, which has a limit on attempts.
+    needs_retry = was_deleted or is_partial or not job.is_remediation
     return replace(
         history,
         failed=run,
         stopped_apply=stopped_apply,
-        needs_retry=history.needs_retry or was_deleted or is_partial or not job.is_remediation,
+        needs_retry=history.needs_retry or needs_retry,
         vanished_apply=job if was_deleted else history.vanished_apply,
         partial_apply=history.partial_apply or (job if is_partial else None),
-        remediation_failures=history.remediation_failures + remediation_failed,
+        remediation_failures=history.remediation_failures + int(remediation_failed),
     )
