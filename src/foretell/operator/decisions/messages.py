@@ -1,4 +1,8 @@
-"""The events and conditions of a target, which say what happened and what to do."""
+"""Word the events and conditions of a target (a TerraformCluster or a machine pool).
+
+They report what happened and what to do next, such as the command that approves a plan. Nothing
+here affects which Job runs. `exports.py` explains a pool's *exports*, and when a pool is *held*.
+"""
 
 from collections.abc import Container
 from typing import Final, NamedTuple
@@ -26,6 +30,8 @@ _NOTHING_TO_APPROVE: Final = "It reported no plan to approve, and runs again aft
 
 
 class Event(NamedTuple):
+    """A Kubernetes event. `note` is its message."""
+
     reason: str
     note: str
     is_warning: bool = False
@@ -33,7 +39,8 @@ class Event(NamedTuple):
 
 def describe_transition(plan: TerraformPlan, cause: str) -> Event | None:
     """Return the event for a plan that entered its phase. `cause` says why it was superseded."""
-    subject, approver = f"TerraformPlan {plan.name}", plan.approved_by
+    subject = f"TerraformPlan {plan.name}"
+    approver = plan.approved_by
     if plan.phase is PlanPhase.SUPERSEDED:
         warning = f". The approval by {approver} is ignored" if approver else ""
         note = f"{subject} is superseded: {cause}{warning}"
@@ -48,9 +55,10 @@ def describe_transition(plan: TerraformPlan, cause: str) -> Event | None:
 def describe_run(target: TargetRef, run: FinishedJob, plan: TerraformPlan | None) -> Event:
     """Return the event for a finished Job. `plan` is the pending or approved plan, if any."""
     subject = f"Job {run.job.name}"
-    instructions = ""
+    instructions = None
     if plan and produced_plan(target, run, plan):
         instructions = _format_approval_instructions(target, plan)
+
     match run.outcome:
         case Outcome.BLOCKED:
             note = f"{subject} was blocked. {instructions or _NOTHING_TO_APPROVE}"
@@ -61,8 +69,8 @@ def describe_run(target: TargetRef, run: FinishedJob, plan: TerraformPlan | None
             note = f"{_describe_failure(run)}. {instructions or fallback}"
             return Event("PlanChanged", note, is_warning=True)
         case Outcome.SUCCEEDED if run.job.operation is JobOperation.PLAN:
-            instructions = instructions or "No changes, so no approval is needed"
-            note = f"{subject} computed a plan for inputs {run.job.inputs_hash}. {instructions}"
+            next_step = instructions or "No changes, so no approval is needed"
+            note = f"{subject} computed a plan for inputs {run.job.inputs_hash}. {next_step}"
             return Event("PlanReady", note)
         case Outcome.SUCCEEDED:
             return Event("JobSucceeded", f"{subject} succeeded")
@@ -74,41 +82,59 @@ def describe_run(target: TargetRef, run: FinishedJob, plan: TerraformPlan | None
 
 def describe_apply(target: TargetRef, snapshot: Snapshot, job_names: Container[str]) -> Condition:
     """Return the condition ApplyJobSucceeded. `job_names` are the Jobs that still exist."""
-    plan, history = snapshot.plan, snapshot.history
-    last_run, stopped = history.last_run, history.stopped_apply
-    held_apply_failed = snapshot.exports_mode is ExportsMode.HELD and last_run == history.failed
-    if plan and plan.phase is PlanPhase.PENDING:
-        source_run = None
-        if stopped and stopped.job.name in job_names and produced_plan(target, stopped, plan):
-            source_run = stopped
-        if plan.reason is not ApprovalReason.MANUAL and not held_apply_failed:
-            return _describe_blocked_apply(target, snapshot, plan, source_run)
-        if snapshot.is_manual and not snapshot.is_deleting:
-            return _describe_pending_approval(target, plan, source_run)
-    if not find_apply_reason(snapshot):
+    if condition := _describe_pending_plan(target, snapshot, job_names):
+        return condition
+
+    history = snapshot.history
+    if find_apply_reason(snapshot) is None:
         return _describe_last_apply(history, needs_apply=False)
-    if stopped and is_blocked_without_plan(snapshot):
-        return Condition(False, _BLOCKED, f"{_describe_failure(stopped)}. {_NOTHING_TO_APPROVE}")
-    if last_run and (last_run.job.operation, last_run.outcome) == (
-        JobOperation.PLAN,
-        Outcome.FAILED,
-    ):
-        return Condition(False, "ApplyFailed", _describe_failure(last_run))
+    if history.stopped_apply and is_blocked_without_plan(snapshot):
+        failure = _describe_failure(history.stopped_apply)
+        return Condition(False, _BLOCKED, f"{failure}. {_NOTHING_TO_APPROVE}")
+    if history.last_run and history.last_run_was(JobOperation.PLAN, Outcome.FAILED):
+        return Condition(False, "ApplyFailed", _describe_failure(history.last_run))
     return _describe_last_apply(history, needs_apply=True)
+
+
+def _describe_pending_plan(
+    target: TargetRef, snapshot: Snapshot, job_names: Container[str]
+) -> Condition | None:
+    """Return the condition that requests an approval, or None to report on the Jobs instead."""
+    plan = snapshot.plan
+    if plan is None or plan.phase is not PlanPhase.PENDING:
+        return None
+
+    # Mention the apply that stopped only if it produced this plan, and its Job still exists.
+    history = snapshot.history
+    run = history.stopped_apply
+    is_source = run and run.job.name in job_names and produced_plan(target, run, plan)
+    source_run = run if is_source else None
+
+    # A held pool keeps applying while the plan waits. A failure of that apply takes precedence.
+    is_held = snapshot.exports_mode is ExportsMode.HELD
+    held_apply_failed = is_held and history.last_run == history.failed
+    if plan.reason is not ApprovalReason.MANUAL and not held_apply_failed:
+        return _describe_blocked_apply(target, snapshot, plan, source_run)
+    if snapshot.is_manual and not snapshot.is_deleting:
+        return _describe_manual_approval(target, plan, source_run)
+    return None
 
 
 def describe_drift(snapshot: Snapshot) -> Condition:
     """Return the condition DriftDetected."""
-    history, run = snapshot.history, snapshot.history.last_run
+    history = snapshot.history
     if not history.has_drift:
         if JobOperation.DRIFT in history.failures:
             return Condition(None, "DriftCheckFailed", "See the event JobFailed")
         was_checked = history.drift_checked_at and snapshot.drift_interval
         return Condition(False, "NoDrift") if was_checked else Condition(None, "DriftNotChecked")
+
     if not snapshot.should_remediate:
         return Condition(True, "DriftReported", "To correct it, set spec.drift.action to Remediate")
     if history.active and history.active.is_remediation:
         return Condition(True, "DriftRemediating", f"Job {history.active.name} is running")
+
+    run = history.last_run
     note = _describe_failure(run) if run and run.job.is_remediation else ""
     return Condition(True, "DriftPending", note)
 
@@ -134,7 +160,7 @@ def _describe_failure(run: FinishedJob) -> str:
     return f"Job {run.job.name}: {summary}"
 
 
-def _describe_pending_approval(
+def _describe_manual_approval(
     target: TargetRef, plan: TerraformPlan, stopped_apply: FinishedJob | None
 ) -> Condition:
     instructions = _format_approval_instructions(target, plan, f", for inputs {plan.inputs_hash}")
@@ -156,13 +182,16 @@ def _describe_blocked_apply(
 
 
 def _describe_exports_fallback(snapshot: Snapshot) -> str:
-    """Say whether a pool can use the cluster's previous exports while it awaits approval."""
-    history, exports = snapshot.history, snapshot.exports
+    """Describe whether a pool can use the cluster's previous exports while it awaits approval."""
+    history = snapshot.history
+    exports = snapshot.exports
     if snapshot.exports_mode is not ExportsMode.NEW_WITHOUT_FALLBACK:
         return "Until it's approved, the pool is held at the previous exports"
+
     unfinished_job = history.partial_apply or history.vanished_apply
     if unfinished_job is None:
         return "The pool can't fall back to the previous exports: only a hash of them is recorded"
+
     cause = f"Job {unfinished_job.name} may have applied some of its changes"
     if exports and history.applied and exports.hash == history.applied.exports_hash:
         return f"The exports are unchanged, but an approval is needed: {cause}"
@@ -175,6 +204,7 @@ def _describe_last_apply(history: History, *, needs_apply: bool) -> Condition:
     if needs_apply or history.applied is None:
         message = f"Waiting for Job {history.active.name}" if history.active else ""
         return Condition(None, "ApplyPending", message)
+
     message = f"Job {history.applied.name} succeeded"
     if history.stopped_apply:
         stopped_job = history.stopped_apply.job.name
