@@ -207,7 +207,7 @@ def test_retry_delay(failures, limit, minutes):
 )
 def test_why_a_plan_is_superseded(snapshot, plan, reason):
     snapshot = update(snapshot, plan=plan)
-    assert reason in find_supersede_reason(snapshot, decide(snapshot))
+    assert reason in (find_supersede_reason(snapshot, decide(snapshot)) or "")
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,18 @@
-"""Create, finish, supersede and prune the plans of one target, and describe its next Job.
+"""Move the TerraformPlans of one target through their phases, and describe its next Job.
 
-Sequences of plans are sorted newest first.
+A *target* is a TerraformCluster or a machine pool. Its plans end in one of three *finished* phases:
+
+    Pending -> Approved -> Applied      the apply Job succeeded
+               Approved -> Failed       the apply Job computed another plan, and applied nothing
+    Pending or Approved -> Superseded   there is a newer plan, or this one is no longer needed
+
+If the apply Job ends in any other way, the plan stays Approved, so a retry needs no new approval.
+
+Invariants (tests/unit/operator/test_properties.py): a finished plan never changes, so its approval
+can't be used again. At most one plan is unfinished. Handling a Job's result twice, as happens after
+a crash, has the same effect as handling it once.
+
+Sequences of plans are sorted newest first. `exports.py` explains a pool's *exports*.
 """
 
 from collections.abc import Sequence
@@ -14,10 +26,24 @@ from foretell.operator.decisions.names import TargetRef
 from foretell.operator.decisions.plan import ApprovalReason, PlanPhase, TerraformPlan
 
 PLAN_HISTORY_LIMIT: Final = 10
-_FINAL_PHASES: Final = {
-    Outcome.SUCCEEDED: PlanPhase.APPLIED,
-    Outcome.PLAN_CHANGED: PlanPhase.FAILED,
-}
+
+
+def sync_plans(
+    target: TargetRef, plans: Sequence[TerraformPlan], run: FinishedJob | None, *, is_manual: bool
+) -> list[TerraformPlan]:
+    """Return the plans with their phases updated for approvals and for `run`. Idempotent.
+
+    `run` is the Job that has just finished, if any. If it produced a plan that needs approval, that
+    plan comes first. All unfinished plans except the newest are superseded.
+    """
+    # Superseding comes last, so that the plan that `run` applied ends as Applied or Failed.
+    synced = [replace(plan, phase_label=_find_phase_after_run(plan, run)) for plan in plans]
+
+    if run and (reason := _find_approval_reason(run, plans, is_manual=is_manual)):
+        synced = _put_first(_make_plan(target, run, reason), synced)
+
+    newest_unfinished = find_unfinished_plan(synced)
+    return [plan if plan is newest_unfinished else supersede(plan) for plan in synced]
 
 
 def find_unfinished_plan(plans: Sequence[TerraformPlan]) -> TerraformPlan | None:
@@ -30,69 +56,84 @@ def supersede(plan: TerraformPlan) -> TerraformPlan:
     return plan if plan.is_finished else replace(plan, phase_label=PlanPhase.SUPERSEDED)
 
 
-def sync_plans(
-    target: TargetRef, plans: Sequence[TerraformPlan], run: FinishedJob | None, *, is_manual: bool
-) -> list[TerraformPlan]:
-    """Return the plans with their phases updated for approvals and for `run`. Idempotent.
-
-    If `run` produced a plan that needs approval, that plan comes first. All unfinished plans except
-    the newest are superseded.
-    """
-    synced = [replace(plan, phase_label=_find_phase_after_run(plan, run)) for plan in plans]
-    if run and (reason := _find_approval_reason(run, plans, is_manual)):
-        name = target.make_plan_name(run.job.name, run.plan_hash)
-        if all(plan.name != name for plan in plans):
-            inputs_hash = run.job.approval_hash or run.job.inputs_hash
-            synced.insert(0, TerraformPlan(name, reason, run.plan_hash, inputs_hash, run.summary))
-        # Move this run's plan to the front. If it already existed, it can be behind an older plan
-        # that was created in the same second.
-        synced.sort(key=lambda plan: plan.name != name)
-    kept_plan = find_unfinished_plan(synced)
-    return [plan if plan is kept_plan else supersede(plan) for plan in synced]
-
-
 def _find_phase_after_run(plan: TerraformPlan, run: FinishedJob | None) -> PlanPhase:
     if run and run.job.plan == plan.name and plan.phase is PlanPhase.APPROVED:
-        return _FINAL_PHASES.get(run.outcome, PlanPhase.APPROVED)
+        if run.outcome is Outcome.SUCCEEDED:
+            return PlanPhase.APPLIED
+        if run.outcome is Outcome.PLAN_CHANGED:
+            return PlanPhase.FAILED
     return plan.phase
 
 
 def _find_approval_reason(
-    run: FinishedJob, plans: Sequence[TerraformPlan], is_manual: bool
+    run: FinishedJob, plans: Sequence[TerraformPlan], *, is_manual: bool
 ) -> ApprovalReason | None:
     """Return why the plan that `run` produced needs an approval, or None if it needs none."""
     if not run.has_planned_changes:
         return None
+
     match run.job.operation, run.outcome:
         case JobOperation.PLAN, Outcome.SUCCEEDED:
             return ApprovalReason.MANUAL
+        case JobOperation.APPLY, Outcome.BLOCKED if run.job.approval_hash:
+            return ApprovalReason.EXPORTS_CHANGE
         case JobOperation.APPLY, Outcome.BLOCKED:
-            return (
-                ApprovalReason.EXPORTS_CHANGE
-                if run.job.approval_hash
-                else ApprovalReason.DESTRUCTIVE
-            )
+            return ApprovalReason.DESTRUCTIVE
         case JobOperation.APPLY, Outcome.PLAN_CHANGED:
-            approved_plan = next((plan for plan in plans if plan.name == run.job.plan), None)
-            needs_approval = (
-                approved_plan.reason is ApprovalReason.MANUAL if approved_plan else is_manual
+            # Under Automatic, the new plan may be harmless. The next apply plans again, and is
+            # blocked if it's still destructive.
+            return (
+                ApprovalReason.MANUAL if _was_manual_apply(run, plans, default=is_manual) else None
             )
-            return ApprovalReason.MANUAL if needs_approval else None
         case _:
             return None
 
 
-def find_supersede_reason(snapshot: Snapshot, decision: Decision) -> str:
-    """Return why the pending or approved plan must be superseded, or "" to keep it."""
+def _was_manual_apply(run: FinishedJob, plans: Sequence[TerraformPlan], *, default: bool) -> bool:
+    """Return whether `run` tried to apply a Manual plan, or `default` if it had none of `plans`."""
+    for plan in plans:
+        if plan.name == run.job.plan:
+            return plan.reason is ApprovalReason.MANUAL
+    return default
+
+
+def _make_plan(target: TargetRef, run: FinishedJob, reason: ApprovalReason) -> TerraformPlan:
+    return TerraformPlan(
+        name=target.make_plan_name(run.job.name, run.plan_hash),
+        reason=reason,
+        plan_hash=run.plan_hash,
+        inputs_hash=run.job.approval_hash or run.job.inputs_hash,
+        summary=run.summary,
+    )
+
+
+def _put_first(new_plan: TerraformPlan, plans: Sequence[TerraformPlan]) -> list[TerraformPlan]:
+    """Put `new_plan` first. If a plan of that name exists, move that one, with its phase, instead.
+
+    The existing plan can be behind an older one that was created in the same second.
+    """
+    first = next((plan for plan in plans if plan.name == new_plan.name), new_plan)
+    return [first, *(plan for plan in plans if plan is not first)]
+
+
+def find_supersede_reason(snapshot: Snapshot, decision: Decision) -> str | None:
+    """Return why the pending or approved plan must be superseded, or None to keep it."""
     plan = snapshot.plan
     if plan is None or not decision.inputs_compared or decision.plan == plan.name:
-        return ""
+        return None
+
+    # While a pool applies its previous exports, the decision doesn't name the plan for the new
+    # ones. That plan must be kept nevertheless.
     if plan.reason is ApprovalReason.EXPORTS_CHANGE:
         if snapshot.exports is None or snapshot.exports_mode is ExportsMode.UNCHANGED:
             return "the change of the cluster's exports was withdrawn"
-        is_current = plan.inputs_hash == snapshot.exports.approval_hash
-        return "" if is_current else "the cluster's exports or the pool's inputs changed again"
-    if (plan.reason is ApprovalReason.MANUAL) != snapshot.is_manual:
+        if plan.inputs_hash != snapshot.exports.approval_hash:
+            return "the cluster's exports or the pool's inputs changed again"
+        return None
+
+    # Any other plan is superseded. The remaining checks only choose the message.
+    was_manual = plan.reason is ApprovalReason.MANUAL
+    if was_manual != snapshot.is_manual:
         return f"applyPolicy is {'Manual now' if snapshot.is_manual else 'no longer Manual'}"
     if plan.inputs_hash != snapshot.next_inputs_hash:
         return "the inputs changed"
@@ -100,7 +141,7 @@ def find_supersede_reason(snapshot: Snapshot, decision: Decision) -> str:
 
 
 def select_plans_to_prune(plans: Sequence[TerraformPlan]) -> list[TerraformPlan]:
-    """Return the finished plans except the 10 newest."""
+    """Return the finished plans except the newest `PLAN_HISTORY_LIMIT`."""
     return [plan for plan in plans if plan.is_finished][PLAN_HISTORY_LIMIT:]
 
 
@@ -108,19 +149,29 @@ def make_job(target: TargetRef, snapshot: Snapshot, decision: Decision) -> Runne
     """Return the Job that the decision starts, or None if the decision is to wait."""
     if decision.operation is None:
         return None
-    history, inputs_hash = snapshot.history, snapshot.next_inputs_hash
-    attempt, is_held = history.attempt + 1, snapshot.exports_mode is ExportsMode.HELD
+
+    inputs_hash = snapshot.next_inputs_hash
+    attempt = snapshot.history.attempt + 1
+    is_held = snapshot.exports_mode is ExportsMode.HELD
     name = target.make_job_name(decision.operation, attempt, inputs_hash)
     job = RunnerJob(name, decision.operation, attempt, inputs_hash, is_held=is_held)
     if decision.operation is not JobOperation.APPLY:
         return job
-    exports_hash = snapshot.exports.hash if snapshot.exports else ""
+
     return replace(
         job,
         plan=decision.plan,
         expect_plan=decision.expect_plan,
         allow_deletes_hash=decision.allow_deletes_hash,
         is_remediation=decision.reason == REMEDIATION,
-        exports_hash=history.applied.exports_hash if history.applied and is_held else exports_hash,
+        exports_hash=_get_next_exports_hash(snapshot),
         approval_hash=snapshot.approval_hash,
     )
+
+
+def _get_next_exports_hash(snapshot: Snapshot) -> str:
+    """Return the hash of the exports that a pool's next apply uses, or "" for a cluster."""
+    last_apply = snapshot.history.applied
+    if last_apply and snapshot.exports_mode is ExportsMode.HELD:
+        return last_apply.exports_hash
+    return snapshot.exports.hash if snapshot.exports else ""
