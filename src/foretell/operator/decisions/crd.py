@@ -22,7 +22,8 @@ class StoredPlan:
     @property
     def details(self) -> dict[str, str]:
         """The fields to show above the list of changed resources, as {label: text}."""
-        plan, target = self.plan, self.target
+        plan = self.plan
+        target = self.target
         return {
             "Target": f"{target.kind} {target.namespace}/{target.name}",
             "Reason": plan.reason,
@@ -50,7 +51,8 @@ class StoredPlan:
 
 def parse_plan(document: Mapping[str, Any]) -> StoredPlan:
     """Parse an object that the API server has validated."""
-    metadata, spec = document["metadata"], document["spec"]
+    metadata = document["metadata"]
+    spec = document["spec"]
     plan = TerraformPlan(
         name=metadata["name"],
         reason=ApprovalReason(spec["reason"]),

@@ -1,5 +1,8 @@
 """The inputs of a Terraform module under Cluster API, and their `h2:` hashes.
 
+The hash of the applied inputs is stored with the Terraform state, and a different hash causes an
+apply. So a change to the hashed document makes every existing cluster and pool look edited.
+
 The hashes are computed as in Cluster API Provider Terraform (https://captf.io).
 """
 
@@ -41,8 +44,10 @@ def hash_inputs(inputs: ModuleInputs) -> str:
     if inputs.role not in _ROLES:
         raise InvalidRequest(f"unknown role {inputs.role!r}: expected {', '.join(_ROLES)}")
     _reject_fractions(inputs.values, "inputs")
+
     if inputs.values.get("autoscaling", {}).get("enabled"):
         inputs = inputs.with_values(replicas=0)  # autoscaling must not change the hash
+
     document = {
         "scheme": "h2",
         "contract": CONTRACT,
@@ -77,5 +82,5 @@ def _reject_fractions(value: Any, path: str) -> None:
         raise InvalidRequest(f"{path}: expected an integer. Pass other numbers as strings")
     if isinstance(value, dict | list):
         children = value.items() if isinstance(value, dict) else enumerate(value)
-        for key, item in children:
-            _reject_fractions(item, f"{path}.{key}")
+        for key, child in children:
+            _reject_fractions(child, f"{path}.{key}")

@@ -45,12 +45,12 @@ class TargetRef(NamedTuple):
         return self.name[: _MAX_NAME - len(suffix)].rstrip(".") + suffix
 
     def make_job_name(self, operation: str, attempt: int, inputs_hash: str) -> str:
-        """Return the name of a Job."""
+        """Return the name of a Job, such as `captf-c-prod-apply-a3-HASH` for the cluster `prod`."""
         digest = short_hash(f"{inputs_hash}\0{operation}\0{attempt}\0", 6)
         pattern = f"captf-{_SHORT_KINDS[self.kind]}-{{}}-{operation}-a{attempt}-{digest}"
         return self._format_name(pattern, _MAX_JOB_NAME)
 
     def _format_name(self, pattern: str, max_length: int) -> str:
-        """Insert the name into `pattern`. If the result is too long, insert the name's hash."""
+        """Replace `{}` in `pattern` with the name, or with its hash if the result is too long."""
         name = pattern.format(self.name)
         return name if len(name) <= max_length else pattern.format(short_hash(self.name))
