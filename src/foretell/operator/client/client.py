@@ -1,8 +1,13 @@
-"""Read, write and watch Kubernetes objects as plain JSON."""
+"""Read, write and watch Kubernetes objects as plain JSON.
+
+There is no API discovery and no cache (ADR 18). To use another kind, add it to `API_VERSIONS`. Its
+URL is built by appending "s" to the kind in lower case.
+"""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
+from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -37,6 +42,8 @@ _WATCH_HEADERS: Final = {
     "Accept-Encoding": "identity",
 }
 _WATCH_SECONDS: Final = 300
+"""The server ends a watch after this time."""
+_WATCH_READ_TIMEOUT: Final = timedelta(seconds=_WATCH_SECONDS + 30)
 
 
 class KubernetesClient:
@@ -48,7 +55,9 @@ class KubernetesClient:
     """
 
     def __init__(self, http: HttpClient, context: Context) -> None:
-        self._http, self._context = http, context
+        self._http = http
+        self._context = context
+        # None until it's fetched, and again after a 401. "" if the user has no token.
         self._token: str | None = None
 
     async def get(self, kind: str, namespace: str, name: str) -> Object | None:
@@ -63,7 +72,7 @@ class KubernetesClient:
         """Return the objects that match a label selector and a field selector."""
         path = _make_path(kind, namespace)
         response = await self.request("GET", path, labelSelector=labels, fieldSelector=fields)
-        return [_make_type_meta(kind) | item for item in response["items"]]
+        return [_make_type_meta(kind) | obj for obj in response["items"]]
 
     async def create(self, kind: str, body: Object) -> Object:
         """Create an object. Raises Conflict if it exists."""
@@ -108,7 +117,8 @@ class KubernetesClient:
 
     async def fetch_username(self) -> str:
         """Return the client's username, as `kubectl auth whoami` does."""
-        return str((await self.create("SelfSubjectReview", {}))["status"]["userInfo"]["username"])
+        review = await self.create("SelfSubjectReview", {})
+        return str(review["status"]["userInfo"]["username"])
 
     async def watch(
         self,
@@ -123,28 +133,33 @@ class KubernetesClient:
         resourceVersion to resume from, or "" if it has expired. Any other `ERROR` event raises
         Unavailable.
         """
-        query = f"watch=true&allowWatchBookmarks=true&timeoutSeconds={_WATCH_SECONDS}"
-        async with self._http.stream_lines(
-            f"{_make_path(kind, '')}?{query}&resourceVersion={resource_version}"
-            f"&labelSelector={quote(labels)}",
-            headers=await self._make_auth_headers() | _WATCH_HEADERS,
-            read_timeout=timedelta(seconds=_WATCH_SECONDS + 30),
-        ) as (status, lines):
-            if status != 200:
-                if status == 401:
-                    self._token = None
+        url = (
+            f"{_make_path(kind, '')}?watch=true&allowWatchBookmarks=true"
+            f"&timeoutSeconds={_WATCH_SECONDS}&resourceVersion={resource_version}"
+            f"&labelSelector={quote(labels)}"
+        )
+        headers = await self._make_auth_headers() | _WATCH_HEADERS
+        stream = self._http.stream_lines(url, headers=headers, read_timeout=_WATCH_READ_TIMEOUT)
+
+        async with stream as (status, lines):
+            if status == HTTPStatus.UNAUTHORIZED:
+                self._token = None  # it may have been rotated
+            if status != HTTPStatus.OK:
                 raise _ERRORS.get(status, Unavailable)(f"cannot watch {kind}s: status {status}")
+
             async for line in lines:
                 event = msgspec.json.decode(line)
-                if event["type"] == "ERROR":
-                    if resource_version and event["object"].get("code") == 410:
+                obj = event["object"]
+                match event["type"]:
+                    case "ERROR" if resource_version and obj.get("code") == HTTPStatus.GONE:
                         return ""
-                    raise Unavailable(f"cannot watch {kind}s: {event['object'].get('message')}")
-                # The initial events aren't ordered, so only a bookmark is safe to resume from.
-                if event["type"] == "BOOKMARK":
-                    resource_version = event["object"]["metadata"]["resourceVersion"]
-                else:
-                    on_change(event["object"]["metadata"])
+                    case "ERROR":
+                        raise Unavailable(f"cannot watch {kind}s: {obj.get('message')}")
+                    case "BOOKMARK":
+                        # The initial events aren't ordered, so only resume from a bookmark.
+                        resource_version = obj["metadata"]["resourceVersion"]
+                    case _:
+                        on_change(obj["metadata"])
         return resource_version
 
     async def request(
@@ -158,7 +173,7 @@ class KubernetesClient:
             response = await self._http.request(
                 method, path, body=body, headers=headers, params=query
             )
-            if response.status == 401:
+            if response.status == HTTPStatus.UNAUTHORIZED:
                 self._token = None  # it may have been rotated
             return response
 
@@ -169,9 +184,8 @@ class KubernetesClient:
             compute_delay=_RETRIES.compute_delay_after,
         )
         if response.status >= 300:
-            error_class = _ERRORS.get(
-                response.status, InvalidRequest if response.status < 500 else Unavailable
-            )
+            default_class = InvalidRequest if response.status < 500 else Unavailable
+            error_class = _ERRORS.get(response.status, default_class)
             raise error_class(f"Kubernetes at {self._http.host}: {_read_error_message(response)}")
         return dict(response.json())
 
@@ -190,9 +204,14 @@ async def connect(context: Context) -> AsyncIterator[KubernetesClient]:
 
 
 def _should_retry(attempt: Attempt[Response]) -> bool:
-    """The server rejects these requests before it handles them, so any method can be repeated."""
+    """Retry after 429, and once after 401.
+
+    The server rejects such a request before it handles it, so even a POST is safe to repeat.
+    """
     status = attempt.result.status if attempt.result else None
-    return status == 429 or (status == 401 and attempt.index == 0)
+    if status == HTTPStatus.UNAUTHORIZED:
+        return attempt.index == 0
+    return status == HTTPStatus.TOO_MANY_REQUESTS
 
 
 def _make_type_meta(kind: str) -> Object:
@@ -200,13 +219,22 @@ def _make_type_meta(kind: str) -> Object:
 
 
 def _make_path(kind: str, namespace: str, name: str = "") -> str:
+    """Return the URL path of an object, or of a collection if `name` is empty.
+
+    >>> _make_path("Job", "prod", "web")
+    '/apis/batch/v1/namespaces/prod/jobs/web'
+    >>> _make_path("Secret", "")
+    '/api/v1/secrets'
+    """
     # Users control these names. A name with `../` would reach another namespace.
     for part in (namespace, name):
         if part.startswith(".") or set(part) & set("/%?#"):
             raise InvalidRequest(f"{part!r} is not a valid name in Kubernetes")
+
     version = API_VERSIONS[kind]
+    root = "apis" if "/" in version else "api"
     scope = f"/namespaces/{namespace}" if namespace else ""
-    path = f"/{'apis' if '/' in version else 'api'}/{version}{scope}/{kind.lower()}s/{name}"
+    path = f"/{root}/{version}{scope}/{kind.lower()}s/{name}"
     return path.rstrip("/")
 
 

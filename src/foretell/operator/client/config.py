@@ -1,5 +1,9 @@
 """Find the API server and the credentials, as kubectl does.
 
+`load_context` reads the kubeconfig files, or uses the ServiceAccount of the pod. A user can have a
+token, a client certificate, or an `exec` plug-in that returns a token. Impersonation, legacy auth
+providers and passwords are refused (ADR 18).
+
 Format: https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/
 """
 
@@ -25,7 +29,9 @@ _SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _FILE_KEYS: Final = {"certificate-authority", "client-certificate", "client-key", "tokenFile"}
 _UNSUPPORTED_KEYS: Final = {"as", "auth-provider", "username"}
 _PROXY_SCHEMES: Final = ("http", "https", "socks5")
-_PLUGIN_LIMITS: Final = Limits(timedelta(minutes=3), 2 * 1024**3, 1024**2, network=True)
+_PLUGIN_LIMITS: Final = Limits(
+    timeout=timedelta(minutes=3), memory_bytes=2 * 1024**3, output_bytes=1024**2, network=True
+)
 
 
 class _ClusterTlsContext(ssl.SSLContext):
@@ -36,7 +42,7 @@ class _ClusterTlsContext(ssl.SSLContext):
 
     server_name: str | None = None
 
-    def wrap_bio(
+    def wrap_bio(  # noqa: PLR0917, RUF100 (the signature of the base class)
         self,
         incoming: ssl.MemoryBIO,
         outgoing: ssl.MemoryBIO,
@@ -80,7 +86,8 @@ class Context:
             raise InvalidRequest(f"cannot load the kubeconfig's certificates: {error}") from error
 
         if self.settings.get("insecure-skip-tls-verify"):
-            tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+            tls.check_hostname = False  # must come first, or `ssl` rejects CERT_NONE
+            tls.verify_mode = ssl.CERT_NONE
         return tls
 
     async def fetch_token(self) -> str:
@@ -111,12 +118,20 @@ def load_context(name: str = "", environment: Mapping[str, str] = os.environ) ->
     InvalidRequest if the context isn't found.
     """
     paths = (environment.get("KUBECONFIG") or "~/.kube/config").split(os.pathsep)
-    if files := [file for path in paths if (file := Path(path).expanduser()).is_file()]:
+    candidates = [Path(path).expanduser() for path in paths]
+    files = [file for file in candidates if file.is_file()]
+    if files:
         return _select_context(files, name)
-    if name or not (host := environment.get("KUBERNETES_SERVICE_HOST")):
+
+    host = environment.get("KUBERNETES_SERVICE_HOST")
+    if name or not host:
         raise InvalidRequest(f"no kubeconfig at {', '.join(paths)}: set KUBECONFIG to your file")
-    host = f"[{host}]" if ":" in host else host
-    port = environment["KUBERNETES_SERVICE_PORT"]
+    return _make_in_cluster_context(host, environment["KUBERNETES_SERVICE_PORT"])
+
+
+def _make_in_cluster_context(host: str, port: str) -> Context:
+    if ":" in host:  # an IPv6 address
+        host = f"[{host}]"
     settings = {
         "certificate-authority": _SERVICE_ACCOUNT / "ca.crt",
         "tokenFile": _SERVICE_ACCOUNT / "token",
@@ -125,9 +140,12 @@ def load_context(name: str = "", environment: Mapping[str, str] = os.environ) ->
 
 
 def _select_context(files: list[Path], name: str) -> Context:
+    """Merge the kubeconfigs, and return the context `name`, or the current one if that's ""."""
     entries: dict[str, Any] = {}
     for file in reversed(files):  # the first file wins
         entries |= _read_kubeconfig(file)
+
+    # The keys are worded so that a missing one completes the message: "has no user alice".
     try:
         context = entries[f"context {name or entries['current-context']}"]
         user = entries[f"user {context['user']}"] if context.get("user") else {}
@@ -137,13 +155,18 @@ def _select_context(files: list[Path], name: str) -> Context:
         raise InvalidRequest(
             f"the kubeconfig has no {error.args[0]}: see `kubectl config get-contexts`"
         ) from None
+
+    _reject_unsupported(settings)
+    return Context(server, context.get("namespace") or "default", settings)
+
+
+def _reject_unsupported(settings: Mapping[str, Any]) -> None:
     if keys := ", ".join(sorted(_UNSUPPORTED_KEYS & settings.keys())):
         raise InvalidRequest(f"the kubeconfig sets {keys}, which isn't supported: use kubectl")
     if "proxy-url" in settings and not _is_proxy_url(str(settings["proxy-url"])):
         raise InvalidRequest(
             "the kubeconfig's proxy-url is invalid: expected http, https or socks5://HOST:PORT"
         )
-    return Context(server, context.get("namespace") or "default", settings)
 
 
 def _is_proxy_url(text: str) -> bool:
@@ -155,29 +178,33 @@ def _is_proxy_url(text: str) -> bool:
 
 
 def _read_kubeconfig(file: Path) -> dict[str, Any]:
-    """Read a kubeconfig into one map, with keys such as "user alice" and "current-context".
-
-    Relative paths of certificates, keys and tokens are joined to the kubeconfig's directory.
-    """
+    """Read a kubeconfig into one map, with keys such as "user alice" and "current-context"."""
+    entries: dict[str, Any] = {}
     try:
         config = yaml.safe_load(file.read_bytes()) or {}
-        entries = {
-            f"{kind} {entry['name']}": {
-                key: file.parent / value if key in _FILE_KEYS else value
-                for key, value in (entry.get(kind) or {}).items()
-                if value
-            }
-            for kind in ("context", "cluster", "user")
-            for entry in config.get(f"{kind}s") or ()
-        }
+        for kind in ("context", "cluster", "user"):
+            for entry in config.get(f"{kind}s") or ():
+                entries[f"{kind} {entry['name']}"] = _read_settings(entry.get(kind) or {}, file)
     except (yaml.YAMLError, AttributeError, KeyError, TypeError):
         # The parser's message would quote the file, which contains credentials.
         raise InvalidRequest(f"{file} is not a kubeconfig: see `kubectl config view`") from None
-    current = config.get("current-context")
-    return entries | {"current-context": current} if current else entries
+
+    if current := config.get("current-context"):
+        entries["current-context"] = current
+    return entries
+
+
+def _read_settings(section: Mapping[str, Any], kubeconfig: Path) -> dict[str, Any]:
+    """Drop empty values, and resolve relative file paths against the kubeconfig's directory."""
+    return {
+        key: kubeconfig.parent / value if key in _FILE_KEYS else value
+        for key, value in section.items()
+        if value
+    }
 
 
 async def _run_credential_plugin(plugin: Mapping[str, Any]) -> str:
+    """Run the command in a user's `exec` section, and return the token that it prints."""
     request = {
         "apiVersion": plugin.get("apiVersion"),
         "kind": "ExecCredential",
@@ -189,6 +216,7 @@ async def _run_credential_plugin(plugin: Mapping[str, Any]) -> str:
         limits=_PLUGIN_LIMITS,
         env={**os.environ, **variables, "KUBERNETES_EXEC_INFO": json.dumps(request)},
     )
+
     try:
         return str(json.loads(completed.stdout)["status"]["token"])
     except (ValueError, KeyError, TypeError):

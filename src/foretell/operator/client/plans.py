@@ -44,5 +44,7 @@ async def approve_plan(client: KubernetesClient, namespace: str, name: str) -> S
             f"cannot approve {name}: it's already {stored.plan.phase}. "
             "`foretell approvals list` shows the pending plans"
         )
+
+    # The patch fails if the plan has changed since the check above.
     approval = {"spec": {"approved": True, "approvedBy": user}}
     return parse_plan(await client.patch(stored.document, approval))
