@@ -34,6 +34,7 @@ from foretell.policy.runtime import (
     assign_file_names,
     describe_failure,
     dump_input,
+    summarize_errors,
 )
 from foretell.system.isolation.process import ProcessError
 from foretell.system.memory_cache import MemoryCache
@@ -46,9 +47,9 @@ RegoFiles = Mapping[str, str]
 _REGO_V1: Final = Dialect(is_strict=False)
 _REGO_V0: Final = Dialect(is_v0=True, is_strict=False)
 _MAX_CACHED_DIRECTORIES: Final = 100
-_MAX_ERRORS: Final = 5
 _EXCEPTION_RULE: Final = "exception"
 _NAME_IN_MESSAGE: Final = re.compile(r"[\w-]++(?>[.:][\w-]++)*+")
+"""A word that could be an object's name, such as `web-1`, `example.com` or `system:node`."""
 _UNSUPPORTED: Final = {
     **FORBIDDEN_FUNCTIONS,
     "opa.runtime": "rules get no environment variables",
@@ -81,7 +82,7 @@ class ConftestRules:
         """Evaluate the policies on the objects or the plan in a native policy input."""
         directory = await self._get_compiled(sources)
         if directory.errors:
-            return RuleResult(error="; ".join(directory.errors[:_MAX_ERRORS]))
+            return RuleResult(error=summarize_errors(directory.errors))
 
         documents = _select_documents(policy_input)
         if not documents:
@@ -93,7 +94,7 @@ class ConftestRules:
                 assign_file_names(sources.values()), query, dump_input(documents), directory.dialect
             )
         except (EvaluationFailed, ProcessError) as error:
-            return RuleResult(error="; ".join(_locate_errors(error, sources)[:_MAX_ERRORS]))
+            return RuleResult(error=summarize_errors(_locate_errors(error, sources)))
         return _collect_messages(documents, outputs)
 
     async def _get_compiled(self, sources: RegoFiles) -> _CompiledDirectory:
@@ -104,6 +105,7 @@ class ConftestRules:
             return _CompiledDirectory(errors=[describe_failure(error)])
 
     async def _compile(self, sources: RegoFiles) -> _CompiledDirectory:
+        """Compile as Rego v1 or else as v0, and check for unsupported features."""
         failures = []
         for dialect in (_REGO_V1, _REGO_V0):
             try:
@@ -114,13 +116,15 @@ class ConftestRules:
                 errors = list(dict.fromkeys(_find_unsupported(modules)))
                 return _CompiledDirectory(list(modules.values()), dialect, errors)
 
-        # Under the wrong syntax, the errors would be about every rule instead of the mistake.
+        # Report the errors for the syntax that the author used. With the other syntax, OPA
+        # rejects every rule, which would hide the real mistake.
         v1_failure, v0_failure = failures
         failure = v0_failure if v1_failure.suggests_rego_v0 else v1_failure
         return _CompiledDirectory(errors=_locate_errors(failure, sources))
 
     async def _compile_as(self, sources: RegoFiles, dialect: Dialect) -> dict[str, Module]:
         """Return the modules by path. Raises EvaluationFailed unless they compile together."""
+        # OPA compiles all files before it evaluates a query, even the constant `true`.
         await self._cli.evaluate(assign_file_names(sources.values()), "true", "{}", dialect)
 
         trees = await asyncio.gather(*(self._cli.parse(text, dialect) for text in sources.values()))
@@ -150,6 +154,7 @@ def _format_error(path: str | None, error: RegoError) -> str:
 
 
 def _find_unsupported(modules: Mapping[str, Module]) -> Iterator[str]:
+    """Yield an error for each use of a forbidden function or of a feature that needs Conftest."""
     if not any(module.deny_rules or module.warn_rules for module in modules.values()):
         yield "no file has a `deny`, `violation` or `warn` rule"
 
@@ -170,7 +175,7 @@ def _explain_unsupported(path: RefPath, definitions: Iterable[RefPath]) -> str |
             return f"{prefix} isn't supported: {reason}"
 
     match path:
-        case ("input", int() | None, "contents", *_):
+        case ("input", int() | None, "contents", *_):  # input[_].contents
             return "--combine isn't supported: to compare objects, write a native rule"
         case ("data", *_) if not any(_may_refer_to(path, rule) for rule in definitions):
             return (
@@ -201,9 +206,12 @@ def _select_documents(policy_input: JsonObject) -> list[Any]:
 
 
 def _build_query(modules: Iterable[Module]) -> str:
-    """Return a query that yields for each input document a map of rules for each package.
+    """Return a query that evaluates all packages on each document in the list `input`.
 
-    A rule's value is wrapped in a list, which is empty if the rule is undefined.
+    Its result has one list for each document, with one map for each package. A rule's value is
+    wrapped in a list, which is empty if the rule is undefined. For one document and two packages:
+
+        [[{"deny": [["a message"]], "exception": []}, {"warn": [[]]}]]
     """
     entries_by_package = defaultdict[RefPath, set[str]](set)
     for module in modules:
@@ -223,7 +231,8 @@ def _collect_messages(documents: Sequence[Any], outputs: Sequence[Any]) -> RuleR
     for document, packages in zip(documents, outputs, strict=True):
         for rule, value in _list_rule_values(packages):
             if not isinstance(value, list):
-                return parse_rule_result({rule: [value]}, {})  # the error for the wrong type
+                # This returns a result whose error explains that the rule must be a set.
+                return parse_rule_result({rule: [value]}, {})
 
             entries = warnings if rule.startswith("warn") else denials
             entries += [_add_object_name(entry, document) for entry in value]
@@ -240,9 +249,11 @@ def _list_rule_values(packages: Iterable[Mapping[str, list[Any]]]) -> Iterator[t
             if rule == _EXCEPTION_RULE or suffix in exempt or not values:
                 continue
 
-            is_constant = suffix and not isinstance(values[0], list | dict)  # `warn_days := 30`
+            # Skip a constant that is only named like a rule, such as `warn_days := 30`.
+            value = values[0]
+            is_constant = suffix and not isinstance(value, list | dict)
             if not is_constant:
-                yield rule, values[0]
+                yield rule, value
 
 
 def _add_object_name(entry: Any, document: Any) -> Any:

@@ -1,7 +1,9 @@
-"""Run `opa eval` in a child process with limits on time and memory.
+"""Run `opa eval` on untrusted rules, in a child process with limits on time and memory (ADR 11).
 
-The child has no network and doesn't inherit our environment variables. It gets the input, which
-can contain secrets, on standard input, and can't write to files.
+The child doesn't inherit our environment variables, and has no network if the system supports that.
+It gets the input, which can contain secrets, on standard input, and can't write to files.
+
+This module runs any Rego that it's given. Callers must first reject `rego.FORBIDDEN_FUNCTIONS`.
 """
 
 import asyncio
@@ -30,6 +32,7 @@ LIMITS: Final = Limits(
     file_bytes=0,
 )
 _MAX_PROCESSES: Final = 2
+_MAX_REPORTED_ERRORS: Final = 5
 
 # Make Go collect garbage rarely, but before it reaches the memory limit, and use at most two cores.
 _ENVIRONMENT: Final = {
@@ -59,12 +62,15 @@ class RegoError:
 
 
 class EvaluationFailed(ForetellError):
-    """OPA can't compile the modules, or evaluating the query ended in an error."""
+    """OPA can't compile the modules, or evaluating the query ended in an error.
+
+    Create it from parsed errors, or from a text such as OPA's output.
+    """
 
     def __init__(self, errors: Sequence[RegoError] | str) -> None:
         if isinstance(errors, str):
             errors = _parse_errors(errors)
-        super().__init__("; ".join(map(str, errors[:5])))
+        super().__init__(summarize_errors(errors))
         self.errors = tuple(errors)
 
     @property
@@ -73,8 +79,17 @@ class EvaluationFailed(ForetellError):
         return any("keyword is required" in error.message for error in self.errors)
 
 
+def summarize_errors(errors: Sequence[RegoError | str]) -> str:
+    """Join the first few errors into one message."""
+    return "; ".join(map(str, errors[:_MAX_REPORTED_ERRORS]))
+
+
 def assign_file_names(sources: Iterable[str]) -> dict[str, str]:
-    """Number the modules, so that no path from a user reaches the file system."""
+    """Number the modules, so that no path from a user reaches the file system.
+
+    >>> assign_file_names(["package a", "package b"])
+    {'0.rego': 'package a', '1.rego': 'package b'}
+    """
     return {f"{number}.rego": source for number, source in enumerate(sources)}
 
 
@@ -105,6 +120,9 @@ def _parse_errors(output: str) -> Sequence[RegoError]:
     """Parse OPA's errors, and drop the duplicates that `rego.parse_module` can cause.
 
     Errors can quote secrets. They aren't shortened, because a part of a secret can't be masked.
+
+    >>> _parse_errors("0.rego:3: rego_type_error: undefined function f")
+    [RegoError(line=3, message='undefined function f', file='0.rego')]
     """
     errors = [
         RegoError(int(line), text, file) for file, line, text in _ERROR_WITH_LINE.findall(output)
@@ -138,9 +156,10 @@ class OpaCli:
     """The `opa` executable, 1.0 or newer. It's found, or downloaded, for the first query."""
 
     def __init__(self, toolchain: Toolchain, limits: Limits) -> None:
-        self._toolchain, self._limits = toolchain, limits
+        self._toolchain = toolchain
+        self._limits = limits
         self._semaphore = asyncio.Semaphore(_MAX_PROCESSES)
-        self._cache = MemoryCache()
+        self._capabilities = MemoryCache()
 
     async def evaluate(
         self, modules: Mapping[str, str], query: str, input_json: str, dialect: Dialect = _NATIVE
@@ -151,7 +170,7 @@ class OpaCli:
         exceeds a limit, and ToolUnusable if it's missing.
         """
         path = await self._toolchain.find(OPA)
-        capabilities = await self._cache.get_or_create(
+        capabilities = await self._capabilities.get_or_create(
             f"{path} {dialect.is_v0}", lambda: self._read_capabilities(path, dialect)
         )
 
@@ -187,12 +206,14 @@ class OpaCli:
                         env=_ENVIRONMENT,
                         stdin=stdin.encode(),
                     )
+
         try:
             response = json.loads(completed.stdout or "{}")
-        except ValueError:
+        except ValueError:  # if OPA failed, stderr has the reason
             response = {}
         except RecursionError:
             raise EvaluationFailed("nested too deeply") from None
+
         if completed.returncode or "errors" in response:
             output = _format_errors(response) or completed.stderr.decode(errors="replace")
             raise EvaluationFailed(output or f"opa ended with status {completed.returncode}")
@@ -203,6 +224,7 @@ class OpaCli:
         argv = [str(path), "capabilities", "--current", *dialect.syntax_options]
         with explain_tools("to find out what rules may call"):
             completed = await run(argv, limits=self._limits, env=_ENVIRONMENT)
+
         try:
             capabilities = json.loads(completed.stdout)
         except ValueError:
