@@ -1,6 +1,10 @@
 """Check, test and evaluate policy rules with Open Policy Agent (OPA).
 
-Start reading at `opa.py`. It evaluates rules on the document that `input.py` builds from a target's
-results, and `result.py` turns the answer into a verdict. A rule that can't be evaluated never
-passes (ADR 11). `conftest_rules.py` adapts that document for policies written for Conftest.
+Start reading at `opa.py`, the entry point. A rule that can't be evaluated never passes (ADR 11).
+
+- To evaluate: `input.py` builds the rules' input from a target's results, `runtime.py` runs OPA
+  with limits, and `result.py` turns its output into a verdict.
+- To find mistakes beforehand: `inspection.py` and `input_paths.py` check the references that
+  `rego.py` reads from a rule's syntax tree.
+- `conftest_rules.py` runs policies written for Conftest, and `suite.py` runs the tests of rules.
 """

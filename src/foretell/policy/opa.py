@@ -1,22 +1,32 @@
-"""Check and evaluate rules with Open Policy Agent.
+"""Check and evaluate policy rules with Open Policy Agent (OPA).
 
-The rules of an invocation are evaluated together, each in a package of its own. If that fails,
-for example because one of them takes too long, each is evaluated alone, so that an error in one
+A `Rule` is either *native*, one Rego module that reads Foretell's input, or a directory of Conftest
+policies, which `conftest_rules.py` handles. Rules are untrusted, and their input can have secrets.
+
+Invariant (ADR 11): a rule passes only if it ran and denied nothing. A native rule goes through
+these steps, and a failure in any of them makes its verdict `errored`:
+
+1. `compile` parses it without running it, and rejects `FORBIDDEN_FUNCTIONS` such as `http.send`.
+2. `inspection.py` rejects mistakes that would make it pass silently, and reads of other packages.
+3. Only then does it run on the input, under the limits in `runtime.py`.
+
+Native rules are evaluated in one OPA process, a *batch*, each in a package of its own. If the batch
+fails, for example because one rule takes too long, each is evaluated alone, so that an error in one
 rule doesn't affect the others.
 """
 
 import asyncio
 import json
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest, Problem, ToolUnusable
 from foretell.model.plan import JsonObject
 from foretell.model.verdict import Rule, Verdict, make_errored_verdicts
 from foretell.policy.conftest_rules import ConftestRules
-from foretell.policy.input_paths import CONFTEST_HINT, find_undefined_paths
-from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module, Reference, read_module
+from foretell.policy.input_paths import CONFTEST_HINT
+from foretell.policy.inspection import Inspection, inspect_module
+from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module, read_module
 from foretell.policy.result import RuleResult, parse_rule_result
 from foretell.policy.runtime import (
     LIMITS,
@@ -26,21 +36,13 @@ from foretell.policy.runtime import (
     assign_file_names,
     describe_failure,
     dump_input,
+    summarize_errors,
 )
 from foretell.system.isolation.process import Limits, ProcessError
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.toolchain import Toolchain
 
 _MAX_CACHED_RULES: Final = 1_000
-
-
-@dataclass(frozen=True, slots=True)
-class Inspection:
-    """The result of checking a module. `module` is None if it doesn't compile."""
-
-    module: Module | None
-    errors: Sequence[RegoError] = ()
-    warnings: Sequence[RegoError] = ()
 
 
 class Opa:
@@ -56,14 +58,17 @@ class Opa:
         self._cli = OpaCli(toolchain, limits)
         self._conftest = ConftestRules(self._cli)
         self._inspections = MemoryCache(max_results=_MAX_CACHED_RULES)
+        # Rules that failed when evaluated alone. They stay out of later batches.
         self._failed_sources: set[str] = set()
 
     async def check(self, rules: Sequence[Rule]) -> Sequence[Problem]:
         """Compile the rules and return their warnings. Raises InvalidRequest listing all errors."""
-        native = [rule for rule in rules if not rule.conftest]
-        inspections = await asyncio.gather(*(self.inspect(rule.rego) for rule in native))
-        errors, warnings = [], []
-        for rule, inspection in zip(native, inspections, strict=True):
+        native_rules = [rule for rule in rules if not rule.conftest]
+        inspections = await asyncio.gather(*(self.inspect(rule.rego) for rule in native_rules))
+
+        errors = []
+        warnings = []
+        for rule, inspection in zip(native_rules, inspections, strict=True):
             errors += [_make_problem(rule, error) for error in inspection.errors]
             warnings += [_make_problem(rule, warning) for warning in inspection.warnings]
 
@@ -87,17 +92,15 @@ class Opa:
             return Inspection(None, [RegoError(0, describe_failure(error))])
 
     async def _inspect(self, rego: str) -> Inspection:
+        # Only a newly inspected rule can grow the set, so this keeps its size bounded.
         if len(self._failed_sources) >= _MAX_CACHED_RULES:
             self._failed_sources.clear()
+
         try:
-            return _inspect_module(await self.compile(rego), has_plugins=self._has_plugins)
+            module = await self.compile(rego)
         except EvaluationFailed as error:
-            if error.suggests_rego_v0:
-                first = error.errors[0]
-                return Inspection(
-                    None, [RegoError(first.line, f"{first.message}. {CONFTEST_HINT}")]
-                )
-            return Inspection(None, error.errors)
+            return Inspection(None, _explain_compile_failure(error))
+        return inspect_module(module, has_plugins=self._has_plugins)
 
     async def compile(self, rego: str, *dependencies: str) -> Module:
         """Compile a module that may import the modules in `dependencies`.
@@ -105,20 +108,17 @@ class Opa:
         Raises EvaluationFailed if the module has errors, ProcessError if OPA fails to run, and
         ToolUnusable if OPA is missing.
         """
-        modules = {"module.rego": rego, **assign_file_names(dependencies)}
-        parse = 'rego.parse_module("module.rego", input)'
-        (tree,) = await self._cli.evaluate(modules, parse, json.dumps(rego))
+        # OPA compiles the files before it runs the query, and so reports their errors. The query
+        # only parses the text that it gets as input: it runs none of the module's rules.
+        files = {"module.rego": rego, **assign_file_names(dependencies)}
+        parse_query = 'rego.parse_module("module.rego", input)'
+        (tree,) = await self._cli.evaluate(files, parse_query, json.dumps(rego))
         try:
             module = read_module(tree, rego)
         except RecursionError:
             raise EvaluationFailed("nested too deeply") from None
-        errors = [
-            RegoError(module.find_line(reference), f"{name} isn't available: {reason}")
-            for reference in module.references
-            for name, reason in FORBIDDEN_FUNCTIONS.items()
-            if reference.literal_path == tuple(name.split("."))
-        ]
-        if errors:
+
+        if errors := _find_forbidden_calls(module):
             raise EvaluationFailed(errors)
         return module
 
@@ -165,17 +165,19 @@ class Opa:
         A source is evaluated alone if it has failed before, or if its package can't be renamed.
         """
         results: dict[str, RuleResult] = {}
-        batched: list[Module] = []
-        unbatched: list[Module] = []
+        shared_batch: list[Module] = []
+        batches: list[list[Module]] = []
         for source in sorted(sources):
             inspection = await self.inspect(source)
             if inspection.module is None or inspection.errors:
-                results[source] = RuleResult(error="; ".join(map(str, inspection.errors[:5])))
+                results[source] = RuleResult(error=summarize_errors(inspection.errors))
             elif inspection.module.can_rename_package and source not in self._failed_sources:
-                batched.append(inspection.module)
+                shared_batch.append(inspection.module)
             else:
-                unbatched.append(inspection.module)
-        batches = [[module] for module in unbatched] + ([batched] if batched else [])
+                batches.append([inspection.module])
+
+        if shared_batch:
+            batches.append(shared_batch)
         return results | await self._evaluate_batches(batches, input_json)
 
     async def _evaluate_batches(
@@ -184,56 +186,54 @@ class Opa:
         batch_results = await asyncio.gather(
             *(self._evaluate_batch(batch, input_json) for batch in batches)
         )
-        return {rego: result for results in batch_results for rego, result in results.items()}
+        return {source: result for results in batch_results for source, result in results.items()}
 
     async def _evaluate_batch(
         self, modules: Sequence[Module], input_json: str
     ) -> dict[str, RuleResult]:
         """Evaluate modules together. If that fails, evaluate each alone."""
+        try:
+            return await self._run_in_one_process(modules, input_json)
+        except (EvaluationFailed, ProcessError) as error:
+            if len(modules) == 1:
+                source = modules[0].text
+                self._failed_sources.add(source)
+                return {source: RuleResult(error=describe_failure(error))}
+
+        return await self._evaluate_batches([[module] for module in modules], input_json)
+
+    async def _run_in_one_process(
+        self, modules: Sequence[Module], input_json: str
+    ) -> dict[str, RuleResult]:
+        """Return the result of each module by its source. Raises if any of them fails."""
         renamed = modules
         if len(modules) > 1:  # OPA would merge modules that have the same package
             renamed = [module.with_package_prefix(f"rule{n}") for n, module in enumerate(modules)]
-        files = assign_file_names([module.text for module in renamed])
+
+        files = assign_file_names(module.text for module in renamed)
         query = f"[{', '.join(map(_build_query, renamed))}]"
-        try:
-            (values,) = await self._cli.evaluate(files, query, input_json)
-        except (EvaluationFailed, ProcessError) as error:
-            if len(modules) == 1:
-                self._failed_sources.add(modules[0].text)
-                return {modules[0].text: RuleResult(error=describe_failure(error))}
-        else:
-            results = [parse_rule_result(value["deny"], value["warn"]) for value in values]
-            return {module.text: result for module, result in zip(modules, results, strict=True)}
-        return await self._evaluate_batches([[module] for module in modules], input_json)
+        (outputs,) = await self._cli.evaluate(files, query, input_json)
+        return {
+            module.text: parse_rule_result(output["deny"], output["warn"])
+            for module, output in zip(modules, outputs, strict=True)
+        }
 
 
-def _inspect_module(module: Module, *, has_plugins: bool) -> Inspection:
-    """Check that a module has a `deny` or `warn` rule, and no undefined references."""
-    errors = []
-    if not module.deny_rules and not module.warn_rules:
-        errors.append(RegoError(0, "the module has no `deny` and no `warn` rule"))
-    for reference in module.references:
-        if reference.literal_path[0] == "data" and not _refers_to_own_package(module, reference):
-            name = ".".join(key for key in reference.literal_path if isinstance(key, str))
-            message = f"{name} is undefined: a rule can read `input` and its own package only"
-            errors.append(RegoError(module.find_line(reference), message))
-
-    warnings = []
-    for undefined in find_undefined_paths(module):
-        problem = RegoError(module.find_line(undefined.reference), undefined.explanation)
-        if has_plugins and undefined.may_be_plugin_kind:
-            warnings.append(problem)
-        else:
-            errors.append(problem)
-    return Inspection(module, _sort_errors(errors), _sort_errors(warnings))
+def _find_forbidden_calls(module: Module) -> list[RegoError]:
+    return [
+        RegoError(module.find_line(reference), f"{name} isn't available: {reason}")
+        for reference in module.references
+        for name, reason in FORBIDDEN_FUNCTIONS.items()
+        if reference.literal_path == tuple(name.split("."))
+    ]
 
 
-def _refers_to_own_package(module: Module, reference: Reference) -> bool:
-    return reference.literal_path[: len(module.package)] == module.package
-
-
-def _sort_errors(errors: Iterable[RegoError]) -> Sequence[RegoError]:
-    return sorted(set(errors), key=lambda error: (error.line, error.message))
+def _explain_compile_failure(failure: EvaluationFailed) -> Sequence[RegoError]:
+    """Return OPA's errors. For the syntax from before OPA 1.0, return the first, with a hint."""
+    if not failure.suggests_rego_v0:
+        return failure.errors
+    first = failure.errors[0]
+    return [RegoError(first.line, f"{first.message}. {CONFTEST_HINT}")]
 
 
 def _make_problem(rule: Rule, error: RegoError) -> Problem:
@@ -241,7 +241,11 @@ def _make_problem(rule: Rule, error: RegoError) -> Problem:
 
 
 def _build_query(module: Module) -> str:
-    """Return a query for the values of the module's deny and warn rules."""
+    """Return a query for the values of the module's deny and warn rules.
+
+    Its result looks like `{"deny": {"deny_root": [["a message"]]}, "warn": {"warn": []}}`. See
+    `Module.format_rule_entry` for the outer lists.
+    """
     deny = ", ".join(map(module.format_rule_entry, module.deny_rules))
     warn = ", ".join(map(module.format_rule_entry, module.warn_rules))
     return '{"deny": {' + deny + '}, "warn": {' + warn + "}}"
