@@ -1,10 +1,21 @@
-"""Find references to parts of the policy input that never exist.
+"""Find references to parts of the policy input that never exist, such as `input.plan.chnages`.
 
 Such a reference is undefined in Rego, which OPA accepts: the rule would deny nothing, and pass.
+
+There is no schema of the input. Instead, `_make_example_input` builds an input that has every key,
+and each reference is looked up in it. An optional key must be present in that example, or rules
+that read it are rejected.
+
+Results are at `input.KIND`, where the *kind* is `manifest`, `plan` and so on. A plug-in can add a
+kind of any name, so an unknown one isn't always a mistake:
+
+    input.pulumi.changes      accepted: it has the fields of a kind, and resembles no known key
+    input.manifests.changes   reported with `may_be_plugin_kind`: probably a typo
+    input.spec.replicas       reported: no kind has the field `replicas`
 """
 
 import difflib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
 from typing import Any
@@ -66,81 +77,83 @@ def find_undefined_paths(module: Module) -> Iterator[UndefinedPath]:
     if module.replaces_input:
         return
 
-    references = [item for item in module.references if item.path[:1] == ("input",)]
-    plugin_kinds = {item.path[:2] for item in references if _reads_plugin_kind(item.path)}
+    references = [reference for reference in module.references if reference.path[:1] == ("input",)]
+    # If a rule reads `input.pulumi.changes`, then a bare `input.pulumi` is accepted too.
+    plugin_roots = {
+        reference.path[:2] for reference in references if _is_clearly_plugin_path(reference.path)
+    }
+
     for reference in references:
         path = reference.path
-        if path in plugin_kinds or _reads_plugin_kind(path):
+        if path in plugin_roots or _is_clearly_plugin_path(path):
             continue
         if explanation := _explain_undefined(reference):
-            yield UndefinedPath(reference, explanation, _fits_plugin_kind(path))
+            yield UndefinedPath(reference, explanation, _may_be_plugin_path(path))
 
 
-def _fits_plugin_kind(path: RefPath) -> bool:
+def _may_be_plugin_path(path: RefPath) -> bool:
     """Return whether a plug-in could define a path. Its kind has any name, but the usual fields."""
-    example = _make_example_input()
-    _, kind, *fields = path
-    if kind in example:
+    _input, kind, *fields = path
+    if kind in _list_top_level_keys():
         return False
     if fields and isinstance(fields[0], str):
-        return fields[0] in example[PLAN_KIND]
+        return fields[0] in _list_kind_fields()
     return kind not in _CONFTEST_KEYS
 
 
-def _reads_plugin_kind(path: RefPath) -> bool:
-    """Return whether a path is evidently meant for a plug-in, as `input.pulumi.changes` is."""
-    if len(path) < 3 or isinstance(path[2], int) or not _fits_plugin_kind(path):
-        return False
-    example = _make_example_input()
-    return not _find_similar(str(path[1]), [*example, *example[PLAN_KIND]])
+def _is_clearly_plugin_path(path: RefPath) -> bool:
+    """Return whether a path reads a field of an unknown kind that doesn't look like a typo."""
+    match path:
+        case (_, kind, str() | None, *_) if _may_be_plugin_path(path):
+            known_names = [*_list_top_level_keys(), *_list_kind_fields()]
+            return _find_similar(str(kind), known_names) is None
+        case _:
+            return False
 
 
-def _find_similar(key: str, names: Iterable[str]) -> str:
-    """Return the name that `key` seems to be a misspelling of, or ""."""
-    matches = difflib.get_close_matches(key.lower(), list(names), n=1, cutoff=_TYPO_SIMILARITY)
-    return matches[0] if matches else ""
+def _find_similar(key: str, names: Sequence[str]) -> str | None:
+    """Return the name that `key` seems to be a misspelling of, if any."""
+    matches = difflib.get_close_matches(key.lower(), names, n=1, cutoff=_TYPO_SIMILARITY)
+    return matches[0] if matches else None
 
 
-def _explain_undefined(reference: Reference) -> str:
-    """Explain why the reference is never defined.
-
-    Returns "" if it may be defined. Also returns "" for `x.name` after `x := input.resource.typo`,
-    because the assignment is already reported.
-    """
+def _explain_undefined(reference: Reference) -> str | None:
+    """Explain why the reference is never defined, or return None if there is nothing to report."""
     path = reference.path
+    # The parts of the example that `path[:index]` selects. After `[_]`, there can be several.
     values: Sequence[Any] = [_make_example_input()]
     for index, segment in enumerate(path[1:], start=1):
         if {} in values:  # free-form content, which can have any key
-            return ""
+            return None
+
         children = [child for value in values for child in _select_children(value, segment)]
         if children:
             values = children
-        elif index == 1:
-            return _explain_missing_top_level_key(reference)
-        elif index < reference.variable_path_length:
-            return ""
-        else:
-            return _explain_missing_key(path[:index], str(segment), values)
-    return ""
+            continue
+
+        # After `x := input.resource.typo`, report that assignment, and not each use of `x`.
+        if index < reference.variable_path_length:
+            return None
+        if index == 1:
+            return _explain_missing_top_level_key(str(segment))
+        return _explain_missing_key(path[:index], str(segment), values)
+    return None
 
 
-def _explain_missing_top_level_key(reference: Reference) -> str:
+def _explain_missing_top_level_key(key: str) -> str:
     """Explain an unknown `input.KEY`."""
-    example, key = _make_example_input(), reference.path[1]
-    # After `x := input.KEY`, report the assignment, and not each use of `x`.
-    if reference.variable_path_length >= 2:
-        return ""
     if key in _CONFTEST_KEYS:
         return f"the input has no `{key}`. {CONFTEST_HINT}"
-    if not _find_similar(str(key), example) and (
-        field := _find_similar(str(key), example[PLAN_KIND])
-    ):
+
+    # The author may have left out the kind, as in `input.changes`.
+    similar_field = _find_similar(key, _list_kind_fields())
+    if similar_field and not _find_similar(key, _list_top_level_keys()):
         return (
-            f"the input has no `{key}`: did you mean `input.manifest.{field}`, or for Terraform "
-            f"`input.plan.{field}`?"
+            f"the input has no `{key}`: did you mean `input.manifest.{similar_field}`, or for "
+            f"Terraform `input.plan.{similar_field}`?"
         )
 
-    suggestion = suggest(str(key), [*example])
+    suggestion = suggest(key, _list_top_level_keys())
     if not suggestion.endswith("?"):
         suggestion += "."
     return (
@@ -167,6 +180,7 @@ def _explain_missing_key(parent: RefPath, key: str, values: Sequence[Any]) -> st
     segments = [f".{segment}" if isinstance(segment, str) else "[_]" for segment in parent[1:]]
     name = f"`input{''.join(segments)}`"
     valid_keys = {field for value in values if isinstance(value, dict) for field in value}
+
     if parent == ("input", PLAN_KIND) and key in _PLAN_KEYS:
         return f"{name} has no `{key}`: did you mean `input.plan.proposed.{key}`?"
     if valid_keys:
@@ -176,24 +190,35 @@ def _explain_missing_key(parent: RefPath, key: str, values: Sequence[Any]) -> st
     return f"{name} is a single value and has no `{key}`"
 
 
+def _list_top_level_keys() -> list[str]:
+    return list(_make_example_input())
+
+
+def _list_kind_fields() -> list[str]:
+    """Return the fields that every kind has, such as `proposed` and `changes`."""
+    return list(_make_example_input()[PLAN_KIND])
+
+
 @cache
 def _make_example_input() -> dict[str, Any]:
     """Return an input with every documented key.
 
-    An empty map stands for free-form content, such as metadata, which can have any key.
+    Only its shape matters, so the strings are placeholders. An empty map stands for free-form
+    content, such as metadata, which can have any key.
     """
     deployment = Deployment(DeploymentId("d"), "d", "d")
     target = Target(Environment(EnvironmentId("e"), "e"), Resource(ResourceId("r"), "r", "r"))
     agent = AgentSpec(AgentId("a"), "a", "a")
     side = SideBuilder(deployment, lambda *_: True).build_side(target, agent, Version("v"))
     context = DispatchContext(
-        InvocationId("i"),
-        PlanId("p"),
-        WorkspaceId("w"),
-        AgentRef(agent.id, agent.name, agent.type),
-        side,
-        side,
+        invocation_id=InvocationId("i"),
+        plan_id=PlanId("p"),
+        workspace_id=WorkspaceId("w"),
+        agent=AgentRef(agent.id, agent.name, agent.type),
+        current=side,
+        proposed=side,
     )
+
     change = ResourceChange(
         "k",
         "n",
@@ -205,10 +230,18 @@ def _make_example_input() -> dict[str, Any]:
         immutable_fields=("p",),
         hook_phases=("test",),
     )
+
     kinds = (*sorted(MANIFEST_KINDS), PLAN_KIND, UNRENDERED)
     findings = (Finding(Severity.NOTE, "c", "o", "f", "m"),)
     results = [
-        KindResult(Kind(kind), "{}", "{}", True, resources=(change,), findings=findings)
+        KindResult(
+            Kind(kind),
+            current="{}",
+            proposed="{}",
+            has_changes=True,
+            resources=(change,),
+            findings=findings,
+        )
         for kind in kinds
     ]
     return dict(make_policy_input(context, results))
