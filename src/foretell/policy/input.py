@@ -1,4 +1,15 @@
-"""Create the input of policy rules, with parsed manifests and plans."""
+"""Create the `input` document of policy rules from the results of one agent for one target.
+
+Each result has a *kind*, such as `manifest` or `plan`, and appears parsed at `input.KIND`, with its
+`current` and `proposed` state and its `changes`. The states come from the first of these that the
+result has:
+
+1. `unmasked`: real values, including secrets. Stored results never have it.
+2. `policy`: masked values that the agent has prepared for rules.
+3. The result's text, which is parsed here.
+
+Users' rules depend on these keys: after a rename, a rule that reads the old key stops denying.
+"""
 
 import json
 from collections.abc import Sequence
@@ -23,8 +34,7 @@ MANIFEST_KINDS: Final = frozenset({"manifest", "cr", "values"})
 def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -> JsonObject:
     """Return the input of policy rules for one invocation.
 
-    It has real values for each result that has `unmasked`. Stored results don't, so theirs is safe
-    to show.
+    It contains secrets if a result has `unmasked`. The input for stored results is safe to show.
 
     Raises InvalidRequest if manifests can't be parsed. Otherwise, a rule that looks for objects
     would find none and pass. The error doesn't quote any values from the manifests.
@@ -32,6 +42,7 @@ def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -
     kinds: dict[str, KindDocument] = {result.kind: _parse_result(result) for result in results}
     findings = sort_findings(finding for result in results for finding in result.findings)
     document = build_rule_input(context, kinds, findings)
+
     resource = document["resource"]
     if "config" in resource:  # it may contain a literal password instead of a secret reference
         names = SecretNames(context.compare.mask_names, context.compare.show_names)
@@ -50,9 +61,13 @@ def _parse_result(result: KindResult) -> KindDocument:
             f"cannot evaluate rules: the {result.kind!r} text can't be parsed as Kubernetes "
             f"objects: {error.message}"
         ) from error
-    if variants := result.unmasked and result.unmasked.variants:
-        changes += tuple(_format_change(item.change, item.values) for item in variants)
-        proposed = [*proposed, *(value for item in variants for value in item.values.after)]
+
+    # Variants are objects that the change can deploy, but that aren't in the diff (ADR 30).
+    variants = result.unmasked.variants if result.unmasked else ()
+    if variants:
+        changes += tuple(_format_change(variant.change, variant.values) for variant in variants)
+        variant_objects = [obj for variant in variants for obj in variant.values.after]
+        proposed = [*proposed, *variant_objects]
     return KindDocument(current, proposed, result.has_changes, changes)
 
 
@@ -72,23 +87,28 @@ def _parse_change_values(result: KindResult) -> Sequence[ChangeValues]:
         return result.unmasked.changes
     return [
         ChangeValues(
-            change.name,
-            change.namespace,
-            _parse_content(result, change.before, change.title),
-            _parse_content(result, change.after, change.title),
-            change.fields,
+            name=change.name,
+            namespace=change.namespace,
+            before=_parse_content(result, change.before, change.title),
+            after=_parse_content(result, change.after, change.title),
+            fields=change.fields,
         )
         for change in result.resources
     ]
 
 
 def _format_change(change: ResourceChange, values: ChangeValues) -> JsonObject:
-    is_only_ignored = change.action is Action.NO_OP and change.is_suppressed and values.fields
+    """Return one element of `input.KIND.changes`."""
+    action = change.action
+    # If ignore rules hide all differences of an object, policy rules still see it as modified.
+    if action is Action.NO_OP and change.is_suppressed and values.fields:
+        action = Action.MODIFY
+
     return {
         "kind": change.kind,
         "name": values.name,
         "namespace": values.namespace,
-        "action": (Action.MODIFY if is_only_ignored else change.action).value,
+        "action": action.value,
         "file": change.file or None,
         "before": values.before,
         "after": values.after,
@@ -117,7 +137,10 @@ def _format_change(change: ResourceChange, values: ChangeValues) -> JsonObject:
 
 
 def _parse_content(result: KindResult, text: str, source: str) -> Any:
-    """Parse one side of a result or change. Invalid manifests raise InvalidRequest."""
+    """Parse one side of a result or change. `source` names it in errors.
+
+    Raises InvalidRequest if the text must be a stream of manifests, but isn't.
+    """
     if result.policy is None and result.kind in MANIFEST_KINDS:
         return parse_manifests(text, source)
     return parse_text(text)

@@ -31,9 +31,13 @@ class RuleResult:
 
     def make_verdict(self, rule: Rule) -> Verdict:
         """Return the verdict: errored if there is an error, else denied or passed."""
-        status = VerdictStatus.DENIED if self.denials else VerdictStatus.PASSED
         if self.error:
             status = VerdictStatus.ERRORED
+        elif self.denials:
+            status = VerdictStatus.DENIED
+        else:
+            status = VerdictStatus.PASSED
+
         return Verdict(
             policy=rule.policy,
             rule=rule.name,
@@ -47,7 +51,11 @@ class RuleResult:
 
 
 def parse_rule_result(deny: Mapping[str, list[Any]], warn: Mapping[str, list[Any]]) -> RuleResult:
-    """Parse OPA's output. Both arguments map a rule's name to `[value]`, or `[]` if undefined."""
+    """Parse OPA's output. Both arguments map a rule's name to `[value]`, or `[]` if undefined.
+
+    >>> parse_rule_result({"deny": []}, {"warn": [["no limits"]]})
+    RuleResult(denials=(), warnings=('no limits',), error='')
+    """
     try:
         return RuleResult(
             denials=tuple(_collect_denials(deny)),
@@ -86,7 +94,8 @@ def _parse_denial(rule: str, entry: Any) -> Denial:
     """Parse one element of a `deny` or `warn` set: a string, or an object with `msg`."""
     match entry:
         case str():
-            message, details = entry, {}
+            message = entry
+            details = {}
         case {"msg": str() as message}:
             details = {key: value for key, value in entry.items() if key != "msg"}
         case _:
@@ -94,11 +103,13 @@ def _parse_denial(rule: str, entry: Any) -> Denial:
                 f"`{rule}` contains {describe_type(entry)}, expected a string or an object with a "
                 "string `msg`"
             )
+
     if len(message) > MAX_MESSAGE_CHARACTERS:
         raise InvalidRuleValue(
             f"`{rule}` contains a message of {len(message):,} characters, the limit is "
             f"{MAX_MESSAGE_CHARACTERS:,}"
         )
+
     size = len(json.dumps(details))
     if size > MAX_DETAIL_BYTES:
         raise InvalidRuleValue(

@@ -5,7 +5,7 @@ package and set `input` using `with`. An example `NAME.CASE.yaml` has an `input`
 messages in `deny` and `warn`, in any order.
 """
 
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -40,6 +40,7 @@ async def run_tests(opa: Opa, files: Mapping[str, str]) -> AsyncIterator[TestRes
     for name in rule_files:
         async for result in _test_rule(opa, files, name):
             yield result
+
     for name in sorted(files):
         if name not in rule_files and not any(_is_test_of(name, rule) for rule in rule_files):
             yield TestResult(name, "has a rule", f"{_guess_rule_file(name)} doesn't exist")
@@ -64,7 +65,8 @@ def _is_test_of(file: str, rule_file: str) -> bool:
 
 def _is_example_of(file: str, rule_file: str) -> bool:
     """Return whether `file` is an example, such as `NAME.CASE.yaml` for `NAME.rego`."""
-    return file.startswith(rule_file.removesuffix("rego")) and file.endswith(EXAMPLE_SUFFIXES)
+    stem = rule_file.removesuffix(RULE_SUFFIX)
+    return file.startswith(f"{stem}.") and file.endswith(EXAMPLE_SUFFIXES)
 
 
 async def _test_rule(
@@ -76,13 +78,15 @@ async def _test_rule(
     yield TestResult(rule_file, "compiles", failure)
     if failure:
         return
+
     test_file = rule_file.removesuffix(RULE_SUFFIX) + TEST_SUFFIX
     if test_file in files:
         async for result in _run_test_module(opa, test_file, files[test_file], files[rule_file]):
             yield result
+
     for file in sorted(files):
         if _is_example_of(file, rule_file):
-            rule = Rule("", rule_file, files[rule_file])
+            rule = Rule(policy="", name=rule_file, rego=files[rule_file])
             failure = await _run_example(opa, rule, file, files[file])
             yield TestResult(file, "has the expected messages", failure)
 
@@ -96,6 +100,7 @@ async def _run_test_module(
     except (EvaluationFailed, ProcessError) as error:
         yield TestResult(test_file, "compiles", error.message)
         return
+
     tests = [rule for rule in module.rules if rule.startswith("test_")]
     if not tests:
         yield TestResult(test_file, "has tests", "the file has no rule `test_…`")
@@ -105,9 +110,15 @@ async def _run_test_module(
         except EvaluationFailed as error:
             yield TestResult(test_file, test, error.message)
         else:
-            value = repr(values[0]) if values else "undefined"
-            failure = "" if value == "True" else f"the result is {value:.100}, expected true"
-            yield TestResult(test_file, test, failure)
+            yield TestResult(test_file, test, _describe_test_failure(values))
+
+
+def _describe_test_failure(values: Sequence[Any]) -> str:
+    """Return why a `test_` rule failed, or "". `values` is `[value]`, or `[]` if it's undefined."""
+    if values and values[0] is True:
+        return ""
+    actual = repr(values[0]) if values else "undefined"
+    return f"the result is {actual:.100}, expected true"
 
 
 async def _run_example(opa: Opa, rule: Rule, name: str, text: str) -> str:
@@ -116,9 +127,11 @@ async def _run_example(opa: Opa, rule: Rule, name: str, text: str) -> str:
         example = _read_example(text, name)
     except InvalidRequest as error:
         return str(error)
+
     (verdict,) = await opa.evaluate([rule], example["input"])
     if verdict.status is VerdictStatus.ERRORED:
         return verdict.message
+
     denials = [denial.message for denial in verdict.denials]
     differences = [
         _describe_mismatch("deny", denials, example.get("deny")),
@@ -134,13 +147,15 @@ def _read_example(text: str, name: str) -> Mapping[str, Any]:
         raise InvalidRequest("expected a map with `input` (a map) and `deny` (a list of messages)")
     if unknown := value.keys() - _EXAMPLE_KEYS:
         raise InvalidRequest(f"unknown key {min(unknown)!r}: expected input, deny and warn")
+
     for key in ("deny", "warn"):
         messages = [] if value.get(key) is None else value[key]
-        if not isinstance(messages, list) or not all(isinstance(text, str) for text in messages):
+        if not isinstance(messages, list) or not all(isinstance(entry, str) for entry in messages):
             raise InvalidRequest(f'{key}: expected a list of messages, such as ["not allowed"]')
     return value
 
 
 def _describe_mismatch(rule: str, messages: Iterable[str], expected: Iterable[str] | None) -> str:
-    actual, expected = sorted(messages), sorted(expected or ())
-    return "" if actual == expected else f"{rule} is {actual}, expected {expected}"
+    actual = sorted(messages)
+    wanted = sorted(expected or ())
+    return "" if actual == wanted else f"{rule} is {actual}, expected {wanted}"
