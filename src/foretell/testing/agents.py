@@ -1,5 +1,8 @@
 """The tests that every agent must pass, and helpers that build an agent's tools and contexts.
 
+An *agent* plans one kind of deployment, such as Terraform. Foretell calls its `plan` until that
+returns `Done`, and passes the `state` of each `Pending` outcome to the next call.
+
 To test an agent, subclass `AgentContract` and give it the fixture `case`. Run it with pytest
 and pytest-asyncio in automatic mode:
 
@@ -16,7 +19,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -35,7 +38,6 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.toolchain import Toolchain
 
-T = TypeVar("T")
 MAX_CALLS = 100
 """After this many calls of `plan`, a test stops waiting for the agent's result."""
 
@@ -63,7 +65,8 @@ class _LocalTemplates(Templates):
         request = {"templates": list(templates.items()), "variables": variables}
         try:
             # Convert to JSON and back in both directions, as the real sandbox does.
-            values = json.loads(json.dumps(render(json.loads(json.dumps(request)))))
+            rendered = render(json.loads(json.dumps(request)))
+            values = json.loads(json.dumps(rendered))
         except Exception as error:
             raise AgentRejected(f"template {error}") from error
         return dict(zip(templates, values, strict=True))
@@ -135,8 +138,11 @@ def make_context(
 class AgentCase:
     """The agent under test, and two contexts for it.
 
-    The agent must be able to plan `valid`, and must raise AgentError for the config in `invalid`.
-    `secrets` are the values that the secret references in `valid` resolve to.
+    Attributes:
+        valid: A context that the agent can plan.
+        invalid: A context whose config makes the agent raise AgentError.
+        secrets: The values that the secret references in `valid` resolve to. They must not appear
+            in any result, state or error.
     """
 
     agent: Agent
@@ -232,11 +238,12 @@ class AgentContract:
 
     async def test_results_states_and_errors_contain_no_secret(self, case: AgentCase) -> None:
         done, pending_outcomes = await plan_until_done(case.agent, case.valid)
-        output = (
-            f"{done!r}{pending_outcomes!r}{[dict(pending.state) for pending in pending_outcomes]!r}"
-        )
+        states = [dict(pending.state) for pending in pending_outcomes]
+        output = f"{done!r}{pending_outcomes!r}{states!r}"
+
         with pytest.raises(AgentError) as raised:
             await plan_until_done(case.agent, case.invalid)
         output += f"{raised.value.message}{raised.value!r}"
+
         for secret in case.secrets:
             assert secret not in output

@@ -35,9 +35,13 @@ class ScriptedAgent(Agent):
 
     Each invocation starts at the first entry, and the last entry repeats.
 
-    `plan_calls` and `abandon_calls` record the invocation id and state of each call, and
-    `sweep_calls` records all arguments. Set `abandon_error` or `sweep_error` to an exception to
-    make that method raise it.
+    Attributes:
+        plan_calls: The invocation id and the state of each call of `plan`.
+        contexts: The context of each call of `plan`.
+        abandon_calls: The invocation id and the state of each call of `abandon`.
+        sweep_calls: The arguments of each call of `sweep`.
+        abandon_error: Set it to make `abandon` raise this exception.
+        sweep_error: Set it to make `sweep` raise this exception.
     """
 
     def __init__(
@@ -63,9 +67,11 @@ class ScriptedAgent(Agent):
         """Return or raise the next entry of the script for this invocation."""
         self.plan_calls.append((context.invocation_id, state))
         self.contexts.append(context)
+
         index = self._call_counts[context.invocation_id]
         self._call_counts[context.invocation_id] += 1
         entry = self.script[min(index, len(self.script) - 1)]
+
         if isinstance(entry, Exception):
             raise entry
         return await entry(context, state) if callable(entry) else entry

@@ -1,4 +1,8 @@
-"""The agent `test-runner`: returns the result that its config describes."""
+"""The agent `test-runner`, a fake for demos and benchmarks. Despite its name, this isn't a test.
+
+Its result is a text with the target's name and version, so a new version is a change. Its config
+can make it slow, large or failing.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -81,6 +85,7 @@ class TestRunner(Agent):
         if past_rounds < config.pending_rounds:
             message = f"round {past_rounds + 1} of {config.pending_rounds}"
             return Pending({"round": past_rounds + 1}, timedelta(seconds=config.delay), message)
+
         if config.delay and not config.pending_rounds:
             await asyncio.sleep(config.delay)
         if config.fail:
@@ -128,9 +133,14 @@ def _make_changes(
     """Return a single change for the whole target, or () if the sides are equal."""
     if current == proposed:
         return ()
-    action = Action.MODIFY
-    if not (current and proposed):
-        action = Action.DELETE if current else Action.ADD
+
+    if not current:
+        action = Action.ADD
+    elif not proposed:
+        action = Action.DELETE
+    else:
+        action = Action.MODIFY
+
     return (
         ResourceChange(
             kind="Target",
