@@ -22,7 +22,7 @@ docs/reference/templates.md has examples of the language's rules:
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta
 from typing import Any, Final, Self
 
@@ -87,25 +87,26 @@ class Templates:
         results = {path: _render_without_jinja(text, variables) for path, text in templates.items()}
         needs_jinja = None in results.values()
         if needs_jinja:
-            results = await self._render_in_sandbox(templates, variables, where)
+            labeled = [(_format_path(where, path), text) for path, text in templates.items()]
+            values = await self._render_in_sandbox(labeled, variables)
+            results = dict(zip(templates, values, strict=True))
 
         return _replace_templates(value, (), results)
 
     async def _render_in_sandbox(
-        self, templates: Mapping[KeyPath, str], variables: Mapping[str, Any], where: str
-    ) -> dict[KeyPath, Any]:
-        labels = [_format_path(where, path) for path in templates]
-        labeled = list(zip(labels, templates.values(), strict=True))
-        request = {"templates": labeled, "variables": variables}
+        self, templates: Sequence[tuple[str, str]], variables: Mapping[str, Any]
+    ) -> list[Any]:
+        """Return the result of each template, which is given as (path for errors, text)."""
+        request = {"templates": templates, "variables": variables}
         try:
-            values = await self._sandbox.call(request)
+            return list(await self._sandbox.call(request))
         except FunctionFailed as error:
             raise AgentRejected(f"template {error.message}") from error
         except ChildDied as error:
             raise AgentUnavailable(f"cannot render templates: {error.message}") from error
         except ProcessError as error:
-            raise AgentRejected(self._describe_exceeded_limit(labels)) from error
-        return dict(zip(templates, values, strict=True))
+            paths = [path for path, _text in templates]
+            raise AgentRejected(self._describe_exceeded_limit(paths)) from error
 
     def _describe_exceeded_limit(self, paths: list[str]) -> str:
         location = (

@@ -15,7 +15,7 @@ and pytest-asyncio in automatic mode:
 
 import json
 from collections import Counter
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import timedelta
@@ -60,16 +60,15 @@ class _LocalTemplates(Templates):
     """Render in this process: starting a child process for each test is slow."""
 
     async def _render_in_sandbox(
-        self, templates: Mapping[str, str], variables: Mapping[str, Any]
-    ) -> dict[str, Any]:
-        request = {"templates": list(templates.items()), "variables": variables}
+        self, templates: Sequence[tuple[str, str]], variables: Mapping[str, Any]
+    ) -> list[Any]:
+        request = {"templates": templates, "variables": variables}
         try:
             # Convert to JSON and back in both directions, as the real sandbox does.
             rendered = render(json.loads(json.dumps(request)))
-            values = json.loads(json.dumps(rendered))
+            return list(json.loads(json.dumps(rendered)))
         except Exception as error:
             raise AgentRejected(f"template {error}") from error
-        return dict(zip(templates, values, strict=True))
 
 
 @asynccontextmanager
