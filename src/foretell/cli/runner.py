@@ -3,8 +3,6 @@
 import asyncio
 import os
 import re
-from contextlib import suppress
-from datetime import timedelta
 from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -12,8 +10,9 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperCommand
 
-from foretell.cli.options import EXIT_ERROR, CommandExit, parse_duration_option
+from foretell.cli.options import EXIT_ERROR, CommandExit
 from foretell.cli.signals import make_stop_event
+from foretell.cli.terraform.runs import BackendConfig, LockTimeout, StopTimeout, describe_error, log
 from foretell.terraform.execution.job import Pod, run_job
 from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
 from foretell.terraform.execution.result import (
@@ -23,36 +22,10 @@ from foretell.terraform.execution.result import (
     encode_result,
     make_result,
 )
-from foretell.text.invisible import escape_invisible
 
 USAGE_ERROR: Final = 2
 _IMAGE_ROOT: Final = Path("/captf")
 _TERMINATION_LOG: Final = Path("/dev/termination-log")
-_HEADINGS: Final = {
-    ErrorKind.IMAGE_LAYOUT: "Cannot use the image",
-    ErrorKind.STEP: "Step {step} failed",
-    ErrorKind.INTERRUPTED: "Interrupted at step {step}",
-    ErrorKind.BLOCKED: "Apply blocked",
-    ErrorKind.PLAN_CHANGED: "Apply stopped: plan changed",
-}
-
-
-def _make_timeout_option(default: str, description: str) -> Any:
-    return typer.Option(
-        default_factory=lambda: default,
-        show_default=default,
-        parser=parse_duration_option,
-        metavar="DURATION",
-        help=description,
-    )
-
-
-LockTimeout = Annotated[timedelta, _make_timeout_option("5m", "Wait this long for the state lock.")]
-StopTimeout = Annotated[timedelta, _make_timeout_option("1m", "Time between SIGTERM and SIGKILL.")]
-BackendConfig = Annotated[
-    list[str] | None,
-    typer.Option(metavar="KEY=VALUE", help="KEY=VALUE or a file, for `init`. Repeatable."),
-]
 
 
 class _RunnerCommand(TyperCommand):
@@ -187,14 +160,3 @@ def _write_result(result: RunResult, file: Path) -> int:
         log(f"Cannot write the result to {file}: {error.strerror}. Set --result to another file")
         return EXIT_ERROR
     return EXIT_ERROR if result.error else 0
-
-
-def describe_error(error: RunError) -> str:
-    """Return the error of a run as a log message."""
-    return f"{_HEADINGS[error.kind].format(step=error.step)}: {error.tail}"
-
-
-def log(text: str) -> None:
-    """Print to standard error. A closed pipe is ignored, so that it can't abort an apply."""
-    with suppress(OSError):
-        typer.echo("\n".join(map(escape_invisible, text.split("\n"))), err=True)

@@ -2,23 +2,28 @@
 
 import asyncio
 import gc
-import os
-import re
 import sys
-from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated
 
 import msgspec
 import typer
 
 from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit
+from foretell.cli.terraform.plan_output import ShowOutput, format_plan
+from foretell.cli.terraform.secret_options import (
+    KeyEnv,
+    KeyFile,
+    MaskEnvOption,
+    MaskPathOption,
+    MaskRegexOption,
+    Schemas,
+    make_masking_rules,
+    read_file,
+    read_key,
+)
 from foretell.errors import InvalidRequest
-from foretell.model.digest import MIN_KEY_BYTES
-from foretell.model.finding import Finding
-from foretell.report.sections.findings import describe_findings
-from foretell.report.terminal import make_console
 from foretell.terraform.fingerprints import save_fingerprint
 from foretell.terraform.plan.compare import compare
 from foretell.terraform.plan.findings import list_findings
@@ -26,23 +31,10 @@ from foretell.terraform.plan.fingerprint import make_fingerprint
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.parse import BINARY_PLAN, parse
 from foretell.terraform.plan.plan import ParsedPlan
-from foretell.terraform.plan.plan_text import format_plan_text
-from foretell.terraform.plan.redaction import MaskingRules, redact_and_list_secrets
-from foretell.terraform.plan.report import format_markdown, make_summary
-from foretell.terraform.plan.values import Line
+from foretell.terraform.plan.redaction import redact_and_list_secrets
 from foretell.terraform.plan.verdict import PlanCategory, PlanVerdict, classify_plan
 from foretell.terraform.plan_file import convert_plan_file
-from foretell.terraform.plan_key import check_key, read_key_file
-from foretell.text.exact_json import loads
 
-_COLORS: Final = {
-    **dict.fromkeys(("+", "+/.", "./+"), 32),  # green
-    **dict.fromkeys(("-", "-/+", "+/-", "?"), 31),  # red
-    "~": 33,  # yellow
-    "<=": 36,  # cyan
-    "#": 1,  # bold
-}
-"""The ANSI color for each symbol that can start a line of a plan, such as `+` for create."""
 app = typer.Typer(
     help="Show, hash and compare Terraform and OpenTofu plans.",
     no_args_is_help=True,
@@ -62,59 +54,6 @@ ExecutableOption = Annotated[
         help="Name or path of terraform or tofu, for binary plans. Default: the one on PATH.",
     ),
 ]
-MaskEnvOption = Annotated[
-    list[str],
-    typer.Option("--mask-env", metavar="NAME", help="Mask the value of this environment variable."),
-]
-MaskRegexOption = Annotated[
-    list[str],
-    typer.Option(
-        "--mask-regex",
-        metavar="REGEX",
-        help="Mask everything that this regular expression matches.",
-    ),
-]
-MaskPathOption = Annotated[
-    list[str],
-    typer.Option(
-        "--mask-path",
-        metavar="PATH",
-        help="Mask the attribute at this path: TYPE.attribute.*.field",
-    ),
-]
-Schemas = Annotated[
-    Path | None,
-    typer.Option(
-        metavar="FILE",
-        help="The output of `terraform providers schema -json`. Masks its sensitive attributes.",
-    ),
-]
-KeyFile = Annotated[
-    Path | None,
-    typer.Option(
-        "--plan-key-file",
-        metavar="FILE",
-        help=f"A file with the plan key: at least {MIN_KEY_BYTES} random bytes.",
-    ),
-]
-KeyEnv = Annotated[
-    str, typer.Option(metavar="NAME", help="An environment variable with the plan key.")
-]
-
-
-def read_key(file: Path | None, variable: str) -> bytes:
-    """Return the plan key of `--plan-key-file` or `--key-env`.
-
-    Raises InvalidRequest unless exactly one of them is set.
-    """
-    if bool(file) == bool(variable):
-        raise InvalidRequest("pass the plan key with either --plan-key-file or --key-env")
-    if file is not None:
-        return read_key_file(file)
-    if not os.environ.get(variable):
-        # Don't print the argument: the user may have passed the key itself by mistake.
-        raise InvalidRequest("--key-env: the variable is not set. Pass its name, without $")
-    return check_key(os.fsencode(os.environ[variable]), variable)
 
 
 def read_plan(source: str, executable: str = "") -> ParsedPlan:
@@ -141,27 +80,10 @@ def _parse_json_plan(content: bytes, source: str) -> ParsedPlan:
         raise InvalidRequest(f"{source}: {error}") from None
 
 
-def read_file(path: Path, description: str) -> bytes:
-    """Return the file's content. Raises InvalidRequest with its name and the reason."""
-    try:
-        return path.read_bytes()
-    except OSError as error:
-        raise InvalidRequest(f"the {description} {path} can't be read: {error.strerror}") from None
-
-
 class CompareOutput(StrEnum):
     """The output formats of `tfplan compare`."""
 
     TEXT = "text"
-    JSON = "json"
-
-
-class ShowOutput(StrEnum):
-    """The output formats of `tfplan show`."""
-
-    TEXT = "text"
-    MARKDOWN = "markdown"
-    HTML = "html"
     JSON = "json"
 
 
@@ -208,64 +130,6 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     findings = list_findings(unmasked_plan, redacted, rules, secrets)
     _write(format_plan(redacted, verdict, output, findings))
     raise CommandExit(_choose_exit_code(verdict, detailed=detailed_exitcode))
-
-
-def make_masking_rules(
-    mask_env: MaskEnvOption,
-    mask_regex: MaskRegexOption,
-    mask_path: MaskPathOption,
-    schemas: Schemas,
-) -> MaskingRules:
-    """Return the masking rules that the options describe."""
-    secrets = tuple(_read_environment_values(mask_env))
-    return MaskingRules(
-        secrets=frozenset(secrets),
-        patterns=(*mask_regex, *map(_make_word_pattern, secrets)),
-        paths=tuple(mask_path),
-        schemas=loads(read_file(schemas, "schema file"), source=str(schemas)) if schemas else None,
-    )
-
-
-def _read_environment_values(names: list[str]) -> Iterator[str]:
-    for name in names:
-        if value := os.environ.get(name):
-            yield value
-        else:
-            typer.echo(f"warning: {name} is not set, so its value is not masked", err=True)
-
-
-def _make_word_pattern(value: str) -> str:
-    """Return a regex for the value as a whole word, so that it's masked even if it's short."""
-    return rf"(?<!\w){re.escape(value)}(?!\w)"
-
-
-def format_plan(
-    plan: ParsedPlan, verdict: PlanVerdict, output: ShowOutput, findings: Sequence[Finding] = ()
-) -> str:
-    """Return a redacted plan in an output format."""
-    match output:
-        case ShowOutput.TEXT:
-            console = make_console()
-            use_colors = console.color_system is not None and not console.no_color
-            format_line = _color_line if use_colors else Line.format_plain
-            head = "".join(f"{x}\n{x.block}".rstrip() + "\n\n" for x in describe_findings(findings))
-            text = format_plan_text(plan, verdict, format_line)
-            return f"{head}{text}\nVerdict: {verdict.category}\n"
-        case ShowOutput.MARKDOWN:
-            return format_markdown(plan, verdict, findings)
-        case ShowOutput.HTML:
-            from foretell.terraform.html import render_terraform_file
-
-            return render_terraform_file(plan, verdict, findings) + "\n"
-        case ShowOutput.JSON:
-            summary = msgspec.json.encode({**make_summary(plan, verdict), "findings": findings})
-            return msgspec.json.format(summary).decode() + "\n"
-
-
-def _color_line(line: Line) -> str:
-    """Add ANSI colors to a line. The library `rich` is too slow for 100,000 lines."""
-    color = _COLORS.get(line.sign or "")
-    return f"\x1b[{color}m{line.format_plain()}\x1b[0m" if color else line.format_plain()
 
 
 def _choose_exit_code(verdict: PlanVerdict, *, detailed: bool) -> int:

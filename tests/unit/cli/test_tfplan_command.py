@@ -10,6 +10,7 @@ import pytest
 
 from foretell.cli import tfplan
 from foretell.cli.options import CommandExit
+from foretell.cli.terraform.secret_options import read_key
 from foretell.errors import InvalidRequest
 
 SECRET = "Canary-77-of-the-mine"
@@ -135,7 +136,7 @@ def test_a_text_key_is_the_same_in_a_file_and_in_a_variable(foretell, monkeypatc
 @pytest.mark.parametrize("key", [b"k" * 31 + b"\n", b"\xff" * 32 + b"\n"])
 def test_a_binary_key_keeps_its_last_byte(tmp_path: Path, key: bytes) -> None:
     (tmp_path / "key").write_bytes(key)
-    assert tfplan.read_key(tmp_path / "key", "") == key
+    assert read_key(tmp_path / "key", "") == key
 
 
 def test_compare_exits_with_2_for_differences(foretell) -> None:

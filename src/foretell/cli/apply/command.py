@@ -10,17 +10,16 @@ import typer
 
 from foretell.approvals.by_hash.apply import HashApplyRequest, make_masker, prepare_apply
 from foretell.cli.options import EXIT_ERROR, CommandExit
-from foretell.cli.runner import BackendConfig, LockTimeout, StopTimeout, describe_error, log
 from foretell.cli.signals import make_stop_event
-from foretell.cli.tfplan import (
+from foretell.cli.terraform.plan_output import ShowOutput, format_plan
+from foretell.cli.terraform.runs import BackendConfig, LockTimeout, StopTimeout, describe_error, log
+from foretell.cli.terraform.secret_options import (
     KeyEnv,
     KeyFile,
     MaskEnvOption,
     MaskPathOption,
     MaskRegexOption,
     Schemas,
-    ShowOutput,
-    format_plan,
     make_masking_rules,
     read_key,
 )

@@ -12,8 +12,8 @@ from foretell.approvals.merged import AppliedMerges, ApplyPipeline
 from foretell.approvals.stacks import MergedRepository
 from foretell.cli.log import show_warnings
 from foretell.cli.repository import describe_scope, warn_about_old_name
-from foretell.cli.runner import log
 from foretell.cli.signals import make_stop_event
+from foretell.cli.terraform.runs import log
 from foretell.engine.local import open_runner
 from foretell.errors import InvalidRequest
 from foretell.forges.registry import open_repository
