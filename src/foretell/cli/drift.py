@@ -7,11 +7,10 @@ from typing import Annotated, Final
 
 import typer
 
-from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit, Output
+from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit, InventoryOption, Output
 from foretell.cli.output import write, write_report
-from foretell.cli.plan.command import InventoryOption, run_with_progress
 from foretell.cli.plan.local import LocalPlanOptions, plan_change, read_change
-from foretell.cli.progress import ProgressCallback
+from foretell.cli.progress import ProgressCallback, run_with_progress
 from foretell.cli.repository import describe_scope
 from foretell.engine.local import find_installed_agents
 from foretell.errors import InvalidRequest

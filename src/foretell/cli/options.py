@@ -6,6 +6,7 @@ import sys
 from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import StrEnum
+from pathlib import Path
 from typing import Annotated, Final
 
 import typer
@@ -37,6 +38,16 @@ WorkspaceOption = Annotated[
         metavar="NAME",
         envvar="FORETELL_WORKSPACE",
         help="The workspace's slug or id.",
+    ),
+]
+InventoryOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--file",
+        "-f",
+        metavar="PATH",
+        show_default="foretell.yaml, if it exists",
+        help="Foretell's configuration: a file or a directory.",
     ),
 ]
 ValidateOption = Annotated[

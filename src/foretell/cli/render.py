@@ -8,10 +8,10 @@ from urllib.parse import quote
 import typer
 
 from foretell.cli.log import print_note
-from foretell.cli.options import EXIT_ERROR, CommandExit
+from foretell.cli.options import EXIT_ERROR, CommandExit, InventoryOption
 from foretell.cli.output import write
-from foretell.cli.plan.command import InventoryOption, run_with_progress
 from foretell.cli.plan.local import LocalPlanOptions, read_change
+from foretell.cli.progress import run_with_progress
 from foretell.engine.local import open_runner
 from foretell.errors import InvalidRequest
 from foretell.planning.render import RenderedTarget, render_head

@@ -4,14 +4,12 @@ Modules that only one mode needs are imported when it runs, so that `--help` is 
 """
 
 import asyncio
-import signal
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from dataclasses import replace
 from enum import Enum
 from functools import partial
 from pathlib import Path
-from threading import current_thread, main_thread
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 from typer.core import TyperCommand
@@ -21,6 +19,7 @@ from foretell.cli.options import (
     CaFileOption,
     CommandExit,
     ContextLinesOption,
+    InventoryOption,
     Output,
     Server,
     ServerOption,
@@ -34,7 +33,6 @@ from foretell.system.tree import WORKTREE
 
 if TYPE_CHECKING:
     from foretell.cli.plan.local import LocalPlanOptions
-    from foretell.cli.progress import ProgressCallback
     from foretell.model.commit import CommitReport
     from foretell.model.plan_report import PlanReport
 
@@ -141,20 +139,6 @@ class PlanCommand(TyperCommand):
                 formatter.write_dl(records)
 
 
-T = TypeVar("T")
-EXIT_TERMINATED: Final = 128 + signal.SIGTERM
-"""The exit code that shells report for a program that SIGTERM killed."""
-
-InventoryOption = Annotated[
-    Path | None,
-    typer.Option(
-        "--file",
-        "-f",
-        metavar="PATH",
-        show_default="foretell.yaml, if it exists",
-        help="Foretell's configuration: a file or a directory.",
-    ),
-]
 BaseOption = Annotated[
     str,
     typer.Option(
@@ -281,6 +265,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
       foretell plan --argocd argocd.example.com --base origin/main
     """
     from foretell.cli.output import write_report, write_stored_plan
+    from foretell.cli.progress import run_with_progress
     from foretell.model.commit import CommitReport
 
     mode = select_mode(ctx, local=local, argocd=argocd)
@@ -346,6 +331,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 def _plan_in_job(options: "LocalPlanOptions", show: "Callable[[CommitReport], int]") -> int:
     """Plan and publish the pull request of a CI job, and return the exit code."""
     from foretell.cli.plan import comment
+    from foretell.cli.progress import run_with_progress
 
     if directory := comment.find_directory_for_terraform_plans():
         typer.echo(run_with_progress(partial(comment.save_terraform_plans, options, directory)))
@@ -360,24 +346,3 @@ def _print_show_command(report: "PlanReport", workspace: str, deployment: str) -
     intro = "The plan is computing. To see it" if is_computing else "To see it again"
     command = f"foretell show {report.id} -w {workspace} -d {deployment}"
     typer.echo(f"\n{intro}: {command}", err=True)
-
-
-def run_with_progress(plan: "Callable[[ProgressCallback], Coroutine[Any, Any, T]]") -> T:
-    """Run `plan`, and show its progress. Raises CommandExit if a signal stops it."""
-    from foretell.cli.progress import show_progress
-
-    with show_progress() as progress:
-        try:
-            return asyncio.run(_cancel_on_signals(plan(progress)))
-        except asyncio.CancelledError:
-            raise CommandExit(EXIT_TERMINATED) from None
-
-
-async def _cancel_on_signals(plan: Coroutine[Any, Any, T]) -> T:
-    """Run the plan, and cancel it on SIGTERM or SIGHUP, which CI systems send to stop a job."""
-    task, is_main = asyncio.current_task(), current_thread() is main_thread()
-    for signal_number in (signal.SIGTERM, signal.SIGHUP):
-        # Only the main thread can set handlers. Keep any handler that the calling program has set.
-        if task is not None and is_main and signal.getsignal(signal_number) is signal.SIG_DFL:
-            asyncio.get_running_loop().add_signal_handler(signal_number, task.cancel)
-    return await plan
