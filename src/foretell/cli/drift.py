@@ -7,9 +7,9 @@ from typing import Annotated, Final
 
 import typer
 
+from foretell.cli.local_plan import LocalPlanOptions, plan_change, read_change
 from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit, InventoryOption, Output
 from foretell.cli.output import write, write_report
-from foretell.cli.plan.local import LocalPlanOptions, plan_change, read_change
 from foretell.cli.progress import ProgressCallback, run_with_progress
 from foretell.cli.repository import describe_scope
 from foretell.engine.local import find_installed_agents

@@ -7,10 +7,10 @@ from urllib.parse import quote
 
 import typer
 
+from foretell.cli.local_plan import LocalPlanOptions, read_change
 from foretell.cli.log import print_note
 from foretell.cli.options import EXIT_ERROR, CommandExit, InventoryOption
 from foretell.cli.output import write
-from foretell.cli.plan.local import LocalPlanOptions, read_change
 from foretell.cli.progress import run_with_progress
 from foretell.engine.local import open_runner
 from foretell.errors import InvalidRequest

@@ -19,11 +19,12 @@ from foretell.cli.options import (
     require_options,
 )
 from foretell.cli.output import write_stored_plan
-from foretell.cli.plan.remote import fetch_report
+from foretell.cli.stored_plan import fetch_report
 
 
 def show(  # noqa: PLR0913 - a command's options are its parameters
     plan_id: Annotated[str, typer.Argument(help="The plan's id.")],
+    *,
     workspace: WorkspaceOption = "",
     deployment: DeploymentOption = "",
     server: ServerOption = DEFAULT_SERVER,
@@ -45,5 +46,6 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     report = asyncio.run(
         fetch_report(Server(server, token), deployment_ref, plan_id, context_lines)
     )
+
     write_stored_plan(report, output)
     raise CommandExit(0 if report.is_computing else report.choose_exit_code(allow_empty=True))

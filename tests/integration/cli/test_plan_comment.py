@@ -13,8 +13,8 @@ import structlog
 from fastapi import Response
 
 from foretell.cli.app import run
+from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 from foretell.cli.plan import comment as plan_comment
-from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.forges.pipeline import publish_report
 from foretell.forges.registry import open_pull_request
 from foretell.model.changed_file import ChangedFile, Coverage

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
-from foretell.cli.plan.local import LocalPlanOptions, plan_locally
+from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.model.plan import CommitRef

@@ -14,7 +14,7 @@ from threading import Lock
 
 import pytest
 
-from foretell.cli.plan.local import LocalPlanOptions, plan_locally
+from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.kubernetes.gitops.helm_agent import HelmAgent

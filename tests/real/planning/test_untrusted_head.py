@@ -13,8 +13,8 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
+from foretell.cli.local_plan import LocalPlanOptions
 from foretell.cli.plan.comment import plan_job
-from foretell.cli.plan.local import LocalPlanOptions
 from foretell.errors import ForetellError
 from foretell.forges.pipeline import CiJob
 from foretell.model.changed_file import Coverage

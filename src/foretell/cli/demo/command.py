@@ -9,9 +9,9 @@ import typer
 
 from foretell.cli.demo.helm import find_demo_helm
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
+from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_name
 from foretell.cli.output import write_report
-from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.cli.progress import show_progress
 from foretell.model.commit import CommitReport
 from foretell.system.settings import Settings, read_settings

@@ -10,9 +10,9 @@ import typer
 
 from foretell.cli.inventory.discover import print_deployments
 from foretell.cli.inventory.schema import SCHEMA_FILE, format_schema
+from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_name
 from foretell.cli.output import write_report
-from foretell.cli.plan.local import LocalPlanOptions, plan_locally
 from foretell.cli.progress import show_progress
 from foretell.cli.repository import discover_work_tree
 from foretell.discovery.overrides import is_enabled

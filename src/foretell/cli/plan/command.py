@@ -32,7 +32,7 @@ from foretell.errors import InvalidRequest
 from foretell.system.tree import WORKTREE
 
 if TYPE_CHECKING:
-    from foretell.cli.plan.local import LocalPlanOptions
+    from foretell.cli.local_plan import LocalPlanOptions
     from foretell.model.commit import CommitReport
     from foretell.model.plan_report import PlanReport
 
@@ -277,7 +277,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 
     match mode:
         case PlanMode.LOCAL:
-            from foretell.cli.plan.local import LocalPlanOptions, plan_locally
+            from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 
             local_options = LocalPlanOptions(
                 file,

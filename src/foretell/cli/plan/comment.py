@@ -10,8 +10,8 @@ import typer
 
 from foretell.approvals.publish import Publisher, ShowReport
 from foretell.bugs import BUG_NOTICE, format_stack, name_type, unwrap
+from foretell.cli.local_plan import LocalPlanOptions, plan_change
 from foretell.cli.log import print_note, show_warnings
-from foretell.cli.plan.local import LocalPlanOptions, plan_change
 from foretell.cli.progress import ProgressCallback
 from foretell.cli.repository import describe_scope
 from foretell.errors import ForetellError, InvalidRequest

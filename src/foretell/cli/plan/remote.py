@@ -1,16 +1,16 @@
-"""Request and show plans on a server."""
+"""`foretell plan --workspace`: request a plan from a server, and wait for its report."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from foretell.cli.client import ApiClient, DeploymentRef, open_client
 from foretell.cli.options import Server
 from foretell.cli.progress import ProgressCallback
+from foretell.cli.stored_plan import apply_context_lines
 from foretell.errors import InvalidRequest
 from foretell.model.commit import CommitReport
-from foretell.model.plan import CommitRef, PlanId
+from foretell.model.plan import CommitRef
 from foretell.model.plan_report import PlanReport
-from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
 from foretell.system.ids import new_id
 
 FIRST_WAIT_SECONDS = 5
@@ -21,7 +21,10 @@ FIRST_WAIT_SECONDS = 5
 class RemotePlanOptions:
     """The options of a plan on a server.
 
-    `github` is the commit that gets the comment and checks.
+    Attributes:
+        tag: The version to plan.
+        context_lines: The number of unchanged lines around each change, or None for the default.
+        github: The commit that gets the comment and checks, if any.
     """
 
     workspace: str
@@ -35,6 +38,7 @@ class RemotePlanOptions:
         """Return the body of the API request."""
         if self.github is None:
             return {"tag": self.tag}
+
         ref = self.github
         github: dict[str, Any] = {"owner": ref.owner, "repo": ref.repo, "sha": ref.sha}
         if ref.pr_number is not None:
@@ -55,44 +59,25 @@ async def plan_remotely(
         report = await client.submit(
             deployment, options.make_body(), idempotency_key=new_id(), wait_seconds=wait_seconds
         )
+
         if options.wait and report.is_computing:
             (plan,) = report.plans
             await _wait_for_plan(client, deployment, plan, progress)
             report = await client.read_plan(deployment, plan.id)
-        return await _apply_context_lines(client, deployment, report, options.context_lines)
 
-
-async def _apply_context_lines(
-    client: ApiClient, deployment: DeploymentRef, report: CommitReport, context_lines: int | None
-) -> CommitReport:
-    """Return the report with `context_lines` unchanged lines around each change."""
-    if context_lines is None:
-        return report
-
-    (plan,) = report.plans
-    changes_by_result = {
-        id: await client.read_changes(deployment, plan.id, id) for id in find_results_to_fetch(plan)
-    }
-    return replace(report, plans=(with_context_lines(plan, changes_by_result, context_lines),))
+        return await apply_context_lines(client, deployment, report, options.context_lines)
 
 
 async def _wait_for_plan(
     client: ApiClient, deployment: DeploymentRef, report: PlanReport, progress: ProgressCallback
 ) -> None:
+    """Follow the plan's events until it ends, and show how many targets are finished."""
+    unknown_total = 0
     settled_ids: set[str] = set()
     async for event in client.stream_events(deployment, report.id):
         if event.name == "target":
             settled_ids.add(event.id)
-            progress(report.deployment_name, len(settled_ids), 0, "")
-
-
-async def fetch_report(
-    server: Server, deployment: DeploymentRef, plan_id: str, context_lines: int | None = None
-) -> CommitReport:
-    """Return the report of a plan in its current state."""
-    async with open_client(server.url, server.token) as client:
-        report = await client.read_plan(deployment, PlanId(plan_id))
-        return await _apply_context_lines(client, deployment, report, context_lines)
+            progress(report.deployment_name, len(settled_ids), unknown_total, "")
 
 
 def make_github_ref(repo: str, sha: str, pr: int | None) -> CommitRef | None:
@@ -105,6 +90,7 @@ def make_github_ref(repo: str, sha: str, pr: int | None) -> CommitRef | None:
         if sha or pr is not None:
             raise InvalidRequest("--sha and --pr need a --repo OWNER/NAME")
         return None
+
     owner, _, name = repo.partition("/")
     if not owner or not name or "/" in name or ":" in repo:
         raise InvalidRequest(f"--repo: expected OWNER/NAME, found {repo!r}")

@@ -11,7 +11,7 @@ import pytest
 
 from foretell.cli.client import ApiClient, DeploymentRef, ServerEvent, open_client, parse_events
 from foretell.cli.options import Server
-from foretell.cli.plan.remote import fetch_report
+from foretell.cli.stored_plan import fetch_report
 from foretell.errors import InvalidRequest, NotFound
 from foretell.model.conclusion import choose_exit_code
 from foretell.model.plan import PlanId, PlanStatus

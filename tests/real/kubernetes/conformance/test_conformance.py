@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.cli.plan.local import LocalPlanOptions, plan_locally
+from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 from foretell.model.change import Effect, ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity

@@ -1,4 +1,9 @@
-"""`foretell plan --local`: compare two revisions of a repository, without a server."""
+"""Plan two revisions of a repository on this machine, for `plan`, `drift` and other commands.
+
+`plan_locally` has two steps. `read_change` checks out the revisions and finds their deployments,
+and `plan_change` runs the agents and the rules. Commands that need to adjust the change in between,
+or that read it differently, call the steps themselves.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -28,13 +33,18 @@ from foretell.system.tree import WORKTREE
 class LocalPlanOptions:
     """The options of `foretell plan --local`.
 
-    Without `inventory`, the default file is used if it exists. An empty `base` stands for the merge
-    base with the default branch.
-
-    An empty `deployment` plans all deployments, and `tag` defaults to the head's revision.
-    `context_lines` is the number of unchanged lines around each change, or None for the default.
-    `pull_request` is passed to the agents, as on a server. With `only_agent`, only this type of
-    agent runs, and no rule.
+    Attributes:
+        inventory: The value of `--file`, or None for the default file, if it exists.
+        base: A revision, or "" for the merge base with the default branch.
+        head: A revision, or `WORKTREE` to include uncommitted changes.
+        deployment: The only deployment to plan, or "" for all.
+        tag: The name of the planned version, or "" for the head's revision.
+        context_lines: The number of unchanged lines around each change, or None for the default.
+        policy_input_directory: Where to save the input of the rules.
+        pull_request: Is passed to the agents, as on a server.
+        plans_all: Also render the sources that the change can't affect.
+        only_agent: Run only this type of agent, and no rules. With "", everything runs.
+        validates: Validate the changed objects with a local kube-apiserver.
     """
 
     inventory: Path | None
@@ -83,31 +93,40 @@ async def plan_change(
     *,
     isolation: Isolation | None = None,
 ) -> CommitReport:
-    """Call `plan_commit` with the command's options. With `isolation`, files aren't trusted."""
+    """Plan the change with the command's options, and print the problems of the rules.
+
+    Pass `isolation` if the repository's files aren't trusted: they are then parsed in it.
+    """
     if options.policy_input_directory:
         _create_policy_input_directory(options.policy_input_directory)
     if not options.validates:
         settings = settings.model_copy(update={"validate_objects": False})
+
     policies = () if options.only_agent else change.policies
     request = PlanRequest(
         options.tag or change.tag, github=options.pull_request, plans_all=options.plans_all
     )
+
     async with open_runner(
         settings, has_rules=bool(policies), isolation=isolation, only_agent=options.only_agent
     ) as runner:
-        planner = Planner(runner, change.workspace, request, policies, progress)
+        planner = Planner(runner, change.workspace, request, policies=policies, progress=progress)
         if options.only_agent:  # a later job plans the commit, with this agent's results
             plans = await planner.plan(*change.select_deployments(options.deployment))
             return CommitReport(request.tag, tuple(plans))
+
         report = await plan_commit(change, planner, options.deployment)
         if runner.validator:
             await _print_rule_warnings(runner.validator, policies)
+
     if directory := options.policy_input_directory:
         from foretell.cli.policy.inputs import write_policy_inputs  # slow to import
 
         await write_policy_inputs(report.plans, planner.invocations, directory)
-    report = replace(report, plans=planner.with_context_lines(report.plans, options.context_lines))
-    return name_version(report, options.tag or change.head.revision or WORKTREE)
+
+    plans_with_context = planner.with_context_lines(report.plans, options.context_lines)
+    version = options.tag or change.head.revision or WORKTREE
+    return name_version(replace(report, plans=plans_with_context), version)
 
 
 def _create_policy_input_directory(directory: Path) -> None:
@@ -121,8 +140,9 @@ def _create_policy_input_directory(directory: Path) -> None:
 
 
 async def _print_rule_warnings(validator: Validator, policies: Iterable[Policy]) -> None:
-    """Print the problems of the rules. The report has errors only for affected targets."""
-    for rule in (rule for policy in policies for rule in list_rules(policy)):
+    """Print the problems of all rules. The report has errors only for affected targets."""
+    rules = (rule for policy in policies for rule in list_rules(policy))
+    for rule in rules:
         try:
             problems = await validator.check([rule])
         except InvalidRequest as error:
