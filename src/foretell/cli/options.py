@@ -92,6 +92,12 @@ def parse_duration_option(text: str) -> timedelta:
     return duration
 
 
+def is_on_command_line(context: typer.Context, parameter_name: str) -> bool:
+    """Return whether the user passed the option. An environment variable doesn't count."""
+    source = context.get_parameter_source(parameter_name)
+    return source is not None and source.name == "COMMANDLINE"
+
+
 def warn_about_old_option(old_name: str, replacement: str) -> None:
     """Print a warning that an option has been renamed."""
     typer.echo(f"warning: {old_name} is deprecated: use {replacement}", err=True)

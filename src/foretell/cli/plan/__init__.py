@@ -1,6 +1,11 @@
-"""`foretell plan`: plan on a server, on this machine, or with an Argo CD server.
+"""`foretell plan`: plan on this machine, on a Foretell server, or with an Argo CD server.
 
-Start reading at `command.py`, which chooses the mode from the options. `local.py` plans the two
-revisions that `revisions.py` checks out, and `comment.py` does that for the pull request of a CI
-job. `remote.py` asks a Foretell server, and `argocd.py` an Argo CD server.
+Start reading at `command.py`, which has the options. `modes.py` selects the mode from them:
+
+    foretell plan               ../local_plan.py   two revisions of the repository
+    foretell plan --comment     comment.py         the pull request of a CI job
+    foretell plan --workspace   remote.py          a version, on a Foretell server
+    foretell plan --argocd      argocd.py          a commit, on an Argo CD server
+
+The planning itself is in `foretell.planning`, and `foretell.approvals` publishes the comment.
 """

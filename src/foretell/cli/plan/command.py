@@ -1,18 +1,16 @@
-"""`foretell plan`: show what a version would change, on every target, with an exit code for CI.
+"""`foretell plan`: read the options, plan in the mode that they select, and print the report.
 
-Modules that only one mode needs are imported when it runs, so that `--help` is quick.
+Modules that do the work are imported inside the functions, so that `--help` is quick and each mode
+loads only what it needs.
 """
 
 import asyncio
-from collections.abc import Callable
-from dataclasses import replace
-from enum import Enum
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated
 
 import typer
-from typer.core import TyperCommand
 
 from foretell.cli.options import (
     DEFAULT_SERVER,
@@ -28,115 +26,13 @@ from foretell.cli.options import (
     WorkspaceOption,
     require_options,
 )
-from foretell.errors import InvalidRequest
+from foretell.cli.plan.modes import PlanCommand, PlanMode, select_mode
 from foretell.system.tree import WORKTREE
 
 if TYPE_CHECKING:
     from foretell.cli.local_plan import LocalPlanOptions
+    from foretell.cli.plan.remote import RemotePlanOptions
     from foretell.model.commit import CommitReport
-    from foretell.model.plan_report import PlanReport
-
-
-class PlanMode(Enum):
-    """A mode of `foretell plan`, with the option that selects it and its heading in the help."""
-
-    LOCAL = ("--local", "Compare two revisions of this repository, without a server")
-    SERVER = ("--workspace", "Plan a version on a server")
-    ARGO_CD = ("--argocd", "Plan a commit on the Applications of an Argo CD server")
-
-    def __init__(self, option: str, heading: str) -> None:
-        self.option = option
-        self.heading = heading
-
-
-_MODES_BY_OPTION: Final = {
-    "local": (PlanMode.LOCAL,),
-    "file": (PlanMode.LOCAL,),
-    "base": (PlanMode.LOCAL, PlanMode.ARGO_CD),
-    "head": (PlanMode.LOCAL,),
-    "all": (PlanMode.LOCAL,),
-    "comment": (PlanMode.LOCAL,),
-    "policy_input": (PlanMode.LOCAL,),
-    "validate": (PlanMode.LOCAL, PlanMode.ARGO_CD),
-    "workspace": (PlanMode.SERVER,),
-    "tag": (PlanMode.SERVER, PlanMode.LOCAL),
-    "repo": (PlanMode.SERVER, PlanMode.ARGO_CD),
-    "sha": (PlanMode.SERVER, PlanMode.ARGO_CD),
-    "pr": (PlanMode.SERVER,),
-    "server": (PlanMode.SERVER,),
-    "token": (PlanMode.SERVER,),
-    "wait": (PlanMode.SERVER,),
-    "argocd": (PlanMode.ARGO_CD,),
-    "target_branch": (PlanMode.ARGO_CD,),
-    "ca_file": (PlanMode.ARGO_CD,),
-}
-"""The modes that accept each mode-specific option.
-
-The help lists each option under the heading of its first mode.
-"""
-_EVERYDAY_HEADING: Final = "Everyday options"
-_EVERYDAY_OPTIONS: Final = ("base", "head", "deployment", "output")
-_OUTPUT_HEADING: Final = "Choose the details and the exit code"
-_OUTPUT_OPTIONS: Final = ("context_lines", "detailed_exitcode", "allow_empty")
-
-
-def select_mode(context: typer.Context, *, local: bool, argocd: str) -> PlanMode:
-    """Return the mode that the options select: local, Argo CD or server.
-
-    Without `--local` or `--argocd`, an option for a server selects that mode. Raises
-    InvalidRequest for an option that has no effect in the mode, unless it comes from an environment
-    variable.
-    """
-    given = {
-        name: modes
-        for name, modes in _MODES_BY_OPTION.items()
-        if (source := context.get_parameter_source(name)) and source.name == "COMMANDLINE"
-    }
-    has_server_option = any(modes[0] is PlanMode.SERVER for modes in given.values())
-    implied_mode = PlanMode.SERVER if has_server_option else PlanMode.LOCAL
-    mode = PlanMode.LOCAL if local else PlanMode.ARGO_CD if argocd else implied_mode
-    for name, modes in given.items():
-        if mode not in modes:
-            option = f"--{name.replace('_', '-')}"
-            if not (local or argocd):
-                mode_options = " or ".join(allowed.option for allowed in modes)
-                raise InvalidRequest(f"{option} needs {mode_options}")
-            raise InvalidRequest(f"{option} has no effect with {mode.option}. Remove one of them")
-    return mode
-
-
-class PlanCommand(TyperCommand):
-    """Shows the options of each mode under its own heading, and explains that it takes no path."""
-
-    allow_extra_args = True
-
-    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Raise InvalidRequest for an argument that isn't an option."""
-        if extra := super().parse_args(ctx, args):
-            raise InvalidRequest(
-                f"plan takes no path such as {extra[0]}: it finds what your changes affect. To "
-                "limit it, pass --deployment NAME. `foretell plan --all` shows the names"
-            )
-        return extra
-
-    def format_options(self, ctx: Any, formatter: Any) -> None:
-        """Write the help for the options, grouped by task, the most common first."""
-        local, *others = (mode.heading for mode in PlanMode)
-        sections: dict[str, list[tuple[str, str]]] = {
-            heading: [] for heading in (_EVERYDAY_HEADING, local, _OUTPUT_HEADING, *others)
-        }
-        for option in self.get_params(ctx):
-            modes = _MODES_BY_OPTION.get(option.name or "")
-            heading = modes[0].heading if modes else "In every mode"
-            if option.name in _OUTPUT_OPTIONS:
-                heading = _OUTPUT_HEADING
-            if option.name in _EVERYDAY_OPTIONS:
-                heading = _EVERYDAY_HEADING
-            if record := option.get_help_record(ctx):
-                sections.setdefault(heading, []).append(record)
-        for heading, records in sections.items():
-            with formatter.section(heading):
-                formatter.write_dl(records)
 
 
 BaseOption = Annotated[
@@ -166,6 +62,7 @@ def register(app: typer.Typer) -> None:
 
 def plan(  # noqa: PLR0913 - a command's options are its parameters
     ctx: typer.Context,
+    *,
     local: Annotated[
         bool, typer.Option("--local", help="Plan on this machine. This is the default.")
     ] = False,
@@ -264,35 +161,32 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 
       foretell plan --argocd argocd.example.com --base origin/main
     """
-    from foretell.cli.output import write_report, write_stored_plan
     from foretell.cli.progress import run_with_progress
-    from foretell.model.commit import CommitReport
 
     mode = select_mode(ctx, local=local, argocd=argocd)
-
-    def show(report: CommitReport) -> int:
-        if mode is not PlanMode.SERVER:
-            write_report(report, output)
-        return report.choose_exit_code(detailed=detailed_exitcode, allow_empty=allow_empty)
+    printer = _ReportPrinter(output, detailed_exitcode=detailed_exitcode, allow_empty=allow_empty)
 
     match mode:
         case PlanMode.LOCAL:
             from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 
+            default_head = "HEAD" if comment else WORKTREE
             local_options = LocalPlanOptions(
-                file,
-                base,
-                head or WORKTREE,
-                deployment,
-                tag,
-                context_lines,
-                policy_input,
+                inventory=file,
+                base=base,
+                head=head or default_head,
+                deployment=deployment,
+                tag=tag,
+                context_lines=context_lines,
+                policy_input_directory=policy_input,
                 plans_all=all,
                 validates=validate,
             )
             if comment:
-                raise CommandExit(_plan_in_job(replace(local_options, head=head or "HEAD"), show))
-            report = run_with_progress(partial(plan_locally, local_options))
+                exit_code = _plan_in_ci_job(local_options, printer)
+            else:
+                exit_code = printer.show(run_with_progress(partial(plan_locally, local_options)))
+
         case PlanMode.ARGO_CD:
             from foretell.cli.plan.argocd import ArgoPlanOptions, plan_argo_cd
 
@@ -307,28 +201,48 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 context_lines=context_lines,
                 validates=validate,
             )
-            report = run_with_progress(lambda progress: plan_argo_cd(argo_options, progress))
+            exit_code = printer.show(run_with_progress(partial(plan_argo_cd, argo_options)))
+
         case PlanMode.SERVER:
-            from foretell.cli.plan.remote import RemotePlanOptions, make_github_ref, plan_remotely
+            from foretell.cli.plan.remote import RemotePlanOptions, make_github_ref
 
             tag = tag or sha
             require_options(workspace=workspace, deployment=deployment, tag=tag, hint=_LOCAL_HINT)
-            github = make_github_ref(repo, sha, pr)
             remote_options = RemotePlanOptions(
-                workspace, deployment, tag, wait, context_lines, github
+                workspace=workspace,
+                deployment=deployment,
+                tag=tag,
+                wait=wait,
+                context_lines=context_lines,
+                github=make_github_ref(repo, sha, pr),
             )
-            api_server = Server(server, token)
-            report = run_with_progress(
-                lambda progress: plan_remotely(api_server, remote_options, progress)
-            )
-            write_stored_plan(report, output)
-            _print_show_command(report.plans[0], workspace, deployment)
-            if report.is_computing and not wait:
-                return
-    raise CommandExit(show(report))
+            exit_code = _plan_on_server(Server(server, token), remote_options, printer)
+
+    raise CommandExit(exit_code)
 
 
-def _plan_in_job(options: "LocalPlanOptions", show: "Callable[[CommitReport], int]") -> int:
+@dataclass(frozen=True, slots=True)
+class _ReportPrinter:
+    """Prints a report and chooses the exit code, as the command's options specify."""
+
+    output: Output
+    detailed_exitcode: bool
+    allow_empty: bool
+
+    def show(self, report: "CommitReport") -> int:
+        """Print the report, and return the exit code."""
+        from foretell.cli.output import write_report
+
+        write_report(report, self.output)
+        return self.choose_exit_code(report)
+
+    def choose_exit_code(self, report: "CommitReport") -> int:
+        return report.choose_exit_code(
+            detailed=self.detailed_exitcode, allow_empty=self.allow_empty
+        )
+
+
+def _plan_in_ci_job(options: "LocalPlanOptions", printer: _ReportPrinter) -> int:
     """Plan and publish the pull request of a CI job, and return the exit code."""
     from foretell.cli.plan import comment
     from foretell.cli.progress import run_with_progress
@@ -336,13 +250,27 @@ def _plan_in_job(options: "LocalPlanOptions", show: "Callable[[CommitReport], in
     if directory := comment.find_directory_for_terraform_plans():
         typer.echo(run_with_progress(partial(comment.save_terraform_plans, options, directory)))
         return 0
+
     report = run_with_progress(partial(comment.plan_pull_request, options))
-    return asyncio.run(comment.publish_pull_request(report, options, show))
+    return asyncio.run(comment.publish_pull_request(report, options, printer.show))
 
 
-def _print_show_command(report: "PlanReport", workspace: str, deployment: str) -> None:
-    """Print on standard error the command that shows this plan again."""
-    is_computing = report.status == "computing"
-    intro = "The plan is computing. To see it" if is_computing else "To see it again"
-    command = f"foretell show {report.id} -w {workspace} -d {deployment}"
+def _plan_on_server(server: Server, options: "RemotePlanOptions", printer: _ReportPrinter) -> int:
+    """Request a plan, print it and the command that shows it again, and return the exit code."""
+    from foretell.cli.output import write_stored_plan
+    from foretell.cli.plan.remote import plan_remotely
+    from foretell.cli.progress import run_with_progress
+
+    report = run_with_progress(partial(plan_remotely, server, options))
+    write_stored_plan(report, printer.output)
+
+    stored = report.plans[0]
+    intro = (
+        "The plan is computing. To see it" if stored.status == "computing" else "To see it again"
+    )
+    command = f"foretell show {stored.id} -w {options.workspace} -d {options.deployment}"
     typer.echo(f"\n{intro}: {command}", err=True)
+
+    if report.is_computing and not options.wait:
+        return 0
+    return printer.choose_exit_code(report)
