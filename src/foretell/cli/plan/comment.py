@@ -1,4 +1,12 @@
-"""`foretell plan --local --comment`: plan the pull request of a CI job, and comment on it."""
+"""`foretell plan --comment`: plan the pull request of a CI job, and comment on it.
+
+The pull request's files are untrusted, so they are parsed in a sandbox. A job that comments calls
+`plan_pull_request`, and then `publish_pull_request`.
+
+Planning with Terraform runs the pull request's code, so a pipeline can leave it to an earlier job
+that has none of Foretell's credentials for the forge (such as GitHub or GitLab). That job calls
+only `save_terraform_plans`, and passes the directory with the plans to the job that comments.
+"""
 
 import os
 from dataclasses import replace
@@ -30,19 +38,21 @@ from foretell.text.wording import pluralize
 async def plan_pull_request(options: LocalPlanOptions, progress: ProgressCallback) -> CommitReport:
     """Plan the pull request of this CI job. Raises ForetellError if the job can't comment.
 
-    After an internal error, the report has one failed plan. Otherwise, the pull request would keep
-    the comment of an earlier commit.
+    An internal error isn't raised, but returned as a report with one failed plan. Without a report
+    to publish, the pull request would keep the comment of an earlier commit.
     """
     settings = read_settings()
     show_warnings(settings)
     async with open_pull_request(settings, os.environ) as client:
         job = client.job
+
     try:
         async with _make_sandbox() as sandbox:
             return await plan_job(job, options, progress, settings, sandbox=sandbox)
     except Exception as error:
         if isinstance(unwrap(error), ForetellError | OSError):
             raise
+
         structlog.get_logger().error("plan.crashed", stack_trace=format_stack(error))
         message = f"internal error ({name_type(error)}). {BUG_NOTICE}"
         failed = make_failed_plan(job, message, PlanReason.INTERNAL)
@@ -79,23 +89,31 @@ async def save_terraform_plans(
     """
     settings = read_settings()
     show_warnings(settings)
-    tokens = (settings.github_token, settings.github_app_id, settings.gitlab_token)
-    if any(tokens):
+    if any((settings.github_token, settings.github_app_id, settings.gitlab_token)):
         raise InvalidRequest(
             "this job runs Terraform, but has Foretell's credentials for the forge: pass them only "
             "to the job that comments"
         )
+
     try:
         directory.mkdir(parents=True, exist_ok=True)
         (directory / "saved").touch()  # CI systems don't upload an empty directory
     except OSError as error:
         raise InvalidRequest(f"cannot write to {directory}: {error.strerror}") from error
+
+    terraform_options = replace(options, only_agent="terraform")
     async with _make_sandbox() as sandbox:
-        options = replace(options, only_agent="terraform")
-        report = await plan_job(read_job(os.environ), options, progress, settings, sandbox=sandbox)
+        job = read_job(os.environ)
+        report = await plan_job(job, terraform_options, progress, settings, sandbox=sandbox)
+    return _describe_saved_plans(directory, report)
+
+
+def _describe_saved_plans(directory: Path, report: CommitReport) -> str:
     saved = pluralize(len(list(directory.glob("plan-*"))), "Terraform target")
-    errors = f" {pluralize(report.summary.errored, 'target')} failed."
-    return f"Saved {saved} for the job that comments.{errors if report.summary.errored else ''}"
+    summary = f"Saved {saved} for the job that comments."
+    if report.summary.errored:
+        summary += f" {pluralize(report.summary.errored, 'target')} failed."
+    return summary
 
 
 async def plan_job(
@@ -126,5 +144,5 @@ async def plan_job(
 
 
 def _make_sandbox() -> FunctionSandbox:
-    """Leave half of the cores to helm and kustomize. Each child imports and parses on its own."""
+    """Return a sandbox that leaves half of the CPU cores to helm and kustomize."""
     return FunctionSandbox(max_processes=max((os.cpu_count() or 1) // 2, 1))
