@@ -1,15 +1,24 @@
-"""`foretell apply`: plan again, and apply only what was approved."""
+"""`foretell apply`: plan again, and apply only what was approved.
+
+With `--expect-plan HASH`, the command applies one directory. Without the option, `merged.py`
+applies the merged pull requests of a CI job. An empty value, as from an unset shell variable, is
+an invalid hash: it must not select the other mode.
+
+This module only validates options and prints. `terraform/execution/approved.py` compares the new
+plan with the hash. An option of the other mode is an error, because it would be ignored.
+"""
 
 import asyncio
 import re
 from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
 
 from foretell.approvals.by_hash.apply import HashApplyRequest, make_masker, prepare_apply
-from foretell.cli.options import EXIT_ERROR, CommandExit
+from foretell.cli.options import EXIT_ERROR, CommandExit, is_on_command_line
 from foretell.cli.signals import make_stop_event
 from foretell.cli.terraform.plan_output import ShowOutput, format_plan
 from foretell.cli.terraform.runs import BackendConfig, LockTimeout, StopTimeout, describe_error, log
@@ -26,9 +35,10 @@ from foretell.cli.terraform.secret_options import (
 from foretell.errors import InvalidRequest
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.secrets.names import SecretNames
-from foretell.system.settings import make_agent_settings, read_settings
+from foretell.system.settings import Settings, make_agent_settings, read_settings
 from foretell.terraform.driver import ERRORED_STATE
 from foretell.terraform.execution.approved import ApplyOutcome, apply_approved
+from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import RunControl
 from foretell.terraform.execution.result import ApplyCounts, ErrorKind
 from foretell.terraform.execution.summary import describe_apply_counts
@@ -37,8 +47,10 @@ from foretell.terraform.plan.verdict import classify_plan
 from foretell.text.invisible import escape_invisible
 
 _PLAN_HASH: Final = re.compile(r"p2:[0-9a-f]{64}")
-_MERGED_OPTIONS: Final = ("deployment", "branch")
-_COMMON_OPTIONS: Final = ("file", "allow_provisioners", "lock_timeout", "stop_timeout")
+
+# These are names of parameters of `apply`. Any other parameter works only with --expect-plan.
+_OPTIONS_WITHOUT_HASH: Final = ("deployment", "branch")
+_OPTIONS_OF_BOTH_MODES: Final = ("file", "allow_provisioners", "lock_timeout", "stop_timeout")
 
 
 def apply(  # noqa: PLR0913 - a command's options are its parameters
@@ -154,39 +166,29 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     rules = make_masking_rules(mask_env, mask_regex, mask_path, schemas)
     masker = make_masker(request, replace(rules, names=SecretNames(tuple(mask_names or ()))))
 
-    async def run() -> ApplyOutcome:
-        async with prepare_apply(request, settings, log) as approved:
-            control = RunControl(log, stop_timeout, make_stop_event(on_hangup=True))
-            agent_settings = make_agent_settings(settings, trusted=True)
-            return await apply_approved(approved, agent_settings, masker, control)
-
-    outcome = asyncio.run(run())
-    error = outcome.result.error
-    if error is None:
-        typer.echo(_describe_success(outcome.result.changes))
-        return
-
-    if error.kind is ErrorKind.PLAN_CHANGED:
-        _print_mismatch(outcome, masker.rules)
-    else:
-        log(abbreviate_plan_hashes(describe_error(error)))
-    raise CommandExit(EXIT_ERROR)
+    outcome = asyncio.run(_apply_by_hash(request, settings, masker, stop_timeout))
+    _print_outcome(outcome, masker.rules)
+    if outcome.result.error is not None:
+        raise CommandExit(EXIT_ERROR)
 
 
 def _check_mode(ctx: typer.Context, *, has_hash: bool) -> None:
     """Raise InvalidRequest for an option that would be ignored."""
     for parameter in ctx.command.params:
-        source = ctx.get_parameter_source(parameter.name or "")
-        is_given = source is not None and source.name == "COMMANDLINE"
-        is_for_hash = parameter.name not in _MERGED_OPTIONS
-        if is_given and parameter.name not in _COMMON_OPTIONS and is_for_hash != has_hash:
-            name = "DIRECTORY" if parameter.name == "directory" else parameter.opts[0]
-            raise InvalidRequest(
-                f"{name} works only {'with' if is_for_hash else 'without'} --expect-plan"
-            )
+        name = parameter.name or ""
+        if name in _OPTIONS_OF_BOTH_MODES or not is_on_command_line(ctx, name):
+            continue
+
+        label = "DIRECTORY" if name == "directory" else parameter.opts[0]
+        needs_hash = name not in _OPTIONS_WITHOUT_HASH
+        if needs_hash and not has_hash:
+            raise InvalidRequest(f"{label} works only with --expect-plan")
+        if has_hash and not needs_hash:
+            raise InvalidRequest(f"{label} works only without --expect-plan")
 
 
 def _check_arguments(directory: Path, expect_plan: str) -> None:
+    """Raise InvalidRequest for a malformed hash, or if an earlier apply left an unsaved state."""
     if not _PLAN_HASH.fullmatch(expect_plan):
         raise InvalidRequest(
             "--expect-plan: expected `p2:` and 64 hex digits. Copy the hash from the plan of the "
@@ -197,6 +199,25 @@ def _check_arguments(directory: Path, expect_plan: str) -> None:
             f"{directory / ERRORED_STATE} is a state that an earlier apply couldn't save. Save it "
             "with `terraform state push`, then delete the file"
         )
+
+
+async def _apply_by_hash(
+    request: HashApplyRequest, settings: Settings, masker: Masker, stop_timeout: timedelta
+) -> ApplyOutcome:
+    async with prepare_apply(request, settings, log) as approved:
+        control = RunControl(log, stop_timeout, make_stop_event(on_hangup=True))
+        agent_settings = make_agent_settings(settings, trusted=True)
+        return await apply_approved(approved, agent_settings, masker, control)
+
+
+def _print_outcome(outcome: ApplyOutcome, rules: MaskingRules) -> None:
+    error = outcome.result.error
+    if error is None:
+        typer.echo(_describe_success(outcome.result.changes))
+    elif error.kind is ErrorKind.PLAN_CHANGED:
+        _print_mismatch(outcome, rules)
+    else:
+        log(abbreviate_plan_hashes(describe_error(error)))
 
 
 def _describe_success(changes: ApplyCounts | None) -> str:
@@ -213,6 +234,7 @@ def _print_mismatch(outcome: ApplyOutcome, rules: MaskingRules) -> None:
         masked = redact(plan, rules, for_policies=False)
         text = format_plan(masked, classify_plan(plan), ShowOutput.TEXT)
         typer.echo(f"\n{abbreviate_plan_hashes(text)}")
+
     typer.echo(f"Nothing was applied, because {reason}:")
     for line in outcome.differences:
         typer.echo(f"  {escape_invisible(abbreviate_plan_hashes(line))}")

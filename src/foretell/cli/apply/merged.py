@@ -1,4 +1,9 @@
-"""`foretell apply` without a hash: apply the merged pull requests of this CI job's branch."""
+"""`foretell apply` without a hash: apply the merged pull requests of this CI job's branch.
+
+`ApplyPipeline` makes all decisions about approvals. This module passes it the plan key, the forge
+client and the clone, and prints the result. The key and the scope (see `describe_scope`) must be
+those of the job that planned, because that job signed its comments with them.
+"""
 
 import os
 from dataclasses import dataclass
