@@ -1,8 +1,13 @@
-"""`foretell runner`: run one Terraform operation in a Kubernetes Job."""
+"""`foretell runner`: run one Terraform operation in a Kubernetes Job.
+
+The operator creates the Job, and reads only its result file, by default the pod's termination log.
+So even a usage error is written to that file. See `docs/reference/runner.md`.
+"""
 
 import asyncio
 import os
 import re
+from datetime import timedelta
 from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -24,7 +29,14 @@ from foretell.terraform.execution.result import (
 )
 
 USAGE_ERROR: Final = 2
-_IMAGE_ROOT: Final = Path("/captf")
+
+# The default paths in the Job's pod.
+_RUNTIME: Final = "/captf/runtime"
+_MODULE: Final = Path("/captf/module")
+_PROVIDERS: Final = Path("/captf/providers")
+_WORKDIR: Final = Path("/captf/work")
+_CONFIG: Final = Path("/captf/config")
+_PLAN_KEY_FILE: Final = Path("/captf/plan-key/key")
 _TERMINATION_LOG: Final = Path("/dev/termination-log")
 
 
@@ -33,26 +45,50 @@ class _RunnerCommand(TyperCommand):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Parse the flags. After a usage error, write it to the result file and exit."""
-        # Find --result and --op here, because the parser may fail before it reaches them.
-        tokens = [token for argument in args for token in argument.split("=", 1)]
-        flags = dict(pairwise(tokens))  # maps each flag to the token after it
+        # Find --result and --op first, because the parser may fail before it reaches them.
+        raw_flags = _scan_flags(args)
         try:
             remaining_args = super().parse_args(ctx, args)
             _check_safety_flags(ctx.params)
         except typer.TyperException as error:
-            # Remove unexpected arguments from the message: they may be passwords that were meant
-            # for --backend-config.
-            message = re.sub(r"(?s)(extra argument\S*) .*", r"\1", error.format_message())
-            failure = RunError(ErrorKind.STEP, "flags", message)
-            op = flags["--op"] if flags.get("--op") in tuple(Operation) else ""
-            _write_result(make_result(op, failure), Path(flags.get("--result", _TERMINATION_LOG)))
+            _write_usage_error(error.format_message(), raw_flags)
             raise CommandExit(USAGE_ERROR) from None
         return remaining_args
 
 
+def _scan_flags(arguments: list[str]) -> dict[str, str]:
+    """Map each word of a command line to the word after it, without validating anything.
+
+    >>> flags = _scan_flags(["--op=plan", "--unknown", "--result", "out.json"])
+    >>> flags["--op"], flags["--result"]
+    ('plan', 'out.json')
+    """
+    words = [word for argument in arguments for word in argument.split("=", 1)]
+    return dict(pairwise(words))
+
+
+def _write_usage_error(message: str, raw_flags: dict[str, str]) -> None:
+    failure = RunError(ErrorKind.STEP, "flags", _remove_extra_arguments(message))
+    operation = raw_flags["--op"] if raw_flags.get("--op") in tuple(Operation) else ""
+    result_file = Path(raw_flags.get("--result", _TERMINATION_LOG))
+    _write_result(make_result(operation, failure), result_file)
+
+
+def _remove_extra_arguments(message: str) -> str:
+    """Remove unexpected arguments from an error: they may be passwords for --backend-config.
+
+    >>> _remove_extra_arguments("Got unexpected extra argument(s) (password=hunter2)")
+    'Got unexpected extra argument(s)'
+    >>> _remove_extra_arguments("No such option: --opp")
+    'No such option: --opp'
+    """
+    return re.sub(r"(?s)(extra argument\S*) .*", r"\1", message)
+
+
 def _check_safety_flags(flags: dict[str, Any]) -> None:
     """Raise BadParameter if a flag asks for a safety check that the run wouldn't perform."""
-    expect_plan, guard_deletes = flags["expect_plan"], flags["guard_deletes"]
+    expect_plan = flags["expect_plan"]
+    guard_deletes = flags["guard_deletes"]
     if flags["op"] == Operation.DESTROY and (expect_plan is not None or guard_deletes):
         raise typer.BadParameter(
             "--expect-plan and --guard-deletes work with --op apply, but not with --op destroy"
@@ -75,19 +111,19 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
             "--bin", metavar="PATH", help="Path of terraform or tofu. Repeat it to add arguments."
         ),
     ] = None,
-    module: Annotated[Path, typer.Option(metavar="PATH", help="The image's module.")] = _IMAGE_ROOT
-    / "module",
+    module: Annotated[Path, typer.Option(metavar="PATH", help="The image's module.")] = _MODULE,
     providers: Annotated[
         Path, typer.Option(metavar="PATH", help="The provider mirror.")
-    ] = _IMAGE_ROOT / "providers",
+    ] = _PROVIDERS,
     workdir: Annotated[
         Path, typer.Option(metavar="PATH", help="An empty, writable directory.")
-    ] = _IMAGE_ROOT / "work",
+    ] = _WORKDIR,
     config: Annotated[
         Path, typer.Option(metavar="PATH", help="The root module and inputs.")
-    ] = _IMAGE_ROOT / "config",
-    plan_key_file: Annotated[Path, typer.Option(metavar="FILE", help="The plan key.")] = _IMAGE_ROOT
-    / "plan-key/key",
+    ] = _CONFIG,
+    plan_key_file: Annotated[
+        Path, typer.Option(metavar="FILE", help="The plan key.")
+    ] = _PLAN_KEY_FILE,
     result: Annotated[
         Path, typer.Option(metavar="FILE", help="The file for the result.")
     ] = _TERMINATION_LOG,
@@ -137,17 +173,25 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
         inputs_hash=inputs_hash,
         allow_deletes_hash=allow_deletes_hash,
     )
-    paths = (path.absolute() for path in (module, providers, workdir, config, plan_key_file))
-    pod = Pod(image, tuple(command or [str(_IMAGE_ROOT / "runtime")]), *paths)
+    pod = Pod(
+        image=image,
+        command=tuple(command or [_RUNTIME]),
+        module=module.absolute(),
+        providers=providers.absolute(),
+        workdir=workdir.absolute(),
+        config=config.absolute(),
+        plan_key_file=plan_key_file.absolute(),
+    )
     if job_name or event_object:
         log(f"Job: {job_name}, target: {event_object}")
 
-    async def run() -> RunResult:
-        return await run_job(
-            request, pod, os.environ, RunControl(log, stop_timeout, make_stop_event())
-        )
+    run_result = asyncio.run(_run_until_stopped(request, pod, stop_timeout))
+    raise CommandExit(_write_result(run_result, result))
 
-    raise CommandExit(_write_result(asyncio.run(run()), result))
+
+async def _run_until_stopped(request: RunRequest, pod: Pod, stop_timeout: timedelta) -> RunResult:
+    control = RunControl(log, stop_timeout, make_stop_event())
+    return await run_job(request, pod, os.environ, control)
 
 
 def _write_result(result: RunResult, file: Path) -> int:
