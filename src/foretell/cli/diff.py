@@ -1,4 +1,7 @@
-"""`foretell diff`: compare two renders of Kubernetes manifests."""
+"""`foretell diff`: compare two renders of Kubernetes manifests.
+
+`foretell.kubernetes.file_diff` reads and compares the files. This module prints the result.
+"""
 
 import asyncio
 from dataclasses import dataclass
@@ -62,8 +65,9 @@ class DiffOutput(StrEnum):
 class DisplayOptions:
     """How to show a comparison.
 
-    `full` adds the objects before and after to JSON output. `numbered` adds line numbers to
-    side-by-side output.
+    Attributes:
+        full: Add the objects before and after to JSON output.
+        numbered: Add line numbers to side-by-side output.
     """
 
     output: DiffOutput
@@ -73,8 +77,16 @@ class DisplayOptions:
 
 
 MAX_NOTES = 50
-_SIDE_STYLES = {"|": ("red", "green"), "<": ("red", ""), ">": ("", "green"), " ": ("", "")}
+_SIDE_STYLES = {
+    "|": ("red", "green"),  # changed
+    "<": ("red", ""),  # removed
+    ">": ("", "green"),  # added
+    " ": ("", ""),  # unchanged
+}
+"""The styles of the left and the right column, by the mark between them."""
 _LINE_STYLES = {"@": "cyan", "+": "green", "-": "red"}
+"""The style of a line of a unified diff, by its first character."""
+_UNIFIED_HEADER_LINES = 2
 
 
 def diff(  # noqa: PLR0913 - a command's options are its parameters
@@ -177,7 +189,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     )
     result = asyncio.run(diff_files(request))
 
-    _write_diff(result, DisplayOptions(output, context_lines, full, line_numbers))
+    _write_diff(result, DisplayOptions(output, context_lines, full=full, numbered=line_numbers))
     summary = result.report.summary
     raise CommandExit(choose_exit_code(PlanStatus.COMPLETED, summary, detailed=detailed_exitcode))
 
@@ -215,6 +227,7 @@ def _write_diff(result: FileDiff, display: DisplayOptions) -> None:
 
 def _print_comparison(console: Console, report: TargetReport, display: DisplayOptions) -> None:
     print_findings(console, report.finding_lines)
+
     if display.output is DiffOutput.TABLE:
         print_highlights(console, report.groups)
         if rows := report.list_rows():
@@ -222,17 +235,24 @@ def _print_comparison(console: Console, report: TargetReport, display: DisplayOp
         print_diffs(console, report.list_diffs(), "unified")
         console.print()
     else:
-        for row in make_change_rows(report.target.resources):
-            console.print(Text(escape_invisible(format_change_heading(row)), style="bold"))
-            if row.change.diff and display.output is DiffOutput.UNIFIED:
-                _print_unified(console, row.change.diff)
-            elif row.change.diff:
-                _print_side_by_side(console, row.change, display)
-            console.print()
+        _print_each_object(console, report, display)
+
     for note in report.list_notes(MAX_NOTES):
         style = "bold red" if note.startswith("deletes everything") else "yellow"
         console.print(Text(escape_invisible(note), style=style))
     console.print(Text(f"Summary: {escape_invisible(report.headline)}", style="bold"))
+
+
+def _print_each_object(console: Console, report: TargetReport, display: DisplayOptions) -> None:
+    """Print a heading for each changed object, and its unified or side-by-side diff."""
+    for row in make_change_rows(report.target.resources):
+        console.print(Text(escape_invisible(format_change_heading(row)), style="bold"))
+        if row.change.diff:
+            if display.output is DiffOutput.UNIFIED:
+                _print_unified(console, row.change.diff)
+            else:
+                _print_side_by_side(console, row.change, display)
+        console.print()
 
 
 def _print_unified(console: Console, diff: str) -> None:
@@ -240,8 +260,9 @@ def _print_unified(console: Console, diff: str) -> None:
     if not console.color_system:
         write(escape_invisible(diff.removesuffix("\n")))
         return
+
     for number, line in enumerate(diff.removesuffix("\n").split("\n")):
-        style = "bold" if number < 2 else _LINE_STYLES.get(line[:1], "")
+        style = "bold" if number < _UNIFIED_HEADER_LINES else _LINE_STYLES.get(line[:1], "")
         console.print(Text(escape_invisible(line), style=style))
 
 
@@ -250,7 +271,9 @@ def _print_side_by_side(console: Console, change: ResourceChange, display: Displ
     rows = format_side_by_side(change.before, change.after, layout)
     for row in islice(rows, MAX_DIFF_LINES):
         console.print(_format_row(row))
-    print_omitted_line_count(console, sum(1 for _ in rows), "unified")
+
+    omitted_count = sum(1 for _ in rows)  # the loop has consumed the printed rows
+    print_omitted_line_count(console, omitted_count, "unified")
 
 
 def _format_row(row: LinePair) -> Text:

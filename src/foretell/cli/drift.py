@@ -31,6 +31,7 @@ _EXIT_CODES: Final = {
 
 
 def drift(
+    *,
     file: InventoryOption = None,
     deployment: Annotated[
         str,
@@ -56,21 +57,34 @@ def drift(
 
     Exit codes: 1 if a stack can't be checked, 2 for drift (0 with --issue), otherwise 0.
     """
-    options = LocalPlanOptions(file, "HEAD", "HEAD", deployment, plans_all=True, validates=False)
+    options = LocalPlanOptions(
+        file, base="HEAD", head="HEAD", deployment=deployment, plans_all=True, validates=False
+    )
     result = run_with_progress(partial(_check_drift, options, needs_forge=issue))
+    _print_result(result, output)
+
+    scope = describe_scope(file, deployment)
+    if issue:
+        if outcome := asyncio.run(_sync_issue(result, scope)):
+            typer.echo(outcome, err=True)
+        if result.status is DriftStatus.DRIFT:
+            # The issue reports the drift. A failing job would notify somebody again every day.
+            raise CommandExit(0)
+    raise CommandExit(_EXIT_CODES[result.status])
+
+
+def _print_result(result: DriftReport, output: Output) -> None:
     if output is Output.MARKDOWN:
         write(format_drift_issue(result).rstrip("\n"))
-    else:
-        if output is not Output.TABLE or result.status is not DriftStatus.NO_DRIFT:
-            write_report(result.report, output)
-        conclusion = f"{result.headline}. {result.describe_unchecked()}".strip()
-        typer.echo(escape_invisible(conclusion), err=output is not Output.TABLE)
-    scope = describe_scope(options.inventory, options.deployment)
-    if issue and (outcome := asyncio.run(_sync_issue(result, scope))):
-        typer.echo(outcome, err=True)
-    # A job that fails would notify somebody of the same drift every day.
-    is_reported = issue and result.status is DriftStatus.DRIFT
-    raise CommandExit(0 if is_reported else _EXIT_CODES[result.status])
+        return
+
+    is_table = output is Output.TABLE
+    if not is_table or result.status is not DriftStatus.NO_DRIFT:
+        write_report(result.report, output)
+
+    # With JSON and HTML, standard output has only the document.
+    conclusion = f"{result.headline}. {result.describe_unchecked()}".strip()
+    typer.echo(escape_invisible(conclusion), err=not is_table)
 
 
 async def _check_drift(
@@ -81,9 +95,10 @@ async def _check_drift(
     if needs_forge:
         async with open_repository(settings, os.environ):
             pass  # a missing token fails the job before the plans start
+
     change = await read_change(options, settings)
-    change = make_drift_check(change, find_installed_agents(settings))
-    result = DriftReport.from_plans(await plan_change(change, options, progress, settings))
+    drift_check = make_drift_check(change, find_installed_agents(settings))
+    result = DriftReport.from_plans(await plan_change(drift_check, options, progress, settings))
     if not result.report.plans:
         raise InvalidRequest(
             "there is nothing to check: Foretell detects drift only for Terraform deployments. To "
@@ -93,7 +108,8 @@ async def _check_drift(
 
 
 async def _sync_issue(result: DriftReport, scope: str) -> str:
+    """Open, update or close the issue about drift, and return a line for the log, if any."""
     async with open_repository(read_settings(), os.environ) as client:
         return await retry_request(
-            partial(sync_drift_issue, client.issues, result, scope, client.job_url)
+            lambda: sync_drift_issue(client.issues, result, scope, client.job_url)
         )

@@ -22,13 +22,15 @@ from foretell.text.yaml import dump
 
 _MAX_FILE_NAME_LENGTH = 200
 
-_NamedObject = tuple[RenderedTarget, dict[str, Any]]
+_TargetObject = tuple[RenderedTarget, dict[str, Any]]
+"""A Kubernetes object, after the target that deploys it."""
 
 
 def render(
     name: Annotated[
         str, typer.Argument(help="A deployment, an environment, a cluster or an application.")
     ] = "",
+    *,
     file: InventoryOption = None,
     revision: Annotated[
         str, typer.Option("--revision", metavar="REVISION", help="The revision to render.")
@@ -47,8 +49,9 @@ def render(
 
     Exit codes: 1 if something can't be rendered, otherwise 0.
     """
+    # Only the head is rendered, but the options also need a base, which must be a commit.
     base = "HEAD" if revision == WORKTREE else revision
-    options = LocalPlanOptions(file, base, revision)
+    options = LocalPlanOptions(file, base=base, head=revision)
     targets = run_with_progress(lambda _progress: _render_targets(options, name))
 
     objects = [
@@ -78,8 +81,8 @@ async def _render_targets(options: LocalPlanOptions, name: str) -> list[Rendered
         return await render_head(change, runner, name)
 
 
-def _write_files(objects: Sequence[_NamedObject], directory: Path) -> None:
-    """Write to a new directory, so that no file of a deleted object stays."""
+def _write_files(objects: Sequence[_TargetObject], directory: Path) -> None:
+    """Write each object to a file. The directory must be new, so that it has no stale files."""
     try:
         directory.mkdir(mode=0o700, parents=True)
         for target, manifest in objects:

@@ -5,7 +5,7 @@ import gc
 import sys
 from enum import StrEnum
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import msgspec
 import typer
@@ -35,6 +35,8 @@ from foretell.terraform.plan.redaction import redact_and_list_secrets
 from foretell.terraform.plan.verdict import PlanCategory, PlanVerdict, classify_plan
 from foretell.terraform.plan_file import convert_plan_file
 
+_STDIN: Final = "-"
+
 app = typer.Typer(
     help="Show, hash and compare Terraform and OpenTofu plans.",
     no_args_is_help=True,
@@ -56,30 +58,6 @@ ExecutableOption = Annotated[
 ]
 
 
-def read_plan(source: str, executable: str = "") -> ParsedPlan:
-    """Read a plan from a file, or from standard input for "-".
-
-    A binary plan file is read with `executable`, by default terraform or tofu. `terraform init`
-    must have run in the current directory or in the plan's directory. Raises InvalidRequest on
-    failure.
-    """
-    content = sys.stdin.buffer.read() if source == "-" else read_file(Path(source), "plan")
-    if not content.startswith(BINARY_PLAN):
-        return _parse_json_plan(content, "standard input" if source == "-" else source)
-    if source == "-":
-        raise InvalidRequest(
-            "a binary plan can't come from standard input: pass the name of its file"
-        )
-    return parse(asyncio.run(convert_plan_file(Path(source), executable)))
-
-
-def _parse_json_plan(content: bytes, source: str) -> ParsedPlan:
-    try:
-        return parse(content)
-    except InvalidRequest as error:
-        raise InvalidRequest(f"{source}: {error}") from None
-
-
 class CompareOutput(StrEnum):
     """The output formats of `tfplan compare`."""
 
@@ -97,6 +75,7 @@ def disable_gc(context: typer.Context) -> None:
 @app.command("show")
 def show(  # noqa: PLR0913 - a command's options are its parameters
     plan: PlanArgument,
+    *,
     output: Annotated[
         ShowOutput, typer.Option("--output", "-o", help="The format of the report.")
     ] = ShowOutput.TEXT,
@@ -128,6 +107,7 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     verdict = classify_plan(unmasked_plan)
     redacted, secrets = redact_and_list_secrets(unmasked_plan, rules, for_policies=False)
     findings = list_findings(unmasked_plan, redacted, rules, secrets)
+
     _write(format_plan(redacted, verdict, output, findings))
     raise CommandExit(_choose_exit_code(verdict, detailed=detailed_exitcode))
 
@@ -135,12 +115,15 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
 def _choose_exit_code(verdict: PlanVerdict, *, detailed: bool) -> int:
     if verdict.category is PlanCategory.ERRORED:
         return EXIT_ERROR
-    return EXIT_CHANGES if detailed and verdict.has_changes is not False else 0
+
+    may_have_changes = verdict.has_changes is not False  # None means unknown
+    return EXIT_CHANGES if detailed and may_have_changes else 0
 
 
 @app.command("hash")
 def print_hash(
     plan: PlanArgument,
+    *,
     key_file: KeyFile = None,
     key_env: KeyEnv = "",
     executable: ExecutableOption = "",
@@ -154,8 +137,10 @@ def print_hash(
     """
     from foretell.system.settings import read_settings  # slow to import
 
-    parsed_plan, key = read_plan(plan, executable), read_key(key_file, key_env)
+    parsed_plan = read_plan(plan, executable)
+    key = read_key(key_file, key_env)
     plan_hash = hash_plan(parsed_plan, key)
+
     # `foretell apply` reads the saved fingerprint to show how a later plan differs.
     save_fingerprint(read_settings().cache_dir, plan_hash, make_fingerprint(parsed_plan, key), key)
     _write(plan_hash + "\n")
@@ -165,6 +150,7 @@ def print_hash(
 def compare_plans(
     first: Annotated[str, typer.Argument(metavar="A", help="The plan that was reviewed.")],
     second: Annotated[str, typer.Argument(metavar="B", help="The plan to compare with it.")],
+    *,
     output: Annotated[
         CompareOutput, typer.Option("--output", "-o", help="The format of the report.")
     ] = CompareOutput.TEXT,
@@ -178,8 +164,9 @@ def compare_plans(
 
     Example:  foretell tfplan compare reviewed.json fresh.json
     """
-    if first == second == "-":
+    if first == second == _STDIN:
         raise InvalidRequest("only one of the two plans can come from standard input")
+
     differences = compare(read_plan(first, executable), read_plan(second, executable))
     if output is CompareOutput.JSON:
         rows = [
@@ -197,6 +184,32 @@ def compare_plans(
     raise CommandExit(EXIT_CHANGES if differences else 0)
 
 
+def read_plan(source: str, executable: str = "") -> ParsedPlan:
+    """Read a plan from a file, or from standard input for "-".
+
+    A binary plan file is read with `executable`, by default terraform or tofu. `terraform init`
+    must have run in the current directory or in the plan's directory. Raises InvalidRequest on
+    failure.
+    """
+    content = sys.stdin.buffer.read() if source == _STDIN else read_file(Path(source), "plan")
+    if not content.startswith(BINARY_PLAN):
+        return _parse_json_plan(content, "standard input" if source == _STDIN else source)
+
+    if source == _STDIN:
+        raise InvalidRequest(
+            "a binary plan can't come from standard input: pass the name of its file"
+        )
+    return parse(asyncio.run(convert_plan_file(Path(source), executable)))
+
+
+def _parse_json_plan(content: bytes, source: str) -> ParsedPlan:
+    try:
+        return parse(content)
+    except InvalidRequest as error:
+        raise InvalidRequest(f"{source}: {error}") from None
+
+
 def _write(text: str) -> None:
+    """Write `text` to standard output, without adding a newline."""
     sys.stdout.write(text)
     sys.stdout.flush()
