@@ -34,6 +34,13 @@ STREAM_IDLE_TIMEOUT = timedelta(seconds=45)
 """An event stream that is silent for this long has missed three heartbeats, and counts as dead."""
 MAX_RECONNECTS = 30
 """The maximum number of consecutive reconnects, at most 30 s apart: enough for a server restart."""
+_DEFAULT_RETRY_SECONDS = 10
+_ERRORS_BY_STATUS: Mapping[int, type[ForetellError]] = {
+    401: Forbidden,
+    403: Forbidden,
+    404: NotFound,
+    409: Conflict,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,12 +62,11 @@ class DeploymentRef:
     @property
     def path(self) -> str:
         """The deployment's API path, relative to the server's URL."""
-        workspace, deployment = quote(self.workspace, safe=""), quote(self.deployment, safe="")
-        return f"v1/workspaces/{workspace}/deployments/{deployment}"
+        return f"v1/workspaces/{_quote(self.workspace)}/deployments/{_quote(self.deployment)}"
 
     def make_plan_path(self, plan_id: PlanId) -> str:
         """Return the API path of one of the deployment's plans."""
-        return f"{self.path}/plan/{quote(plan_id, safe='')}"
+        return f"{self.path}/plan/{_quote(plan_id)}"
 
 
 class ApiClient:
@@ -99,7 +105,7 @@ class ApiClient:
         self, deployment: DeploymentRef, plan_id: PlanId, result_id: ResultId
     ) -> tuple[ResourceChange, ...]:
         """Return the changes of one result, with the full objects before and after."""
-        path = f"{deployment.make_plan_path(plan_id)}/results/{quote(result_id, safe='')}"
+        path = f"{deployment.make_plan_path(plan_id)}/results/{_quote(result_id)}"
         return read_changes(_read_json_or_raise(await self._http.request("GET", path)))
 
     async def override(
@@ -114,12 +120,12 @@ class ApiClient:
     ) -> Mapping[str, Any]:
         """Return the redacted document that rules evaluate for an invocation."""
         plan = deployment.make_plan_path(plan_id)
-        path = f"{plan}/invocations/{quote(invocation, safe='')}/policy-input"
+        path = f"{plan}/invocations/{_quote(invocation)}/policy-input"
         return _read_json_or_raise(await self._http.request("GET", path))
 
     async def put_workspace(self, slug: str) -> None:
         """Create the workspace. Raises Forbidden without an instance admin token."""
-        path = f"v1/workspaces/{quote(slug, safe='')}"
+        path = f"v1/workspaces/{_quote(slug)}"
         _read_json_or_raise(await self._http.request("PUT", path, body={"name": slug}))
 
     async def put_inventory(
@@ -128,7 +134,7 @@ class ApiClient:
         """Apply the inventory in `text` (YAML) and return the list of changes."""
         response = await self._http.request(
             "PUT",
-            f"v1/workspaces/{quote(workspace, safe='')}/inventory",
+            f"v1/workspaces/{_quote(workspace)}/inventory",
             body=text.encode(),
             headers={"Content-Type": "application/yaml"},
             params={"dryRun": "true" if dry_run else "false"},
@@ -146,25 +152,33 @@ class ApiClient:
         attempts, and NotFound if the plan no longer exists.
         """
         path = f"{deployment.make_plan_path(plan_id)}/events?diff={DiffMode.NONE}"
-        last_id, attempts = "", 0
+        last_id = ""
+        attempts = 0
         while attempts <= MAX_RECONNECTS:
             try:
                 async for event in self._read_stream(path, last_id):
                     yield event
-                    last_id, attempts = event.id or last_id, 0
+                    last_id = event.id or last_id
+                    attempts = 0
                     if event.name == "summary":
                         return
             except Unavailable:
                 if attempts == MAX_RECONNECTS:
                     raise
+
             await self._http.back_off(attempts)
             attempts += 1
+
         raise Unavailable(
             f"cannot follow plan {plan_id}: the connection to the server keeps breaking"
         )
 
     async def _read_stream(self, path: str, last_id: str) -> AsyncIterator[ServerEvent]:
-        headers = {"Accept": "text/event-stream", **({"Last-Event-ID": last_id} if last_id else {})}
+        """Yield the events of one connection: those after `last_id`, or all if it's empty."""
+        headers = {"Accept": "text/event-stream"}
+        if last_id:
+            headers["Last-Event-ID"] = last_id
+
         stream = self._http.stream_lines(path, headers=headers, read_timeout=STREAM_IDLE_TIMEOUT)
         async with stream as (status, lines):
             if status != 200:
@@ -182,6 +196,7 @@ async def open_client(url: str, token: str) -> AsyncIterator[ApiClient]:
             "the server needs a token: set FORETELL_TOKEN. On the server's machine, "
             "`foretell token create` creates one"
         )
+
     options = HttpOptions(headers={"Authorization": f"Bearer {token}"}, secrets=frozenset({token}))
     async with HttpClient(url, options) as http:
         try:
@@ -202,6 +217,7 @@ async def parse_events(lines: AsyncIterator[str]) -> AsyncIterator[ServerEvent]:
                 yield ServerEvent(fields.get("event", "message"), fields.get("id", ""), data)
             fields = {}
             continue
+
         name, _, value = line.partition(":")
         value = value.removeprefix(" ")
         # A line that begins with a colon is a comment: its name is empty.
@@ -213,12 +229,26 @@ async def parse_events(lines: AsyncIterator[str]) -> AsyncIterator[ServerEvent]:
 
 def _parse_plan(response: Response) -> CommitReport:
     """Parse a plan report, and add the URL of its web page from the Link header."""
-    page = re.search(
-        r'<(https?://[\w.:/%~\[\]-]+)>; rel="alternate"', response.headers.get("link", "")
-    )
+    page_url = _find_page_url(response.headers.get("link", ""))
     report = read_commit_report(_read_json_or_raise(response))
     (plan,) = report.plans
-    return replace(report, plans=(replace(plan, url=page[1] if page else ""),))
+    return replace(report, plans=(replace(plan, url=page_url),))
+
+
+def _find_page_url(link_header: str) -> str:
+    """Return the URL of the plan's web page, or "" if it's missing or has unusual characters.
+
+    >>> _find_page_url('<https://example.com/plans/1>; rel="alternate"')
+    'https://example.com/plans/1'
+    >>> _find_page_url('<javascript:alert(1)>; rel="alternate"')
+    ''
+    """
+    match = re.search(r'<(https?://[\w.:/%~\[\]-]+)>; rel="alternate"', link_header)
+    return match[1] if match else ""
+
+
+def _quote(path_segment: str) -> str:
+    return quote(path_segment, safe="")
 
 
 def _read_json_or_raise(response: Response) -> Mapping[str, Any]:
@@ -226,14 +256,6 @@ def _read_json_or_raise(response: Response) -> Mapping[str, Any]:
         document: Mapping[str, Any] = response.json()
         return document
     raise make_error(response)
-
-
-_ERRORS: Mapping[int, type[ForetellError]] = {
-    401: Forbidden,
-    403: Forbidden,
-    404: NotFound,
-    409: Conflict,
-}
 
 
 def make_error(response: Response) -> ForetellError:
@@ -244,14 +266,17 @@ def make_error(response: Response) -> ForetellError:
         "Check --server or FORETELL_URL"
     )
     detail = str(problem.get("detail") or fallback)
+
     if response.status == 429:
-        seconds = response.headers.get("retry-after", "")
-        return RateLimited(detail, timedelta(seconds=int(seconds) if seconds.isdecimal() else 10))
+        retry_after = response.headers.get("retry-after", "")
+        seconds = int(retry_after) if retry_after.isdecimal() else _DEFAULT_RETRY_SECONDS
+        return RateLimited(detail, timedelta(seconds=seconds))
     if response.status >= 500:
-        id = f" (id {problem['id']})" if problem.get("id") else ""
-        return Unavailable(f"the server failed: {detail}{id}")
-    error_type = _ERRORS.get(response.status)
-    return error_type(detail) if error_type else InvalidRequest(detail, _read_field_errors(problem))
+        id_suffix = f" (id {problem['id']})" if problem.get("id") else ""
+        return Unavailable(f"the server failed: {detail}{id_suffix}")
+    if error_type := _ERRORS_BY_STATUS.get(response.status):
+        return error_type(detail)
+    return InvalidRequest(detail, _read_field_errors(problem))
 
 
 def _read_problem(response: Response) -> Mapping[str, Any]:
@@ -267,7 +292,9 @@ def _read_problem(response: Response) -> Mapping[str, Any]:
 
 def _read_field_errors(problem: Mapping[str, Any]) -> list[Problem]:
     return [
-        Problem(*(str(error.get(name, "")) for name in ("where", "field", "message")))
+        Problem(
+            str(error.get("where", "")), str(error.get("field", "")), str(error.get("message", ""))
+        )
         for error in problem.get("errors", ())
         if isinstance(error, dict)
     ]
