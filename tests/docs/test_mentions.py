@@ -11,7 +11,8 @@ from typing import Any
 import typer
 
 from foretell import cli, errors
-from foretell.cli.app import COMMANDS, app
+from foretell.cli.app import app
+from foretell.cli.commands import COMMANDS
 from foretell.model import rule_input
 
 Undocumented = Callable[..., list[str]]

@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 from typer.main import get_command
 
-from foretell.cli.app import COMMANDS, Commands, app, run
+from foretell.cli.app import app, run
+from foretell.cli.commands import COMMANDS, Commands
 
 PRINT_MODULES = "import sys; from foretell.cli.app import run; run({}); print(*sys.modules)"
 
