@@ -1,4 +1,8 @@
-"""Show the log of a command as warnings. Only servers and the operator write log lines."""
+"""Turn the log events of a command into plain warnings on standard error.
+
+The packages that commands call also run in servers and in the operator, so they write structured
+log events. A command drops the events of level `info`, and prints each other one as a sentence.
+"""
 
 from typing import Final
 
@@ -18,6 +22,7 @@ _WARNINGS: Final = {
     "report.refused": "GitHub refused the {what}: {error}",
     "terraform_cloud.not_canceled": "cannot cancel the run {run}: {hint}",
 }
+"""The message for each event name. The placeholders are fields of the event."""
 
 
 def print_note(text: str) -> None:

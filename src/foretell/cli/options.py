@@ -17,6 +17,7 @@ from foretell.text.durations import EXPECTED_DURATION, parse_duration
 EXIT_ERROR: Final = 1
 EXIT_CHANGES: Final = 2
 EXIT_DENIED: Final = 3
+DEFAULT_SERVER: Final = "http://127.0.0.1:8080"
 
 ServerOption = Annotated[
     str, typer.Option("--server", metavar="URL", envvar="FORETELL_URL", help="The server's URL.")
@@ -81,7 +82,6 @@ DeploymentOption = Annotated[
         help="The deployment's slug or id.",
     ),
 ]
-DEFAULT_SERVER = "http://127.0.0.1:8080"
 
 
 def parse_duration_option(text: str) -> timedelta:
@@ -143,7 +143,8 @@ def get_command_name(*, absolute: bool = False) -> str:
 
     Set `absolute` if the command has to work in another directory.
     """
-    program, installed_path = sys.argv[0], shutil.which("foretell")
+    program = sys.argv[0]
+    installed_path = shutil.which("foretell")
     if os.path.basename(program) != "foretell":
         return "foretell"
     if installed_path is not None and os.path.realpath(installed_path) == os.path.realpath(program):

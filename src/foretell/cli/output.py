@@ -30,7 +30,11 @@ def write_report(report: CommitReport, output: Output) -> None:
 
 
 def write_stored_plan(report: CommitReport, output: Output) -> None:
-    """Write a server's plan. Its JSON and its Markdown are those of the API and of the comment."""
+    """Write a plan that is stored on a server.
+
+    Unlike in `write_report`, JSON is the API's document for one plan. Markdown is the comment for
+    one deployment, unless the report also lists the changed files of the commit.
+    """
     (plan,) = report.plans
     match output:
         case Output.JSON:

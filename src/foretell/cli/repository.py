@@ -19,19 +19,24 @@ from foretell.text.invisible import escape_invisible
 
 
 def describe_scope(file: Path | None, deployment: str) -> str:
-    """Name the part of the repository that a job plans or applies, or return "" for all of it.
+    """Name the part of the repository that a CI job plans or applies, or return "" for all of it.
 
-    It depends only on the job's options, so that a pull request's content can't rename the check.
+    For example, `--file infra/prod.yaml --deployment web` gives `infra/prod.yaml, web`. The scope
+    depends only on the job's options, so that a pull request's content can't rename its check.
     """
     _, locator = locate_inventory(file)
     path = locator.paths[0]
     if path.name in DEFAULT_NAMES:
-        # Signed comments and the names of required checks contain the scope, so both of the
-        # default names have to give the original one.
+        # The default file was once called inventory.yaml. Signed comments and the names of required
+        # checks contain the scope, so renaming the file to foretell.yaml must not change it.
         path = path.with_name(OLD_FILE)
 
-    name = "" if path == Path(OLD_FILE) else path.as_posix()
-    return ", ".join(filter(None, (name, deployment)))
+    parts = []
+    if path != Path(OLD_FILE):
+        parts.append(path.as_posix())
+    if deployment:
+        parts.append(deployment)
+    return ", ".join(parts)
 
 
 def warn_about_old_name(locator: InventoryLocator, checkout: Path) -> None:
@@ -54,12 +59,13 @@ async def discover_work_tree(root: Path, settings: DiscoveryModel) -> Discovered
 
 
 def add_discovered_items(loaded: LoadedInventory, file: Path) -> LoadedInventory:
-    """Add the deployments of the file's repository, if it has one and the file lists none."""
+    """Add auto-detected deployments, if the inventory lists none and is in a git repository."""
     try:
         root = find_work_tree(file.resolve())
     except InvalidRequest:
         return loaded
     if loaded.lists_deployments:
         return loaded
+
     repository = asyncio.run(discover_work_tree(root, loaded.discovery))
     return add_items(loaded, repository.describe(BASE))
