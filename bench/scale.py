@@ -41,19 +41,29 @@ def run() -> Iterator[Line]:
     yield _measure_overtaking()
     small, medium, large = map(_measure_costs, (500, 2000, 10_000))
     yield _compare(
-        "cpu", large.per_target, small.per_target, 1.3, "for each of 10,000 and 500 targets"
+        "cpu",
+        large.per_target,
+        small.per_target,
+        goal=1.3,
+        note="for each of 10,000 and 500 targets",
     )
-    yield _compare("page", medium.page, small.page, 4, "for the page of 2,000 and 500 targets")
+    yield _compare(
+        "page", medium.page, small.page, goal=4, note="for the page of 2,000 and 500 targets"
+    )
     note = f"{medium.page_bytes / 1000:.0f} KB on the wire for 2,000 targets, against 300 KB"
     yield Line("scale page-size", medium.page_bytes / 300_000, 1, note)
-    yield _compare("large-page", large.page, medium.page, 6.5, "for 10,000 and 2,000 targets")
-    yield _compare("json", large.brief_json, large.whole_json, 1.5, "without diffs and with them")
+    yield _compare(
+        "large-page", large.page, medium.page, goal=6.5, note="for 10,000 and 2,000 targets"
+    )
+    yield _compare(
+        "json", large.brief_json, large.whole_json, goal=1.5, note="without diffs and with them"
+    )
     note = f"{large.peak_mb:.0f} MB at most for 10,000 targets and their page, against 600 MB"
     yield Line("scale memory", large.peak_mb / 600, 1, note)
     yield _measure_workers()
 
 
-def _compare(name: str, seconds: float, baseline: float, goal: float, note: str) -> Line:
+def _compare(name: str, seconds: float, baseline: float, *, goal: float, note: str) -> Line:
     times = f"{seconds * 1000:,.1f} ms and {baseline * 1000:,.1f} ms"
     return Line(f"scale {name}", seconds / baseline, goal, f"{times} {note}")
 
@@ -119,7 +129,7 @@ def _measure_workers() -> Line:
             _wait_for(server, request_plan(server)["id"])
             seconds.append(time.perf_counter() - start)
     note = f"with 4 workers and with 1, for {_WAITING_TARGETS} targets that wait {_WAIT_SECONDS} s"
-    return _compare("workers", seconds[1], seconds[0], 1 / 3, note)
+    return _compare("workers", seconds[1], seconds[0], goal=1 / 3, note=note)
 
 
 def _wait_for(server: Server, plan_id: str) -> None:

@@ -139,8 +139,8 @@ def _format_table(outcomes: Mapping[str, StackProgress], repository: str, limit:
         "| Stack | Result | Details | Plan |\n|---|---|---|---|",
         rows,
         limit,
-        len(rows),
-        lambda count: f"| … and {count} more | | | |",
+        total=len(rows),
+        describe_omitted=lambda count: f"| … and {count} more | | | |",
     )
 
 

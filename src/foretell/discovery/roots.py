@@ -124,7 +124,7 @@ def _select_deployers(
     deployers = _Deployers(clusters)
     for path in (*clusters, *others):
         reach = reaches[path]
-        role = _classify_deployer(graph, path, reach, parts, earlier=deployers)
+        role = _classify_deployer(graph, path, reach, parts=parts, earlier=deployers)
         if role.claims_paths:
             deployers.claims[path] = reach.deployed
             deployers.deployed |= reach.deployed
@@ -148,7 +148,7 @@ class _Role(NamedTuple):
 
 
 def _classify_deployer(
-    graph: SourceGraph, path: str, reach: Reach, parts: set[str], earlier: _Deployers
+    graph: SourceGraph, path: str, reach: Reach, *, parts: set[str], earlier: _Deployers
 ) -> _Role:
     """Return the role from the first matching rule.
 

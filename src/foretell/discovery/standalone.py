@@ -114,7 +114,9 @@ def _list_sources(
 
         targets = build_targets_at(graph, path, settings)
         if unfollowed:
-            yield from _list_in_place_of_deployers(graph, file, path, targets, unfollowed)
+            yield from _list_in_place_of_deployers(
+                graph, file, path, targets=targets, unfollowed=unfollowed
+            )
         elif _may_be_unused_values_file(graph, file, targets):
             yield from _list_with_values_file(graph, file, targets)
         else:
@@ -174,6 +176,7 @@ def _list_in_place_of_deployers(
     graph: SourceGraph,
     file: str,
     path: str,
+    *,
     targets: Sequence[DiscoveredTarget],
     unfollowed: Sequence[SourceUse],
 ) -> Iterator[StandaloneSource]:

@@ -117,6 +117,7 @@ class PlanRunner:
         request: PlanRequest,
         inputs: PlanInputs,
         policies: Sequence[Policy] = (),
+        *,
         on_progress: ProgressCallback | None = None,
     ) -> FinishedPlan:
         """Plan every target of one deployment."""
@@ -186,7 +187,7 @@ class PlanRunner:
         progress.report()
 
         saved = InMemoryResults()
-        run = _PlanRun(self, plan, policies, progress, saved=saved)
+        run = _PlanRun(self, plan, policies, progress=progress, saved=saved)
         target_states = await run.run_targets(targets)
 
         plan = plan.complete(self.clock.now())
@@ -196,7 +197,9 @@ class PlanRunner:
 
     async def sweep(self, specs: Sequence[AgentSpec]) -> None:
         """Let the agents delete the objects that a killed run left on other systems."""
-        await sweep_agents(self.agents, self.secrets, specs, frozenset(), self.plan_ttl)
+        await sweep_agents(
+            self.agents, self.secrets, specs, running_ids=frozenset(), plan_ttl=self.plan_ttl
+        )
 
 
 class _Progress:
@@ -227,6 +230,7 @@ class _PlanRun:
         runner: PlanRunner,
         plan: Plan,
         policies: Sequence[Policy],
+        *,
         progress: _Progress,
         saved: InMemoryResults,
     ) -> None:

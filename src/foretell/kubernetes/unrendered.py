@@ -247,7 +247,9 @@ def _diff_file(
 
     old = secrets.mask_manifest(old_file.content, old_file.flags)
     unannotated = secrets.mask_manifest(new_file.content, new_file.flags)
-    new = annotate_changes(secrets, old_file.content, new_file.content, old, unannotated)
+    new = annotate_changes(
+        secrets, old_file.content, new_file.content, masked_old=old, masked_new=unannotated
+    )
     are_both_yaml = _has_documents(old) and _has_documents(new)
 
     # There are no context lines, because an unchanged value may be secret too. Instead, each hunk's

@@ -55,6 +55,7 @@ def make_report(
     workspace: str,
     deployment: tuple[str, str],
     targets: tuple[TargetRollup, ...],
+    *,
     push: PushChanges | None = None,
 ) -> PlanReport:
     """Return the report of `plan`. `workspace` is a slug, `deployment` a slug and a name."""

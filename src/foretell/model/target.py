@@ -61,6 +61,7 @@ def select_targets(
     deployment: Deployment,
     environments: Iterable[Environment],
     resources: Sequence[Resource],
+    *,
     request: PlanRequest,
     matches: SelectorMatcher,
 ) -> tuple[Target, ...]:
@@ -98,7 +99,9 @@ def select_inventory_targets(
     deployment: Deployment, inventory: Inventory, request: PlanRequest, matches: SelectorMatcher
 ) -> tuple[Target, ...]:
     """Return the targets of the request among all environments and resources."""
-    return select_targets(deployment, inventory.environments, inventory.resources, request, matches)
+    return select_targets(
+        deployment, inventory.environments, inventory.resources, request=request, matches=matches
+    )
 
 
 def explain_no_targets(

@@ -74,7 +74,11 @@ def _group_stacks_by_environment(loaded: LoadedInventory) -> dict[str, set[tuple
     for deployment in loaded.inventory.deployments:
         inventory = inventories[deployment.slug]
         targets = select_targets(
-            deployment, inventory.environments, inventory.resources, PlanRequest(""), matches
+            deployment,
+            inventory.environments,
+            inventory.resources,
+            request=PlanRequest(""),
+            matches=matches,
         )
         for target in targets:
             agents = select_agents(deployment, target, inventory.agents, matches)

@@ -28,7 +28,9 @@ class _Value(NamedTuple, Generic[T]):
     masked: T
 
 
-def annotate_changes(secrets: Secrets, old: Any, new: Any, masked_old: Any, masked_new: Any) -> Any:
+def annotate_changes(
+    secrets: Secrets, old: Any, new: Any, *, masked_old: Any, masked_new: Any
+) -> Any:
     """Return `masked_new` with a note at each secret that differs between `old` and `new`.
 
     `masked_old` and `masked_new` must be the results of masking these values with `secrets`.

@@ -203,8 +203,8 @@ async def test_the_current_side_is_what_was_deployed(harness: EngineHarness) -> 
             harness.deployment.id,
             harness.environments[0].id,
             harness.resources[0].id,
-            Deployed(Version("v1"), {"was": "so"}),
-            harness.clock.now(),
+            deployed=Deployed(Version("v1"), {"was": "so"}),
+            at=harness.clock.now(),
         )
     await harness.run_plan()
     deployed, undeployed = sorted(agent.contexts, key=lambda context: context.side.resource["name"])

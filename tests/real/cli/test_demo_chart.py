@@ -39,7 +39,11 @@ async def build_sides(repository: DemoRepository, revision: str, cache: Path) ->
     (deployment,) = inventory.deployments
     builder = SideBuilder(deployment, MATCHER, Checkout(str(repository.path), revision))
     targets = select_targets(
-        deployment, inventory.environments, inventory.resources, PlanRequest(""), MATCHER
+        deployment,
+        inventory.environments,
+        inventory.resources,
+        request=PlanRequest(""),
+        matches=MATCHER,
     )
     sides = {}
     for target in targets:

@@ -122,7 +122,9 @@ class EngineHarness:
         submission = Submission(
             self.workspace.id, self.deployment.id, request or PlanRequest("v2"), key
         )
-        return await submit(self.store, self.selectors, self.clock, self.limits, submission)
+        return await submit(
+            self.store, self.selectors, self.clock, self.limits, submission=submission
+        )
 
     async def plan_in_memory(
         self, inputs: PlanInputs, request: PlanRequest | None = None

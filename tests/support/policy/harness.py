@@ -123,7 +123,7 @@ class PolicyHarness:
     async def submit(self, config: Mapping[str, Any], resources: str = "") -> Plan:
         request = PlanRequest("v2", config=config, resource_selector=resources)
         submission = Submission(WORKSPACE.id, DeploymentId(_make_id(1)), request)
-        return await submit(self.store, Selectors(), self.clock, LIMITS, submission)
+        return await submit(self.store, Selectors(), self.clock, LIMITS, submission=submission)
 
     def make_tasks(self) -> Tasks:
         return Tasks(

@@ -175,18 +175,18 @@ class Fleet:
         submission = Submission(
             workspace.id, _make_id("storefront"), PlanRequest(tag, **request), key
         )
-        return await submit(api.store, Selectors(), api.clock, PlanLimits(), submission)
+        return await submit(api.store, Selectors(), api.clock, PlanLimits(), submission=submission)
 
     async def advance(self, plan: Plan, count: int | None = None) -> None:
         """Select the targets, and plan the first `count` of them, or all."""
         store, clock, selectors = self.api.store, self.api.clock, Selectors()
         agents = SingleAgentRegistry(ScriptedAgent(self._plan_target))
-        await fan_out(store, agents, selectors, clock, plan.id)
+        await fan_out(store, agents, selectors, clock, plan_id=plan.id)
         async with store.begin() as tx:
             ids = [row.invocations[0].id for row in await tx.get_first_round(plan.id)][:count]
         gate = PolicyGate(_MemoryLimitValidator(), selectors)
         for id in ids:
-            await invoke(store, agents, gate, clock, id)
+            await invoke(store, agents, gate, clock, invocation_id=id)
         await settle(store, clock, plan.id)
 
     async def plan(self, **request: Any) -> str:

@@ -80,7 +80,7 @@ class WebhookHarness:
         api = self.api
         submission = Submission(workspace, deployment, request, key)
         selectors = api.app.state.services.selectors
-        return await submit(api.store, selectors, api.clock, self.limits, submission)
+        return await submit(api.store, selectors, api.clock, self.limits, submission=submission)
 
     async def list_plans(self, workspace: str = "shop") -> Sequence[Plan]:
         """Return all plans of the workspace, newest first in each deployment."""

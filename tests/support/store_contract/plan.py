@@ -208,7 +208,7 @@ class PlanTests(StoreTests):
         deployed = Deployed(Version("v1", config=UNUSUAL_JSON), {"replicas": 2})
         async with harness.store.begin() as tx:
             await tx.record_deployed(
-                harness.deployment.id, environment.id, resource.id, deployed, NOW
+                harness.deployment.id, environment.id, resource.id, deployed=deployed, at=NOW
             )
             inputs = await tx.get_plan_inputs(plan)
             inventory = await tx.get_inventory(harness.workspace.id)

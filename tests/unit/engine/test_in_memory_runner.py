@@ -76,7 +76,7 @@ class RunnerHarness:
         )
         deployment = self._inventory.deployments[0]
         inputs = PlanInputs(deployment, self._inventory, base=self._inventory)
-        return await runner.run("w", PlanRequest("v2"), inputs, policies, on_progress)
+        return await runner.run("w", PlanRequest("v2"), inputs, policies, on_progress=on_progress)
 
 
 async def test_an_unavailable_agent_is_retried_with_its_state() -> None:

@@ -40,7 +40,9 @@ def mask_pair(secrets: Secrets, before, after, old_flags=None, new_flags=None):
     old_flags, new_flags = merge_flags_across_sides(before, after, old_flags, new_flags)
     masked_before = secrets.mask_value(before, old_flags)
     masked_after = secrets.mask_value(after, new_flags)
-    return masked_before, annotate_changes(secrets, before, after, masked_before, masked_after)
+    return masked_before, annotate_changes(
+        secrets, before, after, masked_old=masked_before, masked_new=masked_after
+    )
 
 
 def b64(text: str) -> str:
@@ -791,7 +793,9 @@ def test_plain_text_that_becomes_base64_stays_masked() -> None:
     secrets = Secrets()
     secrets.collect(new)
 
-    annotated = annotate_changes(secrets, "none", new, "none", secrets.mask_value(new))
+    annotated = annotate_changes(
+        secrets, "none", new, masked_old="none", masked_new=secrets.mask_value(new)
+    )
 
     assert base64.b64decode(annotated) == b"user: me\npassword: ***\n"
 
@@ -847,7 +851,9 @@ def test_a_rotation_is_noted_when_text_becomes_json(password: str, has_note: boo
     secrets = Secrets()
     secrets.collect([old, new])
 
-    annotated = annotate_changes(secrets, old, new, *map(secrets.mask_value, (old, new)))
+    annotated = annotate_changes(
+        secrets, old, new, masked_old=secrets.mask_value(old), masked_new=secrets.mask_value(new)
+    )
 
     assert annotated.endswith("(sensitive part changed)") == has_note
 

@@ -72,7 +72,7 @@ async def start_demo_plan(backend: "Backend") -> tuple[str, str]:
         deployment = await tx.find_deployment(workspace_id, "storefront")
     assert deployment is not None, "`create_example` saves this deployment"
     submission = Submission(workspace_id, deployment.id, PlanRequest(HEAD_TAG))
-    plan = await submit(store, tasks.selectors, clock, tasks.limits, submission)
+    plan = await submit(store, tasks.selectors, clock, tasks.limits, submission=submission)
     return secret, f"/login?code={code}&next={make_page_path('demo', deployment.slug, plan.id)}"
 
 
@@ -104,14 +104,18 @@ async def _record_base_version_as_deployed(backend: "Backend", inventory: Invent
     async with backend.store.begin() as tx:
         for deployment in inventory.deployments:
             for target in select_targets(
-                deployment, inventory.environments, inventory.resources, request, matches
+                deployment,
+                inventory.environments,
+                inventory.resources,
+                request=request,
+                matches=matches,
             ):
                 await tx.record_deployed(
                     deployment.id,
                     target.environment.id,
                     target.resource.id,
-                    Deployed(Version(BASE_TAG)),
-                    backend.clock.now(),
+                    deployed=Deployed(Version(BASE_TAG)),
+                    at=backend.clock.now(),
                 )
 
 

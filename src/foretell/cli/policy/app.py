@@ -113,7 +113,9 @@ def _describe_targets(policy: Policy, inventory: Inventory) -> str:
     names = []
     total = 0
     for deployment in inventory.deployments:
-        for target in select_targets(deployment, environments, resources, request, matches):
+        for target in select_targets(
+            deployment, environments, resources, request=request, matches=matches
+        ):
             if target.parent_key:
                 continue  # a `part-of` resource gets its parent's policies
             agents = select_agents(deployment, target, inventory.agents, matches)

@@ -52,10 +52,10 @@ class ConfigReader(Generic[M]):
         self,
         agent: str,
         model: type[M],
+        *,
         secrets: Sequence[tuple[str, ...]] = (),
         version_keys: Collection[str] = (),
         connection_keys: Collection[str] = (),
-        *,
         protected_fields: Collection[str] = (),
     ) -> None:
         self._agent = agent

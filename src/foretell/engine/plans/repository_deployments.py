@@ -93,6 +93,7 @@ class RepositoryDeployments:
         tx: Tx,
         host: str,
         request: PlanRequest,
+        *,
         workspace_id: WorkspaceId,
         deployment_id: DeploymentId,
     ) -> PlanRequest:

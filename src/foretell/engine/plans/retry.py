@@ -86,7 +86,7 @@ async def make_retry_key(tx: Tx, plan: Plan, target_id: TargetId | None, now: da
 
 
 async def reuse_results(
-    tx: Tx, selectors: Selectors, plan: Plan, targets: Sequence[PlannedTarget], now: datetime
+    tx: Tx, selectors: Selectors, plan: Plan, targets: Sequence[PlannedTarget], *, now: datetime
 ) -> Collection[InvocationId]:
     """If `plan` is a retry, copy the previous results that it doesn't need to compute again.
 

@@ -49,6 +49,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     agents: Agents,
     selectors: Selectors,
     clock: Clock,
+    *,
     plan_id: PlanId,
     repository: RepositorySteps | None = None,
     forge: Forge | None = None,

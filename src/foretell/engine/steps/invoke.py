@@ -57,7 +57,7 @@ AgentResponse = Done | FinalStatus | Requeue
 
 
 async def invoke(
-    store: Store, agents: Agents, gate: PolicyGate, clock: Clock, invocation_id: InvocationId
+    store: Store, agents: Agents, gate: PolicyGate, clock: Clock, *, invocation_id: InvocationId
 ) -> None:
     """Call the agent, and save its response with the rules' verdicts and the next job."""
     async with store.begin() as tx:

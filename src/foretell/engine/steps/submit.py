@@ -57,6 +57,7 @@ async def submit(
     selectors: Selectors,
     clock: Clock,
     limits: PlanLimits,
+    *,
     submission: Submission,
 ) -> Plan:
     """Save and return a new plan, or return the existing one with the same idempotency key.

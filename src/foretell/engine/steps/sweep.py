@@ -25,6 +25,7 @@ async def sweep(
     agents: Agents,
     secrets: SecretResolver,
     clock: Clock,
+    *,
     plan_ttl: timedelta = DEFAULT_PLAN_TTL,
 ) -> Leftovers:
     """Stop overdue plans, requeue lost jobs, and delete expired data and agents' leftovers."""
@@ -56,6 +57,7 @@ async def sweep_agents(
     agents: Agents,
     secrets: SecretResolver,
     specs: Sequence[AgentSpec],
+    *,
     running_ids: frozenset[InvocationId],
     plan_ttl: timedelta,
 ) -> Leftovers:

@@ -116,6 +116,7 @@ class InventoryTx(Protocol):
         deployment_id: DeploymentId,
         environment_id: EnvironmentId,
         resource_id: ResourceId,
+        *,
         deployed: Deployed,
         at: datetime,
     ) -> None:

@@ -66,7 +66,7 @@ class TargetIdentities:
         # Ignore the deployment's selector: the pull request may be adding the resource to it.
         deployment = replace(self._base_deployment, resource_selector="")
         return select_targets(
-            deployment, environments, [resource], PlanRequest(tag=""), matches=self._matches
+            deployment, environments, [resource], request=PlanRequest(tag=""), matches=self._matches
         )
 
 

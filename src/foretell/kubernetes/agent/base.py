@@ -186,7 +186,7 @@ class ManifestAgent(KubernetesAgent[C]):
             self.subject,
             unknown_current_hint=self.unknown_current_hint,
         )
-        return await compare_target(self.tools, current, proposed, diff_config, context)
+        return await compare_target(self.tools, current, proposed, diff_config, context=context)
 
     async def _render_current(
         self, current: ConfiguredSide[C] | None, proposed: ConfiguredSide[C] | None

@@ -47,6 +47,7 @@ async def compare_target(
     current: Manifests | None,
     proposed: Manifests | None,
     diff_config: DiffConfig,
+    *,
     context: DispatchContext,
 ) -> Done:
     """Return the result of `compare_manifests` as an outcome, with a note if a side is missing."""
@@ -132,12 +133,14 @@ def compare_renders(
     expressions = _find_jq_expressions(proposed.releases if proposed else ())
     if diff_config.settings.ignore or expressions:
         diff = asyncio.run(
-            _diff_with_ignore_rules(current, proposed, diff_config, expressions, hmac_key)
+            _diff_with_ignore_rules(
+                current, proposed, diff_config, argo_expressions=expressions, hmac_key=hmac_key
+            )
         )
     else:
         options = CompareOptions(names=get_name_patterns(diff_config.settings))
         diff = _diff_and_mask(
-            current, proposed, diff_config, options, jq_filters={}, hmac_key=hmac_key
+            current, proposed, diff_config, options=options, jq_filters={}, hmac_key=hmac_key
         )
 
     if is_same_render:
@@ -149,6 +152,7 @@ async def _diff_with_ignore_rules(
     current: Manifests | None,
     proposed: Manifests | None,
     diff_config: DiffConfig,
+    *,
     argo_expressions: dict[str, str],
     hmac_key: Key,
 ) -> ManifestDiff:
@@ -162,7 +166,13 @@ async def _diff_with_ignore_rules(
         }
         # Use a thread: a jq `ignore` rule blocks while it waits for this event loop to run jq.
         diff = await asyncio.to_thread(
-            _diff_and_mask, current, proposed, diff_config, options, jq_filters, hmac_key=hmac_key
+            _diff_and_mask,
+            current,
+            proposed,
+            diff_config,
+            options=options,
+            jq_filters=jq_filters,
+            hmac_key=hmac_key,
         )
         rule_warnings = map(Secrets(values=diff_config.placeholders).mask_text, rules.warnings)
         return replace(diff, warnings=(*diff.warnings, *rule_warnings))
@@ -182,9 +192,9 @@ def _diff_and_mask(
     current: Manifests | None,
     proposed: Manifests | None,
     diff_config: DiffConfig,
+    *,
     options: CompareOptions,
     jq_filters: JqFilters,
-    *,
     hmac_key: Key,
 ) -> ManifestDiff:
     """Return the masked diff and its warnings. A side that is None counts as having no objects."""

@@ -93,6 +93,7 @@ def compare(
     current: ManifestInput,
     proposed: ManifestInput,
     options: CompareOptions | None = None,
+    *,
     secrets: Secrets | None = None,
     deployers: Deployers | None = None,
 ) -> Comparison:

@@ -259,6 +259,7 @@ class ClusterObject:
         check: Check,
         path: FieldPath,
         message: str,
+        *,
         cause: "ClusterObject | None" = None,
     ) -> "RawFinding":
         """Return a finding about the field at `path`."""

@@ -201,7 +201,11 @@ def _add_consequences(
     # An existing deployer still applies some changes if at least one changed input reaches it. For
     # example, a HelmRelease gets its edited `valuesFrom` ConfigMap, although the edit of its own
     # manifest is held by a suspended Kustomization.
-    inputs = list(_list_changed_inputs(deployer, manifest, objects, state, prediction.effect))
+    inputs = list(
+        _list_changed_inputs(
+            deployer, manifest, objects, state=state, manifest_effect=prediction.effect
+        )
+    )
     holds = [changed.hold for changed in inputs if changed.hold]
     are_all_held = len(holds) == len(inputs)
     if holds and (are_all_held or old is None):
@@ -231,6 +235,7 @@ def _list_changed_inputs(
     deployer: DeployerChange,
     manifest: RenderedObject,
     objects: ChangedObjects,
+    *,
     state: CascadeState,
     manifest_effect: Effect,
 ) -> Iterator[_ChangedInput]:

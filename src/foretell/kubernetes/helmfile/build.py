@@ -166,7 +166,7 @@ async def build_helmfile(
         )
 
         try:
-            runs, opened = await _run_and_watch(tools, command, copy, root, path)
+            runs, opened = await _run_and_watch(tools, command, copy, root=root, path=path)
         except Unavailable as error:
             raise MachineFailure(error.message) from error
 
@@ -181,7 +181,7 @@ async def build_helmfile(
 
 
 async def _run_and_watch(
-    tools: AgentTools, command: BuildCommand, copy: CheckoutCopy, root: Path, path: str
+    tools: AgentTools, command: BuildCommand, copy: CheckoutCopy, *, root: Path, path: str
 ) -> tuple[_Runs, frozenset[str]]:
     """Return helmfile's output, and the files that it has opened."""
     if not can_confine():

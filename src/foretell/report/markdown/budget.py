@@ -25,6 +25,7 @@ def join_lines_within_limit(
     header: str,
     lines: Mapping[int, str],
     budget: int,
+    *,
     total: int,
     describe_omitted: Callable[[int], str],
 ) -> str:

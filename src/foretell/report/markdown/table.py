@@ -102,16 +102,18 @@ def _rank_urgency(rollup: TargetRollup) -> tuple[bool, int]:
 
 def format_change_table(rows: Iterable[ChangeRow], total: int, budget: int) -> str:
     """Return a table of changed objects, or "" if none fits. `total` is the length of `rows`."""
-    return _format_table(CHANGE_COLUMNS, islice(rows, MAX_CHANGE_ROWS), total, budget)
+    return _format_table(CHANGE_COLUMNS, islice(rows, MAX_CHANGE_ROWS), total=total, budget=budget)
 
 
 def format_rows(columns: Sequence[Column[R]], rows: Sequence[R], budget: int) -> str:
     """Return a table of the rows that fit in `budget` characters, or "" if there are none."""
-    return _format_table(columns, rows[:MAX_CHANGE_ROWS], len(rows), budget) if rows else ""
+    if not rows:
+        return ""
+    return _format_table(columns, rows[:MAX_CHANGE_ROWS], total=len(rows), budget=budget)
 
 
 def _format_table(
-    columns: Sequence[Column[R]], rows: Iterable[R], total: int, budget: int, intro: str = ""
+    columns: Sequence[Column[R]], rows: Iterable[R], *, total: int, budget: int, intro: str = ""
 ) -> str:
 
     def format_omission(count: int) -> str:
@@ -120,7 +122,9 @@ def _format_table(
 
     lines = {index: format_table_row(columns, row) for index, row in enumerate(rows)}
     header = intro + _format_header(columns)
-    return join_lines_within_limit(header, lines, budget, total, describe_omitted=format_omission)
+    return join_lines_within_limit(
+        header, lines, budget, total=total, describe_omitted=format_omission
+    )
 
 
 def _format_header(columns: Sequence[Column[R]]) -> str:

@@ -147,6 +147,7 @@ class Inventories(Session):
         deployment_id: DeploymentId,
         environment_id: EnvironmentId,
         resource_id: ResourceId,
+        *,
         deployed: Deployed,
         at: datetime,
     ) -> None:

@@ -91,7 +91,9 @@ class Tasks:
 
     async def submit(self, submission: Submission) -> Plan:
         """Create a plan. Called directly, not as a queued job."""
-        return await submit(self.store, self.selectors, self.clock, self.limits, submission)
+        return await submit(
+            self.store, self.selectors, self.clock, self.limits, submission=submission
+        )
 
     async def fan_out(self, id: str) -> None:
         """Create the targets and invocations of a plan."""
@@ -100,15 +102,15 @@ class Tasks:
             self.agents,
             self.selectors,
             self.clock,
-            PlanId(id),
-            self.repository_steps,
-            self.forge,
+            plan_id=PlanId(id),
+            repository=self.repository_steps,
+            forge=self.forge,
         )
 
     async def invoke(self, id: str) -> None:
         """Call the agent of an invocation, and evaluate the rules on its results."""
         gate = PolicyGate(self.validator, self.selectors, self.isolation)
-        await invoke(self.store, self.agents, gate, self.clock, InvocationId(id))
+        await invoke(self.store, self.agents, gate, self.clock, invocation_id=InvocationId(id))
 
     async def settle(self, id: str) -> None:
         """Complete a plan if all its invocations are settled."""
@@ -128,7 +130,7 @@ class Tasks:
 
         Called regularly, not by the queue.
         """
-        await sweep(self.store, self.agents, self.secrets, self.clock, self.plan_ttl)
+        await sweep(self.store, self.agents, self.secrets, self.clock, plan_ttl=self.plan_ttl)
 
     async def pull_request(self, id: str) -> None:
         """Handle the pending webhook events of one pull request or commit."""

@@ -245,10 +245,15 @@ def _annotate_section(secrets: Secrets, value: Any, masked: Any, flags: Sensitiv
         return annotated
     sensitive = merge_flags(get_child_flags(flags, "before"), get_child_flags(flags, "after"))
     paths = value.get("replace_paths") or ()
-    sides = value.get("before"), value.get("after"), masked.get("before"), masked.get("after")
     return {
         **masked,
-        "after": annotate_changes(secrets, *sides),
+        "after": annotate_changes(
+            secrets,
+            value.get("before"),
+            value.get("after"),
+            masked_old=masked.get("before"),
+            masked_new=masked.get("after"),
+        ),
         "after_unknown": secrets.mask_value(
             remove_sensitive_keys(value.get("after_unknown"), sensitive), SpecialFlag.CACHEABLE
         ),

@@ -52,7 +52,12 @@ def start_run(tools: AgentTools, **settings: Any) -> AgentTools:
 async def pull(tools: AgentTools, chart: ChartReference, base: Path | None = None) -> PulledChart:
     checkout = Checkout(str(base), "") if base else None
     return await pull_chart(
-        tools, CheckoutProvider(tools.settings), chart, "plan", checkout, is_listed=False
+        tools,
+        CheckoutProvider(tools.settings),
+        chart,
+        plan_id="plan",
+        base=checkout,
+        is_listed=False,
     )
 
 

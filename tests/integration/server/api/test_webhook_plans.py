@@ -248,7 +248,7 @@ async def submit_from_pipeline(webhook: WebhookHarness, sha: str, scope: str = "
         api.app.state.services.selectors,
         api.clock,
         PlanLimits(),
-        Submission(shop, DeploymentId(FRONT), replace(request, tag=sha)),
+        submission=Submission(shop, DeploymentId(FRONT), replace(request, tag=sha)),
     )
     return plan.id
 

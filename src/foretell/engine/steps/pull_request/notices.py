@@ -76,6 +76,7 @@ async def post_notice(
     tx: Tx,
     workspace_id: WorkspaceId,
     pull_request: PullRequest,
+    *,
     notice: CheckNotice,
 ) -> None:
     """Write the head's check. Raises Unavailable or RateLimited if the caller should retry."""

@@ -22,7 +22,7 @@ async def supersede_outdated_plans(
     for plan in await lock_webhook_plans(tx, pull_request):
         if plan.request.github and plan.request.github.sha != pull_request.sha:
             message = f"the head of the pull request is now {pull_request.sha}"
-            await _stop_plan(services, tx, plan, PlanReason.SUPERSEDED, message=message)
+            await _stop_plan(services, tx, plan, reason=PlanReason.SUPERSEDED, message=message)
 
 
 async def close_plans(services: PullRequestServices, tx: Tx, pull_request: PullRequest) -> None:
@@ -40,7 +40,7 @@ async def close_plans(services: PullRequestServices, tx: Tx, pull_request: PullR
             await tx.mark_superseded(plan.id, plan.expires_at)
         else:
             message = "the pull request was closed"
-            await _stop_plan(services, tx, plan, PlanReason.CANCELED, message=message)
+            await _stop_plan(services, tx, plan, reason=PlanReason.CANCELED, message=message)
 
 
 async def lock_webhook_plans(tx: Tx, pull_request: PullRequest) -> Sequence[Plan]:
@@ -59,7 +59,7 @@ async def _lock_merge_group_plans(tx: Tx, group: PullRequest) -> Sequence[Plan]:
 
 
 async def _stop_plan(
-    services: PullRequestServices, tx: Tx, plan: Plan, reason: PlanReason, message: str
+    services: PullRequestServices, tx: Tx, plan: Plan, *, reason: PlanReason, message: str
 ) -> None:
     """Fail the plan if it's still computing, and schedule its expiry."""
     now = services.clock.now()

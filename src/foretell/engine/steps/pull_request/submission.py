@@ -83,6 +83,7 @@ async def submit_for_head(
     tx: Tx,
     state: PullRequestState,
     plans: Sequence[PlanToSubmit],
+    *,
     delivery_id: str,
 ) -> list[Plan]:
     """Submit the plans of a head commit, and show a pending check if they have to wait.

@@ -130,7 +130,7 @@ class ApplicationPlanner:
             self._tools, renders.current, renders.proposed, diff_config
         )
         manifest_diff = await self._recheck_random_changes(
-            target, renders, proposed_query, manifest_diff, diff_config
+            target, renders, proposed_query, diff=manifest_diff, diff_config=diff_config
         )
         application_diff = await self._compare_application(target, renders, manifest_diff)
         outcome = _make_outcome(
@@ -225,6 +225,7 @@ class ApplicationPlanner:
         target: ApplicationTarget,
         renders: _Renders,
         proposed_query: ManifestQuery | None,
+        *,
         diff: ManifestDiff,
         diff_config: DiffConfig,
     ) -> ManifestDiff:

@@ -75,7 +75,7 @@ class ClusterComparer:
         target = self.target
         base, head = self._make_manifests(application, cluster)
         config = self._make_diff_config(application, secrets)
-        diff = await compare_target(self.tools, base, head, config, target.context)
+        diff = await compare_target(self.tools, base, head, config, context=target.context)
         (result,) = diff.results
 
         old_releases = base.releases if base else ()

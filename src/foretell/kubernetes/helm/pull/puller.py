@@ -67,9 +67,9 @@ async def pull_chart(
     tools: AgentTools,
     checkouts: CheckoutProvider,
     reference: ChartReference,
+    *,
     plan_id: str,
     base: Checkout | None,
-    *,
     is_listed: bool,
 ) -> PulledChart:
     """Return the archive in the cache.
