@@ -16,7 +16,7 @@ Elsewhere they are normal: emoji and languages such as Persian need them.
 
 
 def escape_invisible(text: str) -> str:
-    """Return `text` with invisible characters escaped as in JSON, such as `\\u202e`.
+    r"""Return `text` with invisible characters escaped as in JSON, such as `\u202e`.
 
     If `text` is JSON, it keeps its meaning: these characters occur only inside its strings.
     """

@@ -160,8 +160,9 @@ def test_objects_without_a_namespace_get_the_given_one(command: DiffCommand, wri
 
 @pytest.fixture
 def repository(tmp_path: Path) -> Path:
-    """Create two commits. `first` has one ConfigMap in app/, HEAD has another value and a second
-    directory.
+    """Create two commits.
+
+    `first` has one ConfigMap in app/. HEAD has another value and a second directory.
     """
     directory = tmp_path / "repository"
     commit_files(directory, {"app/c.yaml": CONFIG % 1}, tag="first")

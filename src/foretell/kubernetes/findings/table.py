@@ -73,7 +73,6 @@ class CheckEntry(NamedTuple):
 
 def _only_new(find: Callable[[ClusterState], Iterable[RawFinding]]) -> CheckFunction:
     """Return a check for the problems that `find` sees after the change, and not before."""
-
     identify = attrgetter("check", "subject", "field")
 
     def check(cluster: Transition) -> Iterator[RawFinding]:

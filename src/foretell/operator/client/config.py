@@ -42,7 +42,7 @@ class _ClusterTlsContext(ssl.SSLContext):
 
     server_name: str | None = None
 
-    def wrap_bio(  # noqa: PLR0917, RUF100 (the signature of the base class)
+    def wrap_bio(  # noqa: PLR0917 - the signature of the base class
         self,
         incoming: ssl.MemoryBIO,
         outgoing: ssl.MemoryBIO,

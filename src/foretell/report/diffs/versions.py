@@ -80,7 +80,7 @@ def collapse_version_bumps(change: ResourceChange, versions: NewVersions) -> Col
 
 
 def describe_version_bumps(line_counts: Mapping[VersionBump, int]) -> Iterator[str]:
-    """Yield a note about collapsed lines, if any: `39 other lines only swap 2.30.4 for 2.31.0.`"""
+    """Yield a note about collapsed lines, if any: `39 other lines only swap 2.30.4 for 2.31.0`."""
     if count := sum(line_counts.values()):
         verb = "line only swaps" if count == 1 else "lines only swap"
         yield f"{count:,} other {verb} {', '.join(f'{old} for {new}' for old, new in line_counts)}."

@@ -74,7 +74,7 @@ def _format_file(file: ChangedFile) -> str:
 
 
 def describe_files(files: Sequence[ChangedFile]) -> str:
-    """Count the files: `3 changed files: 2 read by targets, 1 not deployment input.`
+    """Count the files: `3 changed files: 2 read by targets, 1 not deployment input`.
 
     Returns "" if the report already shows the effect of each file, or lists it as not covered.
     """

@@ -1,7 +1,7 @@
-"""Format the difference between two texts as a unified diff.
+r"""Format the difference between two texts as a unified diff.
 
-The format is that of GNU diffutils ("Detailed Description of Unified Format"). Lines end with "\\n"
-only. As in git and `patch`, "\\r" and U+2028 are ordinary characters within a line.
+The format is that of GNU diffutils ("Detailed Description of Unified Format"). Lines end with "\n"
+only. As in git and `patch`, "\r" and U+2028 are ordinary characters within a line.
 """
 
 from collections import Counter
@@ -83,10 +83,10 @@ def diff_texts(
 
 
 def split_lines(text: str) -> list[str]:
-    """Return the lines without their "\\n".
+    r"""Return the lines without their "\n".
 
-    If the text doesn't end with "\\n", the marker `No newline at end of file` is appended to its
-    last line, so that adding or removing the final "\\n" shows as a change.
+    If the text doesn't end with "\n", the marker `No newline at end of file` is appended to its
+    last line, so that adding or removing the final "\n" shows as a change.
     """
     lines = text.split("\n")
     if last := lines.pop():

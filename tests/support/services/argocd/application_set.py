@@ -14,8 +14,9 @@ Map = Mapping[str, Any]
 def generate_applications(
     document: Map, repositories: Mapping[str, Repository]
 ) -> list[dict[str, Any]]:
-    """Return the Applications. Needs `goTemplate: true`, and supports only paths such as
-    `{{.path.basename}}`.
+    """Return the Applications.
+
+    Needs `goTemplate: true`, and supports only paths such as `{{.path.basename}}`.
     """
     spec, metadata = document["spec"], document["metadata"]
     applications = []

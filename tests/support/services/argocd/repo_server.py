@@ -107,8 +107,9 @@ class RepoServer:
 
 
 def _make_cache_key(application: Map, sources: Sequence[Map], commits: Sequence[str]) -> str:
-    """Return the cache key of Argo CD. It includes the name, but not the name of the revision,
-    though plug-ins can read it.
+    """Return the cache key of Argo CD.
+
+    It includes the name, but not the name of the revision, though plug-ins can read it.
     """
     unversioned = [{**source, "targetRevision": ""} for source in sources]
     identity = [application["metadata"]["name"], application["spec"]["destination"]]
@@ -116,9 +117,7 @@ def _make_cache_key(application: Map, sources: Sequence[Map], commits: Sequence[
 
 
 def list_sources(spec: Map) -> list[dict[str, Any]]:
-    """Return the sources, as `GetSources` does: for a hydrated Application, the branch that it's
-    synced from.
-    """
+    """Return the sources, as `GetSources` does. A hydrated Application has its synced branch."""
     if hydrator := spec.get("sourceHydrator"):
         synced = hydrator["syncSource"]
         location = {"path": synced["path"], "targetRevision": synced["targetBranch"]}
@@ -198,8 +197,9 @@ def _make_inputs(
 
 
 def get_instance_name(application: Mapping[str, Any]) -> str:
-    """Return the name for tracking and build variables. It contains the namespace unless that's the
-    server's own.
+    """Return the name for tracking and build variables.
+
+    It contains the namespace unless that's the server's own.
     """
     name, namespace = (application["metadata"].get(key, "") for key in ("name", "namespace"))
     return name if namespace in ("", OWN_NAMESPACE) else f"{namespace}_{name}"

@@ -164,9 +164,7 @@ def get_project(application: Mapping[str, Any]) -> str:
 
 
 def format_rbac_name(project: str, namespace: str, name: str) -> str:
-    """Return the Application's name in policies. It contains the namespace unless that's the
-    server's own.
-    """
+    """Return the Application's name in policies, with its namespace unless that's the server's."""
     return f"{project}/{name}" if namespace == OWN_NAMESPACE else f"{project}/{namespace}/{name}"
 
 

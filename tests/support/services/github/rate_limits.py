@@ -31,9 +31,7 @@ class RateLimitCounter:
     def check_limits(
         self, account: str, now: datetime, *, is_write: bool
     ) -> tuple[int, Mapping[str, str], str] | None:
-        """Return status, headers and message for a call over a limit. Otherwise count it, and
-        return None.
-        """
+        """Return status, headers and message for a call over a limit. Otherwise, count the call."""
         calls, writes = self._calls[account], self._writes[account]
         _drop_older(calls, now - _HOUR)
         _drop_older(writes, now - _MINUTE)

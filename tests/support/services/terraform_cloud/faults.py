@@ -19,9 +19,7 @@ class Failure(Enum):
 
 @dataclass
 class Fault:
-    """A fault for the next `times` calls of `method` whose path matches the regular expression
-    `path`.
-    """
+    """A fault for the next `times` calls of `method` whose path matches the regex `path`."""
 
     method: str
     path: str

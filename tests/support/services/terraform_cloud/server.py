@@ -24,8 +24,9 @@ Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 
 
 class FakeTerraformCloud:
-    """An ASGI application. `tokens` has the permissions of each token, and `calls` records each
-    call.
+    """An ASGI application.
+
+    `tokens` has the permissions of each token, and `calls` records each call.
     """
 
     def __init__(

@@ -35,8 +35,9 @@ class Access(Enum):
 
 
 class Delivery(Enum):
-    """How `json-output` returns the plan: HCP Terraform with 307, terrapod with 302, OTF in the
-    body.
+    """How `json-output` returns the plan.
+
+    HCP Terraform redirects with 307, and terrapod with 302. OTF has it in the body.
     """
 
     BODY = 200
@@ -46,8 +47,9 @@ class Delivery(Enum):
 
 @dataclass
 class Dialect:
-    """Differences of other implementations. OTF keeps no message of a run, doesn't include its
-    plan, and doesn't return an organization's capacity.
+    """Differences of other implementations.
+
+    OTF stores no message for a run, doesn't include its plan, and doesn't report the capacity.
     """
 
     keeps_messages: bool = True
