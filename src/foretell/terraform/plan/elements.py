@@ -1,4 +1,12 @@
-"""Identify the elements of a list, and find those that move."""
+"""Identify an element of a list by its fields, so that a diff can show which one changes.
+
+A diff hides unchanged fields, so `port = 80 -> 81` alone could be in any of ten rules. The "key
+fields" of an element are the fewest fields whose values no other element of the list shares:
+
+>>> rules = Siblings([{"name": "web", "port": 80}, {"name": "api", "port": 80}])
+>>> rules.describe(1)
+'{ name = "api", … }'
+"""
 
 from collections import Counter
 from collections.abc import Collection, Iterator
@@ -17,6 +25,7 @@ _MAX_COMBINED_PATHS: Final = 3
 _MAX_VALUE_LENGTH: Final = 80
 
 Path = tuple[str | int, ...]
+"""The keys and indexes that lead to a field in an element, such as `("match", 0, "host")`."""
 
 
 class Siblings:
@@ -24,7 +33,8 @@ class Siblings:
 
     def __init__(self, elements: list[Any]) -> None:
         self.elements = elements
-        self._flattened = [dict(_flatten(item)) for item in elements]
+        self._flattened = [dict(_flatten(element)) for element in elements]
+        # A cache for `_is_unique`, which would otherwise scan the list once for each element.
         self._value_counts: dict[tuple[Path, ...], Counter[tuple[str | None, ...]]] = {}
 
     def find_key_fields(self, index: int, fields: Collection[str]) -> dict[Path, Any]:
@@ -38,8 +48,10 @@ class Siblings:
         paths = sorted((path for path in values if path[0] in fields), key=_rank_identifying_path)
         if len(self.elements) == 1:
             return {path: values[path] for path in paths[:1] if path[-1] in IDENTITY_FIELDS}
+
         for size in range(1, _MAX_COMBINED_PATHS + 1):
-            for chosen in combinations(paths if size == 1 else paths[:_MAX_CANDIDATE_PATHS], size):
+            candidates = paths if size == 1 else paths[:_MAX_CANDIDATE_PATHS]
+            for chosen in combinations(candidates, size):
                 if self._is_unique(chosen, index):
                     return {path: values[path] for path in chosen}
         return {}
@@ -85,14 +97,17 @@ def _dump_values_at(values: dict[Path, Any], paths: tuple[Path, ...]) -> tuple[s
 
 
 def _flatten(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
-    """Yield the known, unmasked strings and numbers of an object with their paths."""
+    """Yield the known, unmasked strings and numbers of an object with their paths.
+
+    `path` is empty for the element itself. An element that isn't an object yields nothing.
+    """
     match value:
         case dict():
-            for name, item in value.items():
-                yield from _flatten(item, (*path, name))
+            for name, child in value.items():
+                yield from _flatten(child, (*path, name))
         case list() if path:
-            for index, item in enumerate(value):
-                yield from _flatten(item, (*path, index))
+            for index, child in enumerate(value):
+                yield from _flatten(child, (*path, index))
         case None | "" | bool():
             pass
         case _ if path and value is not UNKNOWN and not _is_masked(value):

@@ -1,4 +1,17 @@
-"""Write values as HCL, line by line, with control characters escaped."""
+"""Write values from a plan's JSON as HCL, line by line, with control characters escaped.
+
+Nothing here hides a secret, and encoded strings are decoded, so mask values before showing them.
+Besides JSON values, the functions in this package pass around two markers, `ABSENT` and `UNKNOWN`.
+
+>>> for line in format_lines({"id": UNKNOWN, "ports": [80]}, "rule = ", "+"):
+...     print(line.format_diff())
++   rule = {
++       id = (known after apply)
++       ports = [
++           80,
+        ]
+    }
+"""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -10,12 +23,18 @@ from foretell.text.encoded_text import decode_for_display, describe_encoding
 from foretell.text.exact_json import dumps, format_json_literal, parse_json_container
 from foretell.text.wording import pluralize
 
+
+class _Unknown(str):
+    __slots__ = ()
+
+
+UNKNOWN: Final = _Unknown("(known after apply)")
+"""The value of an attribute that is known only after apply. Compare with `is`."""
 ABSENT: Final = object()
 """A missing field, as opposed to null."""
+
 _DIFF_SIGNS: Final = {"~": "!"}
 """Terraform marks a changed line with `~`, but GitHub and GitLab only color it if it has `!`."""
-
-
 _MIN_ENCODED_LENGTH: Final = 14
 """Shorter strings aren't decoded, because an ordinary word may be valid base64 by chance."""
 _BARE_KEY = re.compile(r"[A-Za-z_][\w-]*\Z")
@@ -28,7 +47,11 @@ _UNPRINTABLE = re.compile(
 class Line(NamedTuple):
     """A line of the plan's text, before it is formatted.
 
-    `sign` is the diff marker, such as `+`. It is "" for context lines, and None for headings.
+    Attributes:
+        sign: A diff marker such as `+`, or `#` for the comments above a resource. With "", the line
+            is aligned with the diff but has no marker. With None, it is outside of any diff, like
+            a section title, and is printed as is.
+        depth: The level of indentation.
     """
 
     text: str
@@ -58,32 +81,31 @@ def append_to_last_line(lines: Iterable[Line], ending: str) -> Iterator[Line]:
     yield Line(last.text + ending, last.sign, last.depth)
 
 
-class _Unknown(str):
-    __slots__ = ()
-
-
-UNKNOWN: Final = _Unknown("(known after apply)")
-"""The value of an attribute that is known only after apply. Compare with `is`."""
-
-
 def escape_text(text: str) -> str:
-    """Escape control, zero-width and bidirectional characters."""
+    r"""Escape control, zero-width and bidirectional characters.
+
+    >>> print(escape_text("a\nb\u202ec"))
+    a\u000ab\u202ec
+    >>> escape_text("tab\tand é stay")
+    'tab\tand é stay'
+    """
     return _UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
 def format_scalar(value: Any) -> str:
-    """Format a value on one line."""
+    """Format a value on one line. `UNKNOWN` and the placeholder of a secret get no quotes."""
     if value is UNKNOWN:
         return str(value)
     if isinstance(value, str):
         is_masked = MASKED_VALUE_PATTERN.fullmatch(value)
         return value if is_masked else escape_text(encode_basestring(value))
-    return (
-        escape_text(dumps(value)) if isinstance(value, dict | list) else format_json_literal(value)
-    )
+    if isinstance(value, dict | list):
+        return escape_text(dumps(value))
+    return format_json_literal(value)
 
 
 def format_key(name: str) -> str:
+    """Return an attribute name or map key, in quotes unless it is an identifier."""
     return name if _BARE_KEY.match(name) else format_scalar(str(name))
 
 
@@ -95,6 +117,8 @@ def format_lines(value: Any, prefix: str = "", sign: str = "", depth: int = 0) -
     """Format the value on as many lines as it needs, with `prefix` before the first.
 
     `sign` is the diff marker, such as `+`. Lines that only close a bracket don't get it.
+
+    If you change how many lines a value takes, also change `_locate` in `sides.py`.
     """
     match value:
         case dict() if value:
@@ -104,32 +128,13 @@ def format_lines(value: Any, prefix: str = "", sign: str = "", depth: int = 0) -
             yield Line("}", "", depth)
         case list() if value:
             yield Line(f"{prefix}[", sign, depth)
-            for item in value:
-                yield from append_to_last_line(format_lines(item, "", sign, depth + 1), ",")
+            for element in value:
+                yield from append_to_last_line(format_lines(element, "", sign, depth + 1), ",")
             yield Line("]", "", depth)
         case str() if value is not UNKNOWN:
             yield from _format_text(value, prefix, sign, depth)
         case _:
             yield Line(prefix + format_scalar(value), sign, depth)
-
-
-class Decoded(NamedTuple):
-    """A decoded string, with a note that names its encoding."""
-
-    text: str
-    note: str
-
-
-def decode(text: str) -> Decoded | None:
-    """Decode base64 or a `data:` URL. Return None for other strings."""
-    decoded = decode_for_display(text) if len(text) >= _MIN_ENCODED_LENGTH else None
-    return None if decoded is None else Decoded(decoded, f"decoded from {describe_encoding(text)}")
-
-
-def add_notes(line: Line, notes: Iterable[str]) -> Line:
-    """Append the notes to a line as a comment."""
-    comment = ", ".join(notes)
-    return line._replace(text=f"{line.text} # {comment}") if comment else line
 
 
 def _format_text(text: str, prefix: str, sign: str, depth: int) -> Iterator[Line]:
@@ -152,6 +157,29 @@ def _format_text(text: str, prefix: str, sign: str, depth: int) -> Iterator[Line
         yield Line("EOT", "", depth)
     else:
         yield Line(prefix + format_scalar(text), sign, depth)
+
+
+class Decoded(NamedTuple):
+    """A decoded string, with a note that names its encoding."""
+
+    text: str
+    note: str
+
+
+def decode(text: str) -> Decoded | None:
+    """Decode base64 or a `data:` URL. Return None for other strings."""
+    if len(text) < _MIN_ENCODED_LENGTH:
+        return None
+    decoded = decode_for_display(text)
+    if decoded is None:
+        return None
+    return Decoded(decoded, f"decoded from {describe_encoding(text)}")
+
+
+def add_notes(line: Line, notes: Iterable[str]) -> Line:
+    """Append the notes to a line as a comment."""
+    comment = ", ".join(notes)
+    return line._replace(text=f"{line.text} # {comment}") if comment else line
 
 
 def format_scalar_or_size(value: Any) -> str:
