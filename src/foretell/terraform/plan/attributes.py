@@ -1,4 +1,16 @@
-"""Compare the attributes of a change, and format the differences as diff lines."""
+"""Compare the top-level attributes of a change, and format the differences as diff lines.
+
+Terraform spreads an attribute over several trees of the plan: `before`, `after`, `after_unknown`,
+the sensitivity flags and `replace_paths`. `list_attributes` combines them into one `Attribute` per
+name, and `format_block_body` turns those into lines. A "note" is the comment at the end of a line:
+
+    ~ ami = "ami-1" -> "ami-2" # forces replacement
+      name = "web"
+      # (12 unchanged attributes hidden)
+
+`list_changed_paths` only names the changed attributes, to group and rank updates. Differences
+inside a value are the subject of `value_changes.py`.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -44,7 +56,15 @@ _ALWAYS_SHOWN_ATTRIBUTES: Final = ("id", "name")
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Attribute:
-    """One attribute before and after, with notes for its line. A missing side is `ABSENT`."""
+    """One attribute before and after a change.
+
+    Attributes:
+        name: Empty if this stands for the whole value, as for an output.
+        before: The old value, or `ABSENT`.
+        after: The new value, or `ABSENT`. It may be or contain `UNKNOWN`.
+        notes: Comments for the attribute's line, such as "forces replacement".
+        replace_paths: The paths that force a replacement, relative to this attribute.
+    """
 
     name: str
     before: Any
@@ -59,6 +79,7 @@ class Attribute:
 
     @property
     def differs(self) -> bool:
+        """Whether the diff shows the attribute. A note counts, even if the values are equal."""
         return bool(self.notes) or not are_equal(self.before, self.after)
 
     @property
@@ -77,7 +98,9 @@ def list_attributes(change: Change) -> list[Attribute]:
     is_object = isinstance(before, dict | None) and isinstance(after, dict | None)
     if not is_object or change.mode == "output":
         return [_make_attribute(change, "", before, after)]
-    old, new = remove_nulls(before or {}), remove_nulls(after or {})
+
+    old = remove_nulls(before or {})
+    new = remove_nulls(after or {})
     return [
         _make_attribute(change, name, old.get(name, ABSENT), new.get(name, ABSENT))
         for name in sorted(old.keys() | new.keys())
@@ -96,41 +119,47 @@ def remove_nulls(value: Any) -> Any:
 
 
 def add_unknowns(after: Any, after_unknown: Any) -> Any:
-    """Return `after` with `UNKNOWN` wherever Terraform's `after_unknown` tree is true."""
+    """Return `after` with `UNKNOWN` wherever Terraform's `after_unknown` tree is true.
+
+    >>> add_unknowns({"name": "web"}, {"id": True})
+    {'name': 'web', 'id': '(known after apply)'}
+    """
     if after_unknown is True:
         return UNKNOWN
+
     match after, after_unknown:
-        case ((dict() | None), dict()) if any(
-            normalize_flags(flags) for flags in after_unknown.values()
-        ):
+        case ((dict() | None), dict()) if any(map(normalize_flags, after_unknown.values())):
             fields = after or {}
             merged = {
                 name: add_unknowns(fields.get(name), flags) for name, flags in after_unknown.items()
             }
             return fields | {name: value for name, value in merged.items() if value is not None}
         case list(), list():
-            return [add_unknowns(item, flags) for item, flags in zip_longest(after, after_unknown)]
+            pairs = zip_longest(after, after_unknown)
+            return [add_unknowns(element, flags) for element, flags in pairs]
         case _:
             return after
 
 
 def _make_attribute(change: Change, name: str, before: Any, after: Any) -> Attribute:
     replace_paths = tuple(path[1:] for path in change.replace_paths if path[:1] == (name,))
-    return Attribute(
-        name, before, after, tuple(_list_notes(change, name, before, after)), replace_paths
-    )
+    notes = tuple(_list_notes(change, name, before, after))
+    return Attribute(name, before, after, notes, replace_paths=replace_paths)
 
 
 def _list_notes(change: Change, name: str, before: Any, after: Any) -> Iterator[str]:
     """Yield notes if the attribute forces a replacement, or changes sensitivity or formatting."""
     if any(path[:1] == (name,) for path in change.replace_paths):
         yield REPLACEMENT_NOTE
-    before_sensitive, after_sensitive = change.before_sensitive, change.after_sensitive
+
+    before_sensitive = change.before_sensitive
+    after_sensitive = change.after_sensitive
     if name:
         before_sensitive = get_child_flags(before_sensitive, name)
         after_sensitive = get_child_flags(after_sensitive, name)
     if changes_sensitivity(before, after, before_sensitive, after_sensitive):
         yield SENSITIVITY_NOTE
+
     if is_reformatted(before, after):
         yield FORMATTING_NOTE
 
@@ -142,11 +171,15 @@ def changes_sensitivity(
 
     The flags are Terraform's `before_sensitive` and `after_sensitive` for the value.
     """
-    old_flags, new_flags = normalize_flags(old_flags), normalize_flags(new_flags)
+    old_flags = normalize_flags(old_flags)
+    new_flags = normalize_flags(new_flags)
     if old_flags == new_flags or is_unset(before) or is_unset(after):
         return False
     if True in (old_flags, new_flags):  # only one side is sensitive as a whole
         return True
+
+    # The flags also differ if a sensitive child is only added, removed or moved. So compare the
+    # children that exist on both sides.
     match before, after:
         case dict(), dict():
             key_pairs = [(key, key) for key in before.keys() & after.keys()]
@@ -154,9 +187,11 @@ def changes_sensitivity(
             key_pairs = [pair for pair in align(before, after) if None not in pair]
         case _:
             return True
+
     for old_key, new_key in key_pairs:
-        child_flags = get_child_flags(old_flags, old_key), get_child_flags(new_flags, new_key)
-        if changes_sensitivity(before[old_key], after[new_key], *child_flags):
+        old_child_flags = get_child_flags(old_flags, old_key)
+        new_child_flags = get_child_flags(new_flags, new_key)
+        if changes_sensitivity(before[old_key], after[new_key], old_child_flags, new_child_flags):
             return True
     return False
 
@@ -180,7 +215,9 @@ def list_changed_paths(change: Change) -> tuple[str, ...]:
     """Return the attributes that an update changes. Each tag has its own path: `tags.commit`."""
     if change.actions != ("update",) or change.mode == "output":
         return ()
-    before, after = change.before, add_unknowns(change.after, change.after_unknown)
+
+    before = change.before
+    after = add_unknowns(change.after, change.after_unknown)
     if not (isinstance(before, dict) and isinstance(after, dict)):
         return ()
     return tuple(_find_changed_paths(before, after, ""))
@@ -191,15 +228,21 @@ def _find_changed_paths(
 ) -> Iterator[str]:
     """Yield the changed attributes, prefixed with `parent`. Tags are listed one by one."""
     for name in sorted(before | after):
-        old, new, path = before.get(name), after.get(name), parent + escape_text(name)
+        old = before.get(name)
+        new = after.get(name)
         if are_equal(old, new):
             continue
+
+        path = parent + escape_text(name)
+        has_tags = name in _ATTRIBUTES_WITH_TAGS
         match old, new:
-            case (dict(old_tags), dict(new_tags)) | (
-                [dict(old_tags)],
-                [dict(new_tags)],
-            ) if name in _ATTRIBUTES_WITH_TAGS:
-                yield from [*_find_changed_paths(old_tags, new_tags, f"{path}.")] or [path]
+            # A map such as `tags = {…}`, or a block such as `metadata {…}`, which is a list of one.
+            case (dict(old_tags), dict(new_tags)) | ([dict(old_tags)], [dict(new_tags)]) if (
+                has_tags
+            ):
+                tag_paths = list(_find_changed_paths(old_tags, new_tags, f"{path}."))
+                yield from tag_paths or [path]
+            # Repeated `tag {…}` blocks share one path.
             case [dict(), *_], [dict(), *_] if name == "tag":
                 yield f"{path}[]"
             case _:
@@ -208,7 +251,7 @@ def _find_changed_paths(
 
 def is_update_without_difference(change: Change, attributes: list[Attribute]) -> bool:
     """Return whether the plan lists an update, but both sides are equal."""
-    return change.actions == ("update",) and not any(item.differs for item in attributes)
+    return change.actions == ("update",) and not any(attribute.differs for attribute in attributes)
 
 
 def format_block_body(attributes: list[Attribute], *, collapse_unknown: bool) -> Iterator[Line]:
@@ -216,11 +259,7 @@ def format_block_body(attributes: list[Attribute], *, collapse_unknown: bool) ->
 
     If `collapse_unknown` is set, attributes that are known only after apply share one comment line.
     """
-    collapsed = [
-        item.name
-        for item in attributes
-        if collapse_unknown and item.name and item.is_unknown_without_notes
-    ]
+    collapsed = list_collapsible_names(attributes) if collapse_unknown else []
     unchanged_count = 0
     for attribute in attributes:
         if attribute.name in collapsed:
@@ -231,9 +270,19 @@ def format_block_body(attributes: list[Attribute], *, collapse_unknown: bool) ->
             yield format_unchanged_attribute(attribute.name, attribute.after)
         else:
             unchanged_count += 1
+
     if collapsed:
         yield make_comment_line(summarize_unknowns(collapsed))
     yield from format_hidden_count(unchanged_count, "unchanged attribute")
+
+
+def list_collapsible_names(attributes: list[Attribute]) -> list[str]:
+    """Return the names of the attributes that `summarize_unknowns` may stand in for."""
+    return [
+        attribute.name
+        for attribute in attributes
+        if attribute.name and attribute.is_unknown_without_notes
+    ]
 
 
 def summarize_unknowns(names: list[str]) -> str:
@@ -249,8 +298,14 @@ def format_attribute(attribute: Attribute) -> Iterator[Line]:
     """
     prefix = attribute.assignment_prefix
     lines = diff_values(prefix, attribute.before, attribute.after, attribute.replace_paths)
-    first, *others = lines or [Line(f"{prefix}{format_scalar_or_size(attribute.after)}", "~")]
-    nested = [line.text for line in others]
-    notes = (note for note in attribute.notes if not any(text.endswith(note) for text in nested))
+    if not lines:  # the values are equal, but the notes need a line
+        lines = [Line(f"{prefix}{format_scalar_or_size(attribute.after)}", "~")]
+
+    first, *nested = lines
+    notes = (note for note in attribute.notes if not _has_note(nested, note))
     yield add_notes(first, notes)
-    yield from others
+    yield from nested
+
+
+def _has_note(lines: list[Line], note: str) -> bool:
+    return any(line.text.endswith(note) for line in lines)
