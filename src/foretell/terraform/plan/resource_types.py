@@ -1,4 +1,8 @@
-"""What a plan doesn't say about the common resource types of AWS, Google Cloud and Azure.
+"""Facts about common resource types of AWS, Google Cloud and Azure that a plan doesn't contain.
+
+The tables list which names must be unique, which objects hold data or are protected from deletion
+(used by `findings.py`), and which values make an object public (used by `exposure.py`). Long lists
+of types are strings, split at whitespace.
 
 An attribute in a nested block is written as a path, such as `settings.tier`. `make check-providers`
 looks up every type and attribute of this module in the schemas of the real providers.
@@ -9,13 +13,20 @@ from typing import Any, Final, NamedTuple
 
 
 class UniqueName(NamedTuple):
-    """The API refuses two objects that agree in `attribute`, and in all of `scopes`."""
+    """An attribute whose value the cloud's API requires to be unique.
+
+    Attributes:
+        attribute: The attribute that holds the name, such as `bucket`.
+        scopes: Attributes such as `region`. Objects that differ in one of them may share a name.
+    """
 
     attribute: str
     scopes: tuple[str, ...] = ()
 
 
-_IN_REGION, _IN_PROJECT, _IN_GROUP = ("region",), ("project",), ("resource_group_name",)
+_IN_REGION: Final = ("region",)
+_IN_PROJECT: Final = ("project",)
+_IN_GROUP: Final = ("resource_group_name",)
 _TYPES_BY_UNIQUE_NAME: Final = {
     UniqueName("name"): """
         aws_iam_instance_profile aws_iam_policy aws_iam_role aws_iam_user
@@ -49,9 +60,11 @@ _TYPES_BY_UNIQUE_NAME: Final = {
 UNIQUE_NAMES: Final = {
     kind: name for name, text in _TYPES_BY_UNIQUE_NAME.items() for kind in text.split()
 }
-"""By type."""
-NAME_SCOPES: Final = tuple(sorted({scope for x in _TYPES_BY_UNIQUE_NAME for scope in x.scopes}))
-"""The attributes that say where an object of any type is."""
+"""The unique name of each resource type that has one."""
+NAME_SCOPES: Final = tuple(
+    sorted({scope for name in _TYPES_BY_UNIQUE_NAME for scope in name.scopes})
+)
+"""The scopes of all types together: `region`, `project`, `zone` and so on."""
 
 _WITH_DATA: Final = """
     aws_backup_vault aws_cloudwatch_log_group aws_codeartifact_repository aws_codecommit_repository
@@ -102,7 +115,7 @@ COPY_MARKERS: Final[Mapping[str, tuple[str, ...]]] = {
     "google_bigquery_table": ("view", "materialized_view", "external_data_configuration"),
     "google_sql_database_instance": ("master_instance_name",),
 }
-"""By type: with one of these attributes, an object only shows the data of another one."""
+"""By type, the attributes that mark a replica or a view, whose deletion loses no data."""
 RETENTIONS: Final[Mapping[str, tuple[object, ...]]] = {
     "deletion_policy": ("ABANDON",),
     "skip_destroy": (True,),
@@ -122,10 +135,17 @@ PROTECTIONS: Final[Mapping[str, tuple[object, ...]]] = {
     "termination_protection_enabled": (True,),
 }
 """With one of these values in the state, the provider or the API refuses to delete an object."""
-FINAL_SNAPSHOT, SKIP_FINAL_SNAPSHOT = "final_snapshot_identifier", "skip_final_snapshot"
+
+FINAL_SNAPSHOT: Final = "final_snapshot_identifier"
+SKIP_FINAL_SNAPSHOT: Final = "skip_final_snapshot"
 SNAPSHOT_TYPES: Final = frozenset(
-    {"aws_db_instance", "aws_docdb_cluster", "aws_neptune_cluster", "aws_rds_cluster"}
-    | {"aws_redshift_cluster"}
+    {
+        "aws_db_instance",
+        "aws_docdb_cluster",
+        "aws_neptune_cluster",
+        "aws_rds_cluster",
+        "aws_redshift_cluster",
+    }
 )
 """To be deleted, such an object needs FINAL_SNAPSHOT or SKIP_FINAL_SNAPSHOT."""
 
@@ -157,33 +177,45 @@ ALLOWED_NETWORKS: Final[Mapping[str, str]] = {
     "google_container_cluster": "master_authorized_networks_config.cidr_blocks.cidr_block",
     "google_sql_database_instance": "settings.ip_configuration.authorized_networks.value",
 }
-"""By type: the address ranges that may connect."""
+"""By type, the attribute with the address ranges that may connect."""
 ADDRESS_RANGES: Final = (("start_ip_address", "end_ip_address"), ("start_ip", "end_ip"))
 """The first and the last address that a firewall rule of an Azure database lets in."""
 FIREWALL_SOURCES: Final = (
     *("cidr_blocks", "ipv6_cidr_blocks", "cidr_ipv4", "cidr_ipv6", "source_ranges"),
     *("source_address_prefix", "source_address_prefixes"),
 )
+"""The attributes of a firewall rule that hold the addresses that it lets in."""
 FIREWALL_PORTS: Final = ("ports", "destination_port_range", "destination_port_ranges")
 POLICY_TEXTS: Final = (
     *("access_policies", "access_policy", "assume_role_policy", "inline_policy"),
     *("inline_policy.policy", "policy", "policy_data", "policy_document", "resource_policy"),
 )
 """The attributes that have an IAM policy as JSON."""
-AWS_POLICY_DOCUMENT, GOOGLE_POLICY = "aws_iam_policy_document", "google_iam_policy"
-"""The data sources that build such a policy."""
-PUBLIC_ACCESS_BLOCK, BUCKET = "aws_s3_bucket_public_access_block", "aws_s3_bucket"
+
+# The data sources that build an IAM policy.
+AWS_POLICY_DOCUMENT: Final = "aws_iam_policy_document"
+GOOGLE_POLICY: Final = "google_iam_policy"
+
+BUCKET: Final = "aws_s3_bucket"
+PUBLIC_ACCESS_BLOCK: Final = "aws_s3_bucket_public_access_block"
 
 
 def list_values(values: Any, path: str) -> list[Any]:
-    """Return the values at an attribute's path. Lists and repeated blocks are flattened."""
-    found = [values]
+    """Return the values at an attribute's path. Lists and repeated blocks are flattened.
+
+    >>> list_values({"rule": [{"ports": [80, 443]}, {"ports": None}]}, "rule.ports")
+    [80, 443]
+    """
+    level = [values]
     for name in path.split("."):
-        children = [parent.get(name) for parent in found if isinstance(parent, dict)]
-        found = []
+        children = [parent.get(name) for parent in level if isinstance(parent, dict)]
+        level = []
         for child in children:
-            found += child if isinstance(child, list) else [child]
-    return [value for value in found if value is not None]
+            if isinstance(child, list):
+                level.extend(child)
+            else:
+                level.append(child)
+    return [value for value in level if value is not None]
 
 
 def find_matches(values: Any, table: Mapping[str, tuple[object, ...]]) -> list[tuple[str, Any]]:
