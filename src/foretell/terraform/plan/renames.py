@@ -1,9 +1,14 @@
-"""Find the objects that a plan destroys only to create them at another address."""
+"""Find the objects that a plan destroys only to create them at another address.
+
+If someone renames `aws_s3_bucket.old` to `aws_s3_bucket.new` without a `moved` block, Terraform
+plans an unrelated deletion and creation. This module pairs the two by their values. That is a
+guess, so an ambiguous pair is dropped.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from foretell.terraform.plan.plan import Change
 from foretell.terraform.plan.plan_text import group_moves
@@ -11,32 +16,55 @@ from foretell.terraform.plan.resource_types import NAME_SCOPES, UNIQUE_NAMES
 from foretell.terraform.plan.value_changes import is_reformatted
 
 _MAX_COMPARISONS: Final = 10_000
+"""Skip a resource type if its deletions times its creations exceed this number."""
+
+
+class MovedBlock(NamedTuple):
+    """A `moved` block to suggest: its `from` and `to`, and the renames that it covers."""
+
+    old_address: str
+    new_address: str
+    renames: list[Change]
 
 
 def find_renames(changes: Sequence[Change]) -> list[Change]:
-    """Return the deletions that look like renames, as moves: `address` is the new one."""
-    deleted, created = defaultdict[str, list[Change]](list), defaultdict[str, list[Change]](list)
+    """Return the deletions that look like renames, as if they were moves.
+
+    Each is a copy of the deletion with the deleted address in `previous_address`, and the created
+    one in `address`.
+    """
+    deletions_by_type = defaultdict[str, list[Change]](list)
+    creations_by_type = defaultdict[str, list[Change]](list)
     for change in changes:
         if change.actions == ("delete",) and not change.deposed:
-            deleted[change.type].append(change)
+            deletions_by_type[change.type].append(change)
         elif change.actions == ("create",):
-            created[change.type].append(change)
-    return [
-        replace(old, address=new.address, previous_address=old.address)
-        for kind in deleted
-        if len(deleted[kind]) * len(created[kind]) <= _MAX_COMPARISONS
-        for old, new in _pair(deleted[kind], created[kind])
-    ]
+            creations_by_type[change.type].append(change)
+
+    renames = []
+    for resource_type, deletions in deletions_by_type.items():
+        creations = creations_by_type[resource_type]
+        if len(deletions) * len(creations) > _MAX_COMPARISONS:
+            continue
+        for old, new in _pair(deletions, creations):
+            renames.append(replace(old, address=new.address, previous_address=old.address))
+    return renames
 
 
-def group_renames(renames: list[Change]) -> Iterator[tuple[str, str, list[Change]]]:
-    """Yield `from`, `to` and the objects of each `moved` block. A renamed module needs only one."""
+def group_renames(renames: list[Change]) -> Iterator[MovedBlock]:
+    """Yield the `moved` blocks for the result of `find_renames`. A renamed module needs one."""
     for (old, new), group in group_moves(renames).items():
-        is_module = all(path.split(".")[-2:-1] == ["module"] for path in (old, new))
-        if is_module and all(item.reason == "delete_because_no_module" for item in group):
-            yield old, new, group
+        is_module = _is_module_address(old) and _is_module_address(new)
+        if is_module and all(rename.reason == "delete_because_no_module" for rename in group):
+            yield MovedBlock(old, new, group)
         else:
-            yield from ((item.previous_address, item.address, [item]) for item in group)
+            for rename in group:
+                yield MovedBlock(rename.previous_address, rename.address, [rename])
+
+
+def _is_module_address(address: str) -> bool:
+    """Return whether the address ends with `module.NAME`."""
+    return address.split(".")[-2:-1] == ["module"]
 
 
 def _pair(deleted: list[Change], created: list[Change]) -> Iterator[tuple[Change, Change]]:
@@ -50,13 +78,15 @@ def _pair(deleted: list[Change], created: list[Change]) -> Iterator[tuple[Change
     def choose(change: Change) -> Change | None:
         others = candidates[id(change)]
         # The objects of a renamed module can look alike, but keep their own names.
-        others = [other for other in others if other.name == change.name] or others
-        return others[0] if len(others) == 1 else None
+        same_name = [other for other in others if other.name == change.name]
+        best = same_name or others
+        return best[0] if len(best) == 1 else None
 
     return ((old, new) for old, new in pairs if choose(old) is new and choose(new) is old)
 
 
 def _is_same_object(old: Change, new: Change) -> bool:
+    """Compare by unique name and location if the new object has such a name, else by all values."""
     if not (isinstance(old.before, dict) and isinstance(new.after, dict)):
         return False
     unique_name = UNIQUE_NAMES.get(old.type)
@@ -74,6 +104,11 @@ def _matches(before: Any, after: Any) -> bool:
         case dict(), dict():
             return all(_matches(before.get(key), value) for key, value in after.items())
         case list(), list() if after:
-            return all(any(_matches(old, new) for old in before) for new in after)
+            return all(_has_match(before, planned) for planned in after)
         case _:
-            return before == after or not (before or after) or is_reformatted(before, after)
+            are_both_empty = not before and not after  # such as null and ""
+            return before == after or are_both_empty or is_reformatted(before, after)
+
+
+def _has_match(elements: list[Any], planned: Any) -> bool:
+    return any(_matches(element, planned) for element in elements)
