@@ -1,4 +1,15 @@
-"""Turn a plan into the result that reports, rules and approvals read."""
+"""Turn a Terraform plan into the result that reports, policy rules and approvals read.
+
+`make_plan_result` works with three versions of the plan:
+
+- The original is hashed for approvals, and checked for findings.
+- The redacted plan has its secrets masked. All texts for reports come from it.
+- The plan for rules has real values, except those that `redact_references` masks. Its values go
+  into `KindResult.unmasked`, and its changed fields can raise the impact of a change.
+
+`resources` and `unmasked.changes` correspond by position. The order depends on the values, so both
+come from `_make_resource_changes`, which always sorts the redacted plan.
+"""
 
 import json
 import math
@@ -18,13 +29,11 @@ from foretell.reasons import Reason
 from foretell.terraform.plan.attributes import list_attributes
 from foretell.terraform.plan.findings import list_findings
 from foretell.terraform.plan.hash import hash_plan
+from foretell.terraform.plan.labels import describe_reason, format_address, list_change_notes
 from foretell.terraform.plan.plan import ActionInvocation, Change, Deferred, FailedCheck, ParsedPlan
 from foretell.terraform.plan.plan_text import (
-    describe_reason,
-    format_address,
     format_plan_text,
     format_update,
-    list_change_notes,
     list_changed_outputs,
     list_changed_resources,
 )
@@ -69,9 +78,11 @@ class PlanResult:
     def with_severities(self, settings: CompareSettings) -> "PlanResult":
         """Return the result with the severities of the setting `checks`. None turns a check off."""
         severities = dict(settings.checks)
-        pairs = ((x, severities.get(x.check, x.severity)) for x in self.result.findings)
-        findings = sort_findings(replace(x, severity=severity) for x, severity in pairs if severity)
-        return replace(self, result=replace(self.result, findings=findings))
+        findings = []
+        for finding in self.result.findings:
+            if severity := severities.get(finding.check, finding.severity):
+                findings.append(replace(finding, severity=severity))
+        return replace(self, result=replace(self.result, findings=sort_findings(findings)))
 
 
 def make_plan_result(
@@ -84,32 +95,41 @@ def make_plan_result(
 ) -> PlanResult:
     """Redact a plan and return its result.
 
-    In the result, `content_hash` is the plan hash, or "" if there is no key or `plan` is already
-    redacted. `diff` is the text of the plan, `current` and `proposed` are the changed objects, and
-    `unmasked` is the input of the rules. For `exit_code`, see `classify_plan`, and for
-    `unguarded`, `list_findings`. Raises InvalidRequest for a key under 32 bytes.
+    In the result, `diff` is the text of the plan, and `current` and `proposed` are the changed
+    objects before and after.
+
+    Args:
+        key: The key for the plan hash, `content_hash`. The hash is "" if there is no key, or if
+            Foretell or HCP Terraform has already redacted `plan`.
+        exit_code: The exit code of `terraform plan`, if known. See `classify_plan`.
+        unguarded: The addresses of the resource blocks that have lost their `prevent_destroy`.
+
+    Raises:
+        InvalidRequest: The key is shorter than 32 bytes.
     """
     verdict = classify_plan(plan, exit_code)
-    can_hash = key is not None and not plan.is_hcp_redacted and not plan.redacted
+    hash_key = None if plan.is_hcp_redacted or plan.redacted else key
+
     redacted, secrets = redact_and_list_secrets(plan, rules)
     unmasked = _make_unmasked(redact_references(plan, rules), redacted, secrets)
     resources = tuple(
         raise_impact(change, values.fields)
         for change, values in zip(_make_resource_changes(redacted), unmasked.changes, strict=True)
     )
+
     return PlanResult(
         KindResult(
             kind=PLAN_KIND,
             current="".join(change.before for change in resources),
             proposed="".join(change.after for change in resources),
             has_changes=verdict.has_changes,
-            content_hash=hash_plan(plan, key.secret) if key and can_hash else "",
-            plan_key_id=key.id if key and can_hash else "",
+            content_hash=hash_plan(plan, hash_key.secret) if hash_key else "",
+            plan_key_id=hash_key.id if hash_key else "",
             diff=format_plan_text(redacted, verdict),
             additions=sum(change.additions for change in resources),
             deletions=sum(change.deletions for change in resources),
             resources=resources,
-            findings=list_findings(plan, redacted, rules, secrets, unguarded),
+            findings=list_findings(plan, redacted, rules, secrets, unguarded=unguarded),
             policy=_make_policy_sides(redacted),
             unmasked=unmasked,
         ),
@@ -136,10 +156,19 @@ def _list_notes(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[str]:
 
 
 def _is_real_drift(change: Change) -> bool:
-    """A provider's first refresh turns the attributes that weren't set into empty ones."""
-    sides = ((item.before, item.after) for item in list_attributes(change) if item.differs)
-    has_values = any(side not in (ABSENT, "", [], {}) for pair in sides for side in pair)
-    return has_values if change.actions == ("update",) else change.has_effect
+    """Return whether a drift entry is more than a difference between unset and empty values.
+
+    A provider's first refresh turns the attributes that weren't set into empty ones.
+    """
+    if change.actions != ("update",):
+        return change.has_effect
+
+    empty_values: tuple[object, ...] = (ABSENT, "", [], {})
+    return any(
+        attribute.before not in empty_values or attribute.after not in empty_values
+        for attribute in list_attributes(change)
+        if attribute.differs
+    )
 
 
 def _describe_failed_checks(checks: Sequence[FailedCheck]) -> Iterator[str]:
@@ -153,9 +182,14 @@ def _make_unmasked(plan: ParsedPlan, redacted: ParsedPlan, secrets: frozenset[st
     """Return the real values of `plan`, with its changes in the same order as for `redacted`."""
     pairs = zip((*redacted.changes, *redacted.outputs), (*plan.changes, *plan.outputs), strict=True)
     originals = {id(masked): original for masked, original in pairs}
+
     changes = tuple(
         ChangeValues(
-            change.name, change.namespace, change.before or [], change.after or [], change.fields
+            change.name,
+            change.namespace,
+            change.before or [],
+            change.after or [],
+            fields=change.fields,
         )
         for change in _make_resource_changes(redacted, lambda masked: originals[id(masked)])
     )
@@ -187,33 +221,45 @@ def _parse_float(text: str) -> float | str:
 
 
 def _make_resource_changes(
-    plan: ParsedPlan, substitute: Callable[[Change], Change] = lambda change: change
+    redacted: ParsedPlan, get_original: Callable[[Change], Change] = lambda change: change
 ) -> Iterator[ResourceChange]:
-    resources = list_changed_resources(plan)
+    """Yield the changed resources, then outputs, deferred changes and provider actions.
+
+    Args:
+        redacted: Determines which changes are listed, their order and their notes.
+        get_original: Returns the change to take the values from. By default they stay masked.
+    """
+    resources = list_changed_resources(redacted)
+    outputs = list_changed_outputs(redacted)
     # A data source in a `check` block is read during every apply. That alone is no change.
-    if all(change.actions == ("read",) for change in resources) and not list_changed_outputs(plan):
+    if not outputs and all(change.actions == ("read",) for change in resources):
         resources = []
-    for change in resources:
-        real = substitute(change)
-        text = format_update(change) if real is change else ""  # rules don't read it
-        yield replace(make_resource_change(real, list_change_notes(change)), plan_text=text)
-    for output in list_changed_outputs(plan):
+
+    for masked in resources:
+        change = get_original(masked)
+        # Only reports read `plan_text`, so don't format it for the input of rules.
+        text = format_update(masked) if change is masked else ""
+        yield replace(make_resource_change(change, list_change_notes(masked)), plan_text=text)
+
+    for output in outputs:
         notes = (f"output {escape_text('+'.join(output.actions))}", *list_change_notes(output))
-        yield make_resource_change(substitute(output), notes)
-    yield from (_make_deferred_change(item) for item in plan.deferred)
-    yield from (_make_provider_action_change(item) for item in plan.action_invocations)
+        yield make_resource_change(get_original(output), notes)
+
+    yield from map(_make_deferred_change, redacted.deferred)
+    yield from map(_make_provider_action_change, redacted.action_invocations)
 
 
 def make_resource_change(
     change: Change, notes: tuple[str, ...], context: int = 3
 ) -> ResourceChange:
-    """Convert a change of a redacted plan to a `ResourceChange` with a unified diff.
+    """Convert a change to a `ResourceChange` with a unified diff. This masks nothing.
 
     `context` is the number of unchanged lines that the diff shows around each changed line.
     """
     before, after = format_sides(change)
     fields = list_field_changes(change)
     diff = diff_texts(before, after, names=("before", "after"), context=context, fields=fields)
+
     is_output = change.mode == "output"
     resource = ResourceChange(
         kind="output" if is_output else change.type,
@@ -233,15 +279,13 @@ def make_resource_change(
     return assess_change(resource)
 
 
-def _make_deferred_change(item: Deferred) -> ResourceChange:
-    name = format_address(item.change)
-    return _make_one_line_change(
-        item.change.type, name, f"deferred: {escape_text(describe_reason(item.reason))}"
-    )
+def _make_deferred_change(deferred: Deferred) -> ResourceChange:
+    note = f"deferred: {escape_text(describe_reason(deferred.reason))}"
+    return _make_one_line_change(deferred.change.type, format_address(deferred.change), note)
 
 
-def _make_provider_action_change(item: ActionInvocation) -> ResourceChange:
-    return _make_one_line_change(item.type, escape_text(item.address), "action to invoke")
+def _make_provider_action_change(action: ActionInvocation) -> ResourceChange:
+    return _make_one_line_change(action.type, escape_text(action.address), "action to invoke")
 
 
 def _make_one_line_change(kind: str, name: str, note: str) -> ResourceChange:
