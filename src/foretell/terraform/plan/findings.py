@@ -1,4 +1,13 @@
-"""Foretell what a plan doesn't say: that its apply fails, loses data, or opens something."""
+"""Warn that applying a plan will fail, lose data, or make something public.
+
+Terraform plans a deletion of a protected database without complaint, and only fails during the
+apply. The checks here predict such problems from the tables in `resource_types.py`. Each problem is
+a "finding", and an "opening" is a phrase from `exposure.py` that describes public access.
+
+The checks read real values, because a masked value could hide a problem. So a check's message may
+contain a secret until `list_findings` masks it, as its last step. A finding's `object` isn't masked
+then: it must be an address, because addresses are replaced with masked ones at the start.
+"""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
@@ -14,8 +23,8 @@ from foretell.terraform.plan.configuration import (
     remove_instance_keys,
 )
 from foretell.terraform.plan.exposure import list_openings
+from foretell.terraform.plan.labels import format_address
 from foretell.terraform.plan.plan import Change, ParsedPlan
-from foretell.terraform.plan.plan_text import format_address
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.renames import find_renames, group_renames
 from foretell.terraform.plan.resource_types import (
@@ -38,6 +47,7 @@ from foretell.terraform.plan.resource_types import (
 from foretell.text.wording import join_names
 
 _LIKELY_UNIQUE_NAME: Final = UniqueName("name", NAME_SCOPES)
+"""Assumed for the types that aren't in `UNIQUE_NAMES`."""
 
 
 def list_findings(
@@ -45,12 +55,16 @@ def list_findings(
     redacted: ParsedPlan,
     rules: MaskingRules,
     secrets: frozenset[str],
+    *,
     unguarded: Collection[str] = (),
 ) -> tuple[Finding, ...]:
-    """Return masked findings. They're about real values, so that a mask can't hide one.
+    """Run all checks, and return their findings, masked and sorted.
 
-    `redacted` and `secrets` are the result of masking `plan`. `unguarded` are the
-    resource blocks that have lost their `prevent_destroy`.
+    Args:
+        plan: The plan with its real values.
+        redacted: The same plan, masked with `rules`.
+        secrets: The values that were masked in `redacted`.
+        unguarded: The addresses of the resource blocks that have lost their `prevent_destroy`.
     """
     all_changes = [
         replace(change, address=format_address(masked))
@@ -58,22 +72,221 @@ def list_findings(
     ]
     changes = [change for change in all_changes if change.mode == "managed"]
     reads = [change for change in all_changes if change.actions == ("read",)]
-    destroyed, renames = [item for item in changes if item.is_destructive], find_renames(changes)
+    destroyed = [change for change in changes if change.is_destructive]
+    renames = find_renames(changes)
+
     findings = [
         *_find_replacements_that_collide(destroyed),
         *_find_duplicates(changes, plan),
         *_find_protected(destroyed),
         *_describe_renames(renames),
         *_find_unguarded(changes, unguarded),
-        *_find_lost_data(destroyed, {item.previous_address for item in renames}),
+        *_find_lost_data(destroyed, {rename.previous_address for rename in renames}),
         *_find_exposed(changes, renames),
         *_find_exposed_by_reads(reads, changes, plan),
     ]
-    mask = Secrets(rules.names, secrets, rules.patterns).mask_text if findings else str
+    if not findings:
+        return ()
+
+    mask = Secrets(rules.names, secrets, rules.patterns).mask_text
     return sort_findings(
-        replace(item, check=str(item.check), message=mask(item.message), snippet=mask(item.snippet))
-        for item in findings
+        replace(
+            finding,
+            check=str(finding.check),
+            message=mask(finding.message),
+            snippet=mask(finding.snippet),
+        )
+        for finding in findings
     )
+
+
+def _find_replacements_that_collide(destroyed: Sequence[Change]) -> Iterator[Finding]:
+    """Find replacements whose new object is created while the old one still has its name."""
+    for change in destroyed:
+        if change.actions != ("create", "delete"):
+            continue
+
+        attribute, scopes = UNIQUE_NAMES.get(change.type, _LIKELY_UNIQUE_NAME)
+        old_name = _get_values(change.before).get(attribute)
+        new_name = _get_values(change.after).get(attribute)
+        changes_scope = any(path[0] in scopes for path in change.replace_paths if path)
+        if not new_name or new_name != old_name or changes_scope:
+            continue
+
+        is_known_unique = change.type in UNIQUE_NAMES
+        if change.is_routine and not is_known_unique:
+            continue  # it only publishes a new version under the same name
+
+        message = (
+            f"{_describe(change)} with `create_before_destroy`, but keeps its `{attribute}`, which "
+            f"{'must' if is_known_unique else 'may have to'} be unique"
+        )
+        severity = Severity.FAILS if is_known_unique else Severity.NOTE
+        yield Finding(severity, Check.NAME_COLLISION, change.address, attribute, message=message)
+
+
+def _find_duplicates(changes: Sequence[Change], plan: ParsedPlan) -> Iterator[Finding]:
+    """Find new objects that have the name of another one with the same provider."""
+    for group in _group_by_unique_name(changes, plan):
+        # Existing objects sort first, so that the finding is on the new one.
+        first, *others = sorted(group, key=lambda change: "create" in change.actions)
+        attribute = UNIQUE_NAMES[first.type].attribute
+        for change in others:
+            if "create" in change.actions:
+                message = f"`{change.address}` gets the same `{attribute}` as `{first.address}`"
+                yield Finding(
+                    Severity.FAILS, Check.NAME_COLLISION, change.address, attribute, message=message
+                )
+
+
+def _group_by_unique_name(changes: Sequence[Change], plan: ParsedPlan) -> list[list[Change]]:
+    """Group objects by provider, type, name and scopes. Omit those for which one is unknown."""
+    providers = find_providers(plan)
+    groups = defaultdict[str, list[Change]](list)
+    for change in changes:
+        if change.type not in UNIQUE_NAMES:
+            continue
+
+        attribute, scopes = UNIQUE_NAMES[change.type]
+        values = _get_values(change.after)
+        unknown = _get_values(change.after_unknown)
+        provider = providers.get(change.address)
+        if values.get(attribute) and provider and not any(map(unknown.get, scopes)):
+            identity = [values.get(key) for key in (attribute, *scopes)]
+            groups[repr((provider, change.type, identity))].append(change)
+    return list(groups.values())
+
+
+def _find_protected(destroyed: Sequence[Change]) -> Iterator[Finding]:
+    """Find deletions that the provider or the API will refuse.
+
+    A deletion uses the state's values, so turning a protection off in the same plan doesn't help.
+    """
+    for change in destroyed:
+        if _is_abandoned(change):
+            continue
+
+        values = _get_values(change.before)
+        reasons = {attribute: "is on" for attribute, _ in find_matches(values, PROTECTIONS)}
+        takes_snapshot = change.type in SNAPSHOT_TYPES and values.get(SKIP_FINAL_SNAPSHOT) is False
+        if takes_snapshot and not values.get(FINAL_SNAPSHOT):
+            reasons[FINAL_SNAPSHOT] = f"is missing, and `{SKIP_FINAL_SNAPSHOT}` is off"
+
+        for attribute, reason in reasons.items():
+            message = f"{_describe(change)}, but its `{attribute}` {reason}"
+            yield Finding(
+                Severity.FAILS,
+                Check.DELETION_PROTECTION,
+                change.address,
+                attribute,
+                message=message,
+            )
+
+
+def _describe_renames(renames: list[Change]) -> Iterator[Finding]:
+    """Suggest a `moved` block for each renamed resource or module."""
+    for block in group_renames(renames):
+        old = block.old_address
+        new = block.new_address
+        loss = ", without its data" if any(map(_loses_data, block.renames)) else ""
+        snippet = f"moved {{\n  from = {old}\n  to   = {new}\n}}"
+        message = (
+            f"`{old}` is destroyed and created again as `{new}`{loss}. To rename it, add this to "
+            f"the root module{format_message_ending(snippet=snippet)}"
+        )
+        yield Finding(
+            Severity.BREAKS, Check.MISSING_MOVED, old, field="", message=message, snippet=snippet
+        )
+
+
+def _find_unguarded(changes: Sequence[Change], unguarded: Collection[str]) -> Iterator[Finding]:
+    """Report resources that lose `prevent_destroy`, more severely if the plan destroys them."""
+    if not unguarded:
+        return
+
+    check = Check.LOST_PREVENT_DESTROY
+    for change in changes:
+        block = remove_instance_keys(change.address)
+        if block not in unguarded:
+            continue
+
+        if change.is_destructive:
+            message = f"{_describe(change)}, and this change removes its `prevent_destroy`"
+            yield Finding(Severity.BREAKS, check, change.address, field="", message=message)
+        elif change.after is not None:
+            message = f"`{block}` loses its `prevent_destroy`"
+            yield Finding(Severity.NOTE, check, block, field="", message=message)
+
+
+def _find_lost_data(destroyed: Sequence[Change], renamed: Collection[str]) -> Iterator[Finding]:
+    """Find deletions of data, except at the `renamed` addresses, which have their own finding."""
+    for change in destroyed:
+        if _loses_data(change) and not change.deposed and change.address not in renamed:
+            message = f"{_describe(change)}, which deletes its data"
+            yield Finding(
+                Severity.BREAKS, Check.LOST_DATA, change.address, field="", message=message
+            )
+
+
+def _find_exposed(changes: Sequence[Change], renames: Sequence[Change]) -> Iterator[Finding]:
+    """Find objects that get a new opening, and buckets that lose their public access block."""
+    values_before_rename = {rename.address: rename.before for rename in renames}
+    remaining_buckets = [
+        _get_values(change.after).get("bucket") for change in changes if change.type == BUCKET
+    ]
+    for change in changes:
+        if change.is_no_op:
+            continue
+
+        if change.type == PUBLIC_ACCESS_BLOCK and change.actions == ("delete",):
+            if _get_values(change.before).get("bucket", "") in remaining_buckets:
+                yield _make_exposure_finding(change, "is destroyed, but its bucket stays")
+            continue
+
+        before = values_before_rename.get(change.address, change.before)
+        old_openings = set(list_openings(change.type, before))
+        added_openings = set(list_openings(change.type, change.after)) - old_openings
+        if added_openings:
+            yield _make_exposure_finding(change, f"now {join_names(sorted(added_openings))}")
+
+
+def _find_exposed_by_reads(
+    reads: Sequence[Change], changes: Sequence[Change], plan: ParsedPlan
+) -> Iterator[Finding]:
+    """Find new openings in policy documents that are read during the apply.
+
+    A data source has no old values, so compare it with the old policies of the resources that use
+    it. Their new policies are unknown until the apply. If none of those resources refers to the
+    data source directly, compare it with all of them.
+    """
+    references = find_references(plan) if reads else {}
+    possible_users = [change for change in changes if _has_unknown_policy(change)]
+    for read in reads:
+        if read.type not in (AWS_POLICY_DOCUMENT, GOOGLE_POLICY):
+            continue
+
+        block = remove_instance_keys(read.address)
+        direct_users = [
+            user
+            for user in possible_users
+            if block in references.get(remove_instance_keys(user.address), ())
+        ]
+        openings = set(list_openings(read.type, read.after))
+        for user in direct_users or possible_users:
+            openings -= set(list_openings(user.type, user.before))
+        if openings:
+            yield _make_exposure_finding(read, f"now {join_names(sorted(openings))}")
+
+
+def _make_exposure_finding(change: Change, effect: str) -> Finding:
+    message = f"`{change.address}` {effect}"
+    return Finding(Severity.NOTE, Check.EXPOSED, change.address, field="", message=message)
+
+
+def _has_unknown_policy(change: Change) -> bool:
+    unknown = _get_values(change.after_unknown)
+    # "polic" matches both `policy` and `access_policies`.
+    return any("polic" in name and normalize_flags(unknown[name]) for name in unknown)
 
 
 def _get_values(side: Any) -> dict[str, Any]:
@@ -93,118 +306,3 @@ def _loses_data(change: Change) -> bool:
 
 def _describe(change: Change) -> str:
     return f"`{change.address}` is {'replaced' if change.is_replace else 'destroyed'}"
-
-
-def _find_replacements_that_collide(destroyed: Sequence[Change]) -> Iterator[Finding]:
-    for change in (item for item in destroyed if item.actions == ("create", "delete")):
-        is_known = change.type in UNIQUE_NAMES
-        name, scopes = UNIQUE_NAMES.get(change.type, _LIKELY_UNIQUE_NAME)
-        old, new = (_get_values(side).get(name) for side in (change.before, change.after))
-        changes_scope = any(path[0] in scopes for path in change.replace_paths if path)
-        if new and new == old and not changes_scope and (is_known or not change.is_routine):
-            message = (
-                f"{_describe(change)} with `create_before_destroy`, but keeps its `{name}`, which "
-                f"{'must' if is_known else 'may have to'} be unique"
-            )
-            severity = Severity.FAILS if is_known else Severity.NOTE
-            yield Finding(severity, Check.NAME_COLLISION, change.address, name, message)
-
-
-def _find_duplicates(changes: Sequence[Change], plan: ParsedPlan) -> Iterator[Finding]:
-    """Find new objects that have the name of another one with the same provider."""
-    providers, groups = find_providers(plan), defaultdict[str, list[Change]](list)
-    for change in (change for change in changes if change.type in UNIQUE_NAMES):
-        attribute, scopes = UNIQUE_NAMES[change.type]
-        values, unknown = _get_values(change.after), _get_values(change.after_unknown)
-        provider = providers.get(change.address)
-        if values.get(attribute) and provider and not any(map(unknown.get, scopes)):
-            identity = [values.get(key) for key in (attribute, *scopes)]
-            groups[repr((provider, change.type, identity))].append(change)
-    for group in groups.values():
-        first, *others = sorted(group, key=lambda change: "create" in change.actions)
-        name = UNIQUE_NAMES[first.type].attribute
-        for change in (other for other in others if "create" in other.actions):
-            message = f"`{change.address}` gets the same `{name}` as `{first.address}`"
-            yield Finding(Severity.FAILS, Check.NAME_COLLISION, change.address, name, message)
-
-
-def _find_protected(destroyed: Sequence[Change]) -> Iterator[Finding]:
-    """A deletion uses the state's values, so turning a protection off in the same plan fails."""
-    for change in (change for change in destroyed if not _is_abandoned(change)):
-        values = _get_values(change.before)
-        reasons = {name: "is on" for name, _ in find_matches(values, PROTECTIONS)}
-        needs_name = change.type in SNAPSHOT_TYPES and values.get(SKIP_FINAL_SNAPSHOT) is False
-        if needs_name and not values.get(FINAL_SNAPSHOT):
-            reasons[FINAL_SNAPSHOT] = f"is missing, and `{SKIP_FINAL_SNAPSHOT}` is off"
-        for name, reason in reasons.items():
-            message = f"{_describe(change)}, but its `{name}` {reason}"
-            yield Finding(Severity.FAILS, Check.DELETION_PROTECTION, change.address, name, message)
-
-
-def _describe_renames(renames: list[Change]) -> Iterator[Finding]:
-    for old, new, group in group_renames(renames):
-        loss = ", without its data" if any(map(_loses_data, group)) else ""
-        snippet = f"moved {{\n  from = {old}\n  to   = {new}\n}}"
-        message = (
-            f"`{old}` is destroyed and created again as `{new}`{loss}. To rename it, add this to "
-            f"the root module{format_message_ending(snippet=snippet)}"
-        )
-        yield Finding(Severity.BREAKS, Check.MISSING_MOVED, old, "", message, snippet=snippet)
-
-
-def _find_unguarded(changes: Sequence[Change], unguarded: Collection[str]) -> Iterator[Finding]:
-    for change in changes if unguarded else ():
-        block, check = remove_instance_keys(change.address), Check.LOST_PREVENT_DESTROY
-        if block in unguarded and change.is_destructive:
-            message = f"{_describe(change)}, and this change removes its `prevent_destroy`"
-            yield Finding(Severity.BREAKS, check, change.address, "", message)
-        elif block in unguarded and change.after is not None:
-            yield Finding(Severity.NOTE, check, block, "", f"`{block}` loses its `prevent_destroy`")
-
-
-def _find_lost_data(destroyed: Sequence[Change], renamed: Collection[str]) -> Iterator[Finding]:
-    for change in destroyed:
-        if _loses_data(change) and not change.deposed and change.address not in renamed:
-            message = f"{_describe(change)}, which deletes its data"
-            yield Finding(Severity.BREAKS, Check.LOST_DATA, change.address, "", message)
-
-
-def _find_exposed(changes: Sequence[Change], renames: Sequence[Change]) -> Iterator[Finding]:
-    renamed = {item.address: item.before for item in renames}
-    buckets = [_get_values(x.after).get("bucket") for x in changes if x.type == BUCKET]
-    for change in (change for change in changes if not change.is_no_op):
-        sides = renamed.get(change.address, change.before), change.after
-        old, new = (set(list_openings(change.type, side)) for side in sides)
-        effect = f"now {join_names(sorted(new - old))}" if new - old else ""
-        if change.type == PUBLIC_ACCESS_BLOCK and change.actions == ("delete",):
-            is_kept = _get_values(change.before).get("bucket", "") in buckets
-            effect = "is destroyed, but its bucket stays" if is_kept else ""
-        if effect:
-            message = f"`{change.address}` {effect}"
-            yield Finding(Severity.NOTE, Check.EXPOSED, change.address, "", message)
-
-
-def _find_exposed_by_reads(
-    reads: Sequence[Change], changes: Sequence[Change], plan: ParsedPlan
-) -> Iterator[Finding]:
-    """Find the openings in policy documents that are read during the apply.
-
-    A data source has no old values. They're in the resources that use it, whose policies are now
-    unknown. If the plan doesn't say which those are, each resource with an unknown policy counts.
-    """
-    references = find_references(plan) if reads else {}
-    waiting = [change for change in changes if _has_unknown_policy(change)]
-    for read in (read for read in reads if read.type in (AWS_POLICY_DOCUMENT, GOOGLE_POLICY)):
-        block = remove_instance_keys(read.address)
-        users = [x for x in waiting if block in references.get(remove_instance_keys(x.address), ())]
-        openings = set(list_openings(read.type, read.after))
-        for user in users or waiting:
-            openings -= set(list_openings(user.type, user.before))
-        if openings:
-            message = f"`{read.address}` now {join_names(sorted(openings))}"
-            yield Finding(Severity.NOTE, Check.EXPOSED, read.address, "", message)
-
-
-def _has_unknown_policy(change: Change) -> bool:
-    unknown = _get_values(change.after_unknown)
-    return any("polic" in name and normalize_flags(unknown[name]) for name in unknown)
