@@ -19,17 +19,16 @@ from foretell.report.markdown.table import format_change_table
 from foretell.report.sections.findings import describe_findings
 from foretell.report.sections.object_table import ChangeRow
 from foretell.terraform.plan.attributes import list_changed_paths
+from foretell.terraform.plan.labels import format_address, list_change_notes
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.plan_text import (
     determine_resource_impact,
     format_actions,
-    format_address,
     format_counts,
     format_plan_lines,
     format_plan_text,
     group_resources,
     is_move_only,
-    list_change_notes,
     list_changed_outputs,
     list_replacements,
     list_shown_changes,
@@ -58,12 +57,13 @@ def make_summary(plan: ParsedPlan, verdict: PlanVerdict) -> dict[str, Any]:
         "counts": verdict.counts.to_dict(),
         "changes": [_describe_change(change) for change in list_shown_changes(plan)],
         "deferred": [
-            {"address": item.change.address, "reason": item.reason} for item in plan.deferred
+            {"address": deferred.change.address, "reason": deferred.reason}
+            for deferred in plan.deferred
         ],
-        "actions": [item.address for item in plan.action_invocations],
+        "actions": [action.address for action in plan.action_invocations],
         "checks": [
-            {"address": item.address, "status": item.status, "messages": list(item.messages)}
-            for item in plan.checks
+            {"address": check.address, "status": check.status, "messages": list(check.messages)}
+            for check in plan.checks
         ],
         "driftCount": verdict.drift_count,
         "notes": list(verdict.notes),
@@ -91,20 +91,31 @@ def format_markdown(
     limit: int = _MAX_MARKDOWN_LENGTH,
 ) -> str:
     """Return a heading, a table of changes and the diff, cut to `limit` characters."""
+    # The sections above the diff each get a share of the limit, and the diff gets the rest.
+    list_limit = limit // 8
+    table_limit = min(_MAX_TABLE_LENGTH, limit // 2)
+
     head = f"### Terraform plan: {verdict.category.value}\n\n**{format_counts(verdict)}**\n\n"
-    if box := format_finding_lines(describe_findings(findings), limit // 8):
-        head += f"{box}\n\n"
-    replacement_list = "".join(
-        f"- {format_code(address) + ' ' if address else ''}{escape_inline(reason)}\n"
-        for address, reason in list_replacements(plan)
-    )
-    if 0 < len(replacement_list) < limit // 8:
+    if finding_lines := format_finding_lines(describe_findings(findings), list_limit):
+        head += f"{finding_lines}\n\n"
+
+    replacement_list = _format_replacement_list(plan)
+    if 0 < len(replacement_list) < list_limit:
         head += f"**Replaced**\n\n{replacement_list}\n"
+
     if groups := _group_by_table_row(plan):
-        table_limit = min(_MAX_TABLE_LENGTH, limit // 2)
         head += format_change_table(map(_make_table_row, groups), len(groups), table_limit) + "\n\n"
+
     text = format_plan_text(plan, verdict, Line.format_diff)
     return head + _format_diff_block(text, limit - len(head)) + "\n"
+
+
+def _format_replacement_list(plan: ParsedPlan) -> str:
+    bullets = []
+    for address, reason in list_replacements(plan):
+        subject = f"{format_code(address)} " if address else ""  # "and 3 more" has no address
+        bullets.append(f"- {subject}{escape_inline(reason)}\n")
+    return "".join(bullets)
 
 
 def _group_by_table_row(plan: ParsedPlan) -> list[list[Change]]:
@@ -118,10 +129,12 @@ def _format_diff_block(text: str, limit: int) -> str:
     # The code fence needs room too, and its length depends on the text.
     excess = len(format_code_block(truncate_lines(text, available), "diff")) - available
     truncated = truncate_lines(text, available - max(excess, 0))
+
     complete_changes, _, _ = truncated.rpartition("\n\n")
     if truncated != text and _HEADING.search(complete_changes):
         # Cutting inside a diff could show its removed lines without the added ones.
         truncated = f"{complete_changes}\n\n…"
+
     omitted_count = len(_HEADING.findall(text)) - len(_HEADING.findall(truncated))
     subject = pluralize(omitted_count, "more change is", "more changes are")
     note = f"\n\n{subject} not shown." if omitted_count else ""
@@ -139,11 +152,20 @@ def _make_table_row(changes: list[Change], anchor: str = "") -> ChangeRow:
         additions=change.additions * len(changes),
         deletions=change.deletions * len(changes),
     )
-    return ChangeRow(format_address(first), change, len(changes) - 1, format_actions(first), anchor)
+    return ChangeRow(
+        format_address(first),
+        change,
+        other_count=len(changes) - 1,
+        action=format_actions(first),
+        anchor=anchor,
+    )
 
 
 def list_rows_with_anchors(plan: ParsedPlan) -> Iterator[ChangeRow]:
-    """Yield the summary table's rows, each with the HTML anchor of its diff, if it has one."""
+    """Yield the summary table's rows, each with the HTML anchor of its diff, if it has one.
+
+    The numbers must match those of `list_lines_with_anchors`, which counts headings.
+    """
     anchor_number = 0
     for changes in _group_by_table_row(plan):
         if changes[0].mode == "output" or is_move_only(changes[0]):
@@ -158,4 +180,5 @@ def list_lines_with_anchors(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[
     anchor_numbers = count()
     for line in format_plan_lines(plan, verdict):
         is_heading = line.sign == "#" and not line.text.startswith("(")
-        yield f"change-{next(anchor_numbers)}" if is_heading else "", line
+        anchor = f"change-{next(anchor_numbers)}" if is_heading else ""
+        yield anchor, line
