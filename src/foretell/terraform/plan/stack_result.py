@@ -1,4 +1,12 @@
-"""Add to a plan's result what Terraform doesn't show: programs, another backend, an empty state."""
+"""Add facts about a stack to its plan's result, where Terraform's plan doesn't show them.
+
+A "stack" is a root module with its state. Its plan can show "No changes" although the pull request
+points it to another backend or edits a committed state file. `add_stack_facts` adds those as
+changes, and adds notes about an empty state and about programs that run, such as provisioners.
+
+The "base" is the revision that the pull request is compared with, and the "head" is the proposed
+one. An "upstream" is another stack whose outputs this one reads.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
@@ -17,9 +25,9 @@ from foretell.terraform.plan.configuration import (
     find_provisioners,
     remove_instance_keys,
 )
+from foretell.terraform.plan.labels import format_address
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import ParsedPlan
-from foretell.terraform.plan.plan_text import format_address
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import PlanResult
 from foretell.text.diff.unified import diff_texts
@@ -27,8 +35,8 @@ from foretell.text.exact_json import dump_canonical
 from foretell.text.wording import join_names
 
 _MAX_NAMES: Final = 5
-_ENCRYPTION: Final = "terraform.encryption"
-_PENDING: Final = "also planned on the base"
+_ENCRYPTION_ADDRESS: Final = "terraform.encryption"
+_PENDING_NOTE: Final = "also planned on the base"
 _REFUSED_ACTIONS: Final = (
     "`foretell apply` will refuse this plan. Remove the `action_trigger` blocks, or run `terraform "
     "apply` yourself, because no approval covers provider actions"
@@ -47,10 +55,13 @@ _NO_BACKEND_NOTE: Final = (
 class BaseComparison:
     """How the state of a plan relates to that of the base revision.
 
-    `backend` is the base's backend, or None if that wasn't read. `is_state_edited` means that the
-    state is a file in git, which differs between the revisions. `unguarded` are the resource
-    blocks that have `prevent_destroy` only in the base. `pending` are the addresses of the changes
-    that the base's own plan has too.
+    Attributes:
+        backend: The base's backend, or None if it wasn't read.
+        is_unreadable: `init` fails for the base's backend, so a change of backend may go unnoticed.
+        is_state_edited: The state is a file in git, which differs between the revisions.
+        changes_encryption: The settings of OpenTofu's state encryption differ.
+        unguarded: The resource blocks that have `prevent_destroy` only in the base.
+        pending: The addresses of the changes that the base's own plan has too.
     """
 
     backend: StateBackend | None = None
@@ -72,11 +83,14 @@ class ReadOutput:
 
 @dataclass(frozen=True, slots=True)
 class StackRun:
-    """Everything that Terraform's commands found out about a stack. It has unmasked secrets.
+    """The results of running Terraform's commands for a stack. They contain unmasked secrets.
 
-    `document` is the output of `show -json`, and `exit_code` that of `plan`. `references` are the
-    values of variables and secret references that Terraform got. `secrets` also has those that it
-    got from upstreams and Terragrunt. `previous_outputs` are those that the last apply has read.
+    Attributes:
+        exit_code: The exit code of `terraform plan`.
+        document: The output of `terraform show -json`.
+        secrets: The `references`, plus the secret values from upstreams and Terragrunt.
+        references: The values of the variables and secret references that Terraform received.
+        previous_outputs: The outputs of other stacks as the last apply read them.
     """
 
     exit_code: int
@@ -93,7 +107,7 @@ class StackRun:
 
 @dataclass(frozen=True, slots=True)
 class StackOutcome:
-    """A stack's plan, and what its upstreams mean for it.
+    """A stack's plan, with the notes and diagnostics that result from its upstreams.
 
     Without a `run`, the stack is unaffected, or unknown if there are `diagnostics`.
     """
@@ -106,69 +120,102 @@ class StackOutcome:
 def add_stack_facts(
     plan_result: PlanResult, plan: ParsedPlan, run: StackRun, rules: MaskingRules
 ) -> PlanResult:
-    """Return the result with notes and changes for what the plan itself doesn't show."""
-    result, backend = plan_result.result, run.installation.backend
+    """Return the result with notes and changes for the facts that the plan itself doesn't show.
+
+    `plan_result` is already masked, but `run` isn't, so the new notes and diffs are masked here.
+    """
+    result = plan_result.result
     known_secrets = result.unmasked.secrets if result.unmasked else frozenset()
     mask = Secrets(rules.names, rules.secrets | known_secrets).mask_text
     notes = [*run.notes, *_describe_state(plan, run), *_describe_programs(plan, run.installation)]
-    if pending := [item.name for item in result.resources if item.name in run.base.pending]:
-        marks = dict.fromkeys(pending, (_PENDING,))
-        resources = (replace(x, notes=(*marks.get(x.name, ()), *x.notes)) for x in result.resources)
-        result = replace(result, resources=tuple(resources))
-        notes.append(f"{_PENDING}, so not caused by this change: {join_names(pending, _MAX_NAMES)}")
-    if run.base.backend is not None and (names := _compare_backends(run.base.backend, backend)):
-        before, after = (mask(_format_backend(side, names)) for side in (run.base.backend, backend))
+
+    pending = [change.name for change in result.resources if change.name in run.base.pending]
+    if pending:
+        result = _mark_pending(result, run.base.pending)
+        addresses = join_names(pending, _MAX_NAMES)
+        notes.append(f"{_PENDING_NOTE}, so not caused by this change: {addresses}")
+
+    base_backend = run.base.backend
+    head_backend = run.installation.backend
+    if base_backend is not None and (settings := _compare_backends(base_backend, head_backend)):
+        before = mask(_format_backend(base_backend, settings))
+        after = mask(_format_backend(head_backend, settings))
         result = _add_change(result, "backend", before, after)
         notes.insert(
             0,
-            f"the backend changes ({join_names(names, _MAX_NAMES)}). This plan uses the new "
+            f"the backend changes ({join_names(settings, _MAX_NAMES)}). This plan uses the new "
             "backend, and nothing moves the state there",
         )
+
     if run.base.is_state_edited:
         result = _add_change(result, "state", "", "# the state file is edited\n")
+
+    diagnostics = plan_result.diagnostics
     if run.base.is_unreadable:
-        plan_result = replace(plan_result, diagnostics=(_UNREADABLE_BASE, *plan_result.diagnostics))
+        diagnostics = (_UNREADABLE_BASE, *diagnostics)
+        # The backend may have changed, so "no changes" (False) becomes "unknown" (None).
         result = replace(result, has_changes=result.has_changes or None)
-    return replace(plan_result, result=result, notes=(*map(mask, notes), *plan_result.notes))
+
+    all_notes = (*map(mask, notes), *plan_result.notes)
+    return replace(plan_result, result=result, notes=all_notes, diagnostics=diagnostics)
+
+
+def _mark_pending(result: KindResult, addresses: frozenset[str]) -> KindResult:
+    """Add a note to the changes at these addresses, which the base's own plan has too."""
+    resources = tuple(
+        replace(change, notes=(_PENDING_NOTE, *change.notes))
+        if change.name in addresses
+        else change
+        for change in result.resources
+    )
+    return replace(result, resources=resources)
 
 
 def add_encryption_change(plan: ParsedPlan) -> ParsedPlan:
     """Return the plan with a change that stands for new settings of the state's encryption.
 
-    OpenTofu plans nothing for those, although its apply rewrites the state. As a change like any
-    other, that is shown, evaluated, hashed and approved.
+    OpenTofu plans nothing for new settings, although its apply rewrites the state. A made-up update
+    of `terraform.encryption` gets shown, evaluated, hashed and approved like any other change.
     """
     change = {"actions": ["update"], "before": {"settings": "old"}, "after": {"settings": "new"}}
     entry = {"mode": "managed", "type": "terraform", "name": "encryption", "change": change}
-    entries = [{"address": _ENCRYPTION, **entry}, *(plan.document.get("resource_changes") or ())]
+    entries = [
+        {"address": _ENCRYPTION_ADDRESS, **entry},
+        *(plan.document.get("resource_changes") or ()),
+    ]
     return parse({**plan.document, "resource_changes": entries})
 
 
 def destroys_objects(document: bytes) -> bool:
-    """Return whether a plan deletes or replaces an object, other than as a routine."""
-    return b'"delete"' in document and any(
+    """Return whether a plan deletes or replaces an object, other than to publish a new version."""
+    if b'"delete"' not in document:  # much faster than parsing
+        return False
+    return any(
         change.is_destructive and not change.is_routine for change in parse(document).changes
     )
 
 
 def list_common_changes(base: bytes, head: bytes) -> frozenset[str]:
     """Return the addresses of the objects that two plans change in the same way."""
-    old, new = (
-        {
-            format_address(change): (change.actions, change.after, change.replace_paths)
-            for change in parse(document).changes
-            if not change.is_no_op
-        }
-        for document in (base, head)
-    )
+    old = _index_planned_effects(base)
+    new = _index_planned_effects(head)
     return frozenset(address for address in new if old.get(address) == new[address])
+
+
+def _index_planned_effects(document: bytes) -> dict[str, object]:
+    """Map each changed address to a value that is equal if two plans do the same to it."""
+    return {
+        format_address(change): (change.actions, change.after, change.replace_paths)
+        for change in parse(document).changes
+        if not change.is_no_op
+    }
 
 
 def _describe_state(plan: ParsedPlan, run: StackRun) -> Iterator[str]:
     backend = run.installation.backend
     if run.base.is_state_edited:
         yield f"the commit changes the state {backend.relative_state_path}, which this plan uses"
-    if any(change.address == _ENCRYPTION for change in plan.changes):
+    if any(change.address == _ENCRYPTION_ADDRESS for change in plan.changes):
         yield (
             "the state's encryption changes, so the apply rewrites the state. Everything that "
             "reads the state then needs the new settings"
@@ -186,7 +233,8 @@ def _describe_programs(plan: ParsedPlan, installation: StackSetup) -> Iterator[s
         plan, has_removed_provisioner=installation.has_removed_provisioner
     )
     running = dict.fromkeys(map(remove_instance_keys, changes))
-    lists = {
+
+    addresses_by_label = {
         _REFUSED_ACTIONS: [action.address for action in plan.action_invocations],
         "provisioners may run during the apply": list(running),
         "hooks run during the apply": list(installation.apply_hooks),
@@ -198,14 +246,15 @@ def _describe_programs(plan: ParsedPlan, installation: StackSetup) -> Iterator[s
             *installation.plan_programs,
         ],
     }
-    for label, addresses in lists.items():
+    for label, addresses in addresses_by_label.items():
         if addresses:
             yield f"{label}: {join_names(addresses, _MAX_NAMES)}"
 
 
 def _compare_backends(base: StateBackend, head: StateBackend) -> list[str]:
     """Return the names of the settings that differ."""
-    old, new = ({**side.settings, **side.location} for side in (base, head))
+    old = {**base.settings, **base.location}
+    new = {**head.settings, **head.location}
     return sorted(name for name in old.keys() | new.keys() if old.get(name) != new.get(name))
 
 
@@ -222,8 +271,9 @@ def _format_backend(backend: StateBackend, changed_names: list[str]) -> str:
 
 def _add_change(result: KindResult, name: str, before: str, after: str) -> KindResult:
     """Return the result with one more change, of the kind `terraform`, at the top."""
-    if before == after:
+    if before == after:  # only a hidden value changes, such as a credential
         after += "# with another value\n"
+
     diff = diff_texts(before, after, names=("before", "after"))
     change = ResourceChange(
         kind="terraform",
@@ -236,15 +286,21 @@ def _add_change(result: KindResult, name: str, before: str, after: str) -> KindR
         deletions=diff.deletions,
         result_kind=PLAN_KIND,
     )
+
+    # `unmasked.changes` and `resources` correspond by position, so both get the new change first.
     unmasked = result.unmasked
-    values = ChangeValues(name, "", before or [], after)
+    if unmasked:
+        values = ChangeValues(name, "", before or [], after)
+        unmasked = replace(unmasked, changes=(values, *unmasked.changes))
+
+    # Without other changes, the plan's own text says "No changes", which is no longer true.
+    plan_text = "" if result.has_changes is False else result.diff or ""
     return replace(
         result,
         has_changes=True,
-        # Without other changes, the plan's own text says "No changes".
-        diff=diff.text + (result.diff or "" if result.has_changes is not False else ""),
+        diff=diff.text + plan_text,
         additions=result.additions + diff.additions,
         deletions=result.deletions + diff.deletions,
         resources=(assess_change(change), *result.resources),
-        unmasked=unmasked and replace(unmasked, changes=(values, *unmasked.changes)),
+        unmasked=unmasked,
     )
