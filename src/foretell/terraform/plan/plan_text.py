@@ -1,4 +1,21 @@
-"""Write a masked plan as text, in the style of `terraform plan`."""
+"""Write a masked plan as text, in the style of `terraform plan`.
+
+Unlike Terraform, the text starts with the riskiest changes, and shows an update that many resources
+share only once. `format_plan_lines` lists the sections. One resource looks like this:
+
+      # aws_instance.web must be replaced
+      # (cannot be updated in place)
+    -/+ resource "aws_instance" "web" {
+          ~ ami = "ami-1" -> "ami-2" # forces replacement
+        }
+
+The first half of the module formats the sections. The second half, from `list_shown_changes`, sorts
+and groups the changes, also for the other reports. A change's "impact" is its class of risk, such
+as a deletion or a change of metadata (see `model/impact.py`).
+
+Every string from the plan must go through `escape_text` or a function that calls it, such as
+`format_address`. Otherwise a newline in a `for_each` key could forge a line of the text.
+"""
 
 import re
 from collections import Counter
@@ -6,13 +23,11 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from typing import Final
 
 from foretell.errors import InvalidRequest
-from foretell.model.change import READ_DURING_APPLY, Action, Impact, ResourceChange
+from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.change_summary import describe_outliers
 from foretell.model.impact import RANKS, determine_impact
 from foretell.terraform.plan.attributes import (
     NO_DIFFERENCE_NOTE,
-    SENSITIVITY_NOTE,
-    Attribute,
     find_tag_only_changes,
     format_block_body,
     is_metadata_only,
@@ -20,41 +35,21 @@ from foretell.terraform.plan.attributes import (
     list_attributes,
     list_changed_paths,
 )
+from foretell.terraform.plan.labels import (
+    describe_import,
+    describe_reason,
+    format_address,
+    format_block_header,
+    list_action_notes,
+)
 from foretell.terraform.plan.plan import Change, ParsedPlan
-from foretell.terraform.plan.value_changes import FORMATTING_NOTE, make_comment_line
+from foretell.terraform.plan.value_changes import make_comment_line
 from foretell.terraform.plan.values import (
     Line,
     escape_text,
-    format_scalar,
 )
 from foretell.terraform.plan.verdict import PlanCategory, PlanVerdict
 from foretell.text.wording import join_names, pluralize
-
-_REASON_DESCRIPTIONS: Final = {
-    "replace_because_cannot_update": "cannot be updated in place",
-    "replace_because_tainted": "tainted",
-    "replace_by_request": "requested by -replace",
-    "replace_by_triggers": "by replace_triggered_by",
-    "delete_because_no_resource_config": "not in the configuration",
-    "delete_because_no_module": "its module is not in the configuration",
-    "delete_because_no_move_target": "moved to an address that is not in the configuration",
-    "delete_because_wrong_repetition": "count or for_each was added or removed",
-    "delete_because_count_index": "index out of range for count",
-    "delete_because_each_key": "key not in for_each",
-    "delete_because_enabled_false": "enabled is false",
-    "forgot_because_lifecycle_destroy_in_state": "destroy is false in the state",
-    "forgot_because_lifecycle_destroy_in_config": "destroy is false in the configuration",
-    "read_because_config_unknown": "refers to values not yet known",
-    "read_because_dependency_pending": "depends on pending changes",
-    "read_because_check_nested": "for a check",
-    "unknown": "for an unknown reason",
-    "instance_count_unknown": "count or for_each not yet known",
-    "resource_config_unknown": "its configuration is not yet known",
-    "provider_config_unknown": "its provider's configuration is not yet known",
-    "deferred_prereq": "depends on deferred changes",
-    "absent_prereq": "depends on a missing object",
-}
-
 
 _DIGITS: Final = re.compile(r"(\d+)")
 _ADDRESS_SEGMENT: Final = re.compile(r'(?:[^.\[]|\["(?:[^"\\]|\\.)*"\]|\[\d+\])+')
@@ -62,15 +57,16 @@ _ACTION_RANKS: Final = {
     ("delete",): 0,
     ("delete", "create"): 1,
     ("create", "delete"): 1,
-    ("update",): 4,
-    ("create",): 5,
     ("create", "forget"): 3,
     ("forget", "create"): 3,
+    ("update",): 4,
+    ("create",): 5,
     ("forget",): 6,
     ("no-op",): 7,
     ("read",): 8,
 }
 _UNKNOWN_ACTION_RANK: Final = 2
+"""Actions that Foretell doesn't recognize come right after replacements."""
 _MAX_LISTED: Final = 20
 _MAX_SIMILAR_LISTED: Final = 5
 _GROUPING_THRESHOLD: Final = 3
@@ -111,152 +107,6 @@ _BANNERS: Final = {
 }
 
 
-def describe_reason(reason: str) -> str:
-    """Return the description of a reason such as `delete_because_no_resource_config`."""
-    return _REASON_DESCRIPTIONS.get(reason, reason)
-
-
-def list_shown_changes(plan: ParsedPlan) -> list[Change]:
-    """Return the changes to show: resources, then outputs. Destructive ones come first."""
-    return [*list_changed_resources(plan), *list_changed_outputs(plan)]
-
-
-def list_changed_resources(plan: ParsedPlan) -> list[Change]:
-    """Return the changed resources, highest impact first.
-
-    At equal impact, bulk updates (the same attributes on many resources) come last.
-    """
-    changes = [change for change in plan.changes if change.is_shown]
-    changed_paths = {id(change): list_changed_paths(change) for change in changes}
-    counts = Counter(paths for paths in changed_paths.values() if paths)
-
-    def sort_key(change: Change) -> tuple[int, bool, object]:
-        resource_count = counts[changed_paths[id(change)]]
-        return _make_impact_sort_key(change, is_bulk_update=resource_count > _GROUPING_THRESHOLD)
-
-    return sorted(changes, key=sort_key)
-
-
-def determine_resource_impact(change: Change) -> Impact:
-    """Return the impact of a change, based on its action and resource type.
-
-    Unknown actions and removals from the state (`forget`) get the impact `Impact.RECREATION`.
-    """
-    if not change.has_known_actions or "forget" in change.actions:
-        return Impact.RECREATION
-    if change.mode == "output" or change.is_no_op or change.actions == ("read",):
-        return Impact.NONE
-    if is_metadata_only(change, list_changed_paths(change)):
-        return Impact.METADATA
-    action = (
-        Action.DELETE if "delete" in change.actions and not change.is_routine else Action.MODIFY
-    )
-    return determine_impact(ResourceChange(change.type, change.name, action))
-
-
-def group_resources(plan: ParsedPlan) -> list[list[Change]]:
-    """Group resources with the same update. Sort by impact, then single resources before groups."""
-    changes_by_key: dict[Hashable, list[Change]] = {}
-    ordered = list_changed_resources(plan)
-    positions = {id(change): index for index, change in enumerate(ordered)}
-    for change in ordered:
-        changes_by_key.setdefault(_make_similarity_key(change), []).append(change)
-    groups: list[list[Change]] = []
-    for changes in changes_by_key.values():
-        share_one_diff = len(changes) > _GROUPING_THRESHOLD or (
-            find_tag_only_changes(changes[0]) and _have_identical_diffs(changes)
-        )
-        groups += [changes] if share_one_diff else [[change] for change in changes]
-    return sorted(
-        groups,
-        key=lambda group: (
-            RANKS[determine_resource_impact(group[0])],
-            len(group) > 1,
-            positions[id(group[0])],
-        ),
-    )
-
-
-def _make_similarity_key(change: Change) -> Hashable:
-    """Return a key that is equal for resources that are updated in the same way.
-
-    For an update that only changes tags, the tags' values and the resource's type don't matter.
-    """
-    if change.actions != ("update",) or change.is_moved or change.is_imported:
-        return id(change)
-    return find_tag_only_changes(change) or (change.type, _list_changed_lines(change))
-
-
-def _have_identical_diffs(changes: Sequence[Change]) -> bool:
-    """Return whether all resources have exactly the same changed lines."""
-    diffs = {tuple(line for line in _list_changed_lines(change) if line.sign) for change in changes}
-    return len(diffs) == 1
-
-
-def _list_changed_lines(change: Change) -> tuple[Line, ...]:
-    changed = [attribute for attribute in list_attributes(change) if attribute.differs]
-    return tuple(format_block_body(changed, collapse_unknown=False))
-
-
-def _make_impact_sort_key(
-    change: Change, *, is_bulk_update: bool = False
-) -> tuple[int, bool, object]:
-    """Return a sort key: highest impact first, then bulk updates after individual ones."""
-    return RANKS[determine_resource_impact(change)], is_bulk_update, _make_action_sort_key(change)
-
-
-def list_changed_outputs(plan: ParsedPlan) -> list[Change]:
-    """Return the changed outputs."""
-    changed = [output for output in plan.outputs if not output.is_no_op]
-    return sorted(changed, key=_make_action_sort_key)
-
-
-def _make_action_sort_key(change: Change) -> tuple[int, list[tuple[int, int, str]], str]:
-    """Return a key that sorts by action, then by address.
-
-    The order is: delete, replace, unknown, create with forget, update, create, forget, move or
-    import, read.
-    """
-    return (
-        _ACTION_RANKS.get(change.actions, _UNKNOWN_ACTION_RANK),
-        make_natural_sort_key(change.address),
-        change.deposed,
-    )
-
-
-def make_natural_sort_key(address: str) -> list[tuple[int, int, str]]:
-    """Sort key for addresses: index 2 comes before index 10."""
-    key = []
-    for part in _DIGITS.split(address):
-        if part.isdecimal():
-            digits = part.lstrip("0")  # not int(), which rejects very long numbers
-            key.append((0, len(digits), digits))
-        elif part:
-            key.append((1, 0, part))
-    return key
-
-
-def split_address(address: str) -> list[str]:
-    """Split an address at its dots, except for dots in index keys."""
-    return _ADDRESS_SEGMENT.findall(address)
-
-
-def group_moves(moves: list[Change]) -> dict[tuple[str, str], list[Change]]:
-    """Group moves by the part of the address that changes, such as a renamed module.
-
-    For example, `module.a.x.y` -> `module.b.x.y` has the key ("module.a", "module.b"). In a key,
-    "" stands for the root module.
-    """
-    groups: dict[tuple[str, str], list[Change]] = {}
-    for move in moves:
-        old, new = split_address(move.previous_address), split_address(move.address)
-        while old and new and old[-1] == new[-1]:
-            old.pop()
-            new.pop()
-        groups.setdefault((".".join(old), ".".join(new)), []).append(move)
-    return groups
-
-
 def format_plan_text(
     plan: ParsedPlan, verdict: PlanVerdict, format_line: Callable[[Line], str] = Line.format_plain
 ) -> str:
@@ -271,6 +121,7 @@ def format_plan_lines(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[Line]:
     """Yield the lines of `format_plan_text`."""
     if not plan.redacted:
         raise InvalidRequest("only a redacted plan can be shown")
+
     blocks = (
         *_format_banner(verdict),
         _format_replacements(plan),
@@ -281,7 +132,8 @@ def format_plan_lines(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[Line]:
         *_format_drift(plan, verdict),
         [Line(format_counts(verdict))],
     )
-    separator: list[Line] = []
+
+    separator: list[Line] = []  # an empty line before each block except the first
     for block in blocks:
         if lines := list(block):
             yield from separator + lines
@@ -301,14 +153,18 @@ def list_replacements(plan: ParsedPlan) -> list[tuple[str, str]]:
 
     Return [] if the plan has only one change, which needs no summary.
     """
-    visible_changes = [change for change in plan.changes if change.is_shown]
-    replaced = sorted(
-        (change for change in visible_changes if change.is_replace), key=_make_impact_sort_key
-    )
-    items = [(format_address(change), ", ".join(_list_action_notes(change))) for change in replaced]
-    if len(items) > _MAX_LISTED:
-        items[_MAX_LISTED:] = [("", f"and {len(items) - _MAX_LISTED} more")]
-    return items if len(visible_changes) > 1 else []
+    shown = [change for change in plan.changes if change.is_shown]
+    if len(shown) <= 1:
+        return []
+
+    replaced = sorted((change for change in shown if change.is_replace), key=_make_impact_sort_key)
+    entries = [
+        (format_address(change), ", ".join(list_action_notes(change)))
+        for change in replaced[:_MAX_LISTED]
+    ]
+    if len(replaced) > _MAX_LISTED:
+        entries.append(("", f"and {len(replaced) - _MAX_LISTED} more"))
+    return entries
 
 
 def _format_replacements(plan: ParsedPlan) -> Iterator[Line]:
@@ -372,6 +228,7 @@ def _format_similar_updates(
         note = f"only these tags change, on {len(changes)} resources"
         if not _have_identical_diffs(changes):
             note += ". Values are from the first resource"
+
     yield from _format_heading(first, _ACTION_PHRASES[first.actions])
     yield Line(f"({note})", "#")
     if outliers := describe_outliers(set(list_changed_paths(first)), paths_by_resource):
@@ -402,13 +259,6 @@ def _format_resource_block(change: Change, sign: str) -> Iterator[Line]:
         line.indent() for line in format_block_body(attributes, collapse_unknown=collapse_unknown)
     )
     yield Line("}", "")
-
-
-def describe_import(change: Change) -> str:
-    """Return the id or identity of the imported object."""
-    source = change.importing if isinstance(change.importing, dict) else {}
-    id = source.get("id") or source.get("identity")
-    return format_scalar(id) if id is not None else "an id known after apply"
 
 
 def _format_moves(plan: ParsedPlan) -> Iterator[Line]:
@@ -450,12 +300,12 @@ def _format_output(change: Change) -> Iterator[Line]:
 
 def _format_other_sections(plan: ParsedPlan) -> Iterator[Iterable[Line]]:
     """Yield the lists of provider actions, deferred changes and failed checks."""
-    actions = [escape_text(item.address) for item in plan.action_invocations]
+    actions = [escape_text(action.address) for action in plan.action_invocations]
     deferred = [
-        f"{escape_text(item.change.address)} ({escape_text(describe_reason(item.reason))})"
-        for item in plan.deferred
+        f"{escape_text(deferral.change.address)} ({escape_text(describe_reason(deferral.reason))})"
+        for deferral in plan.deferred
     ]
-    deferred += [escape_text(item.address) for item in plan.deferred_action_invocations]
+    deferred += [escape_text(action.address) for action in plan.deferred_action_invocations]
     failed_checks = [
         f"{escape_text(check.address)} ({escape_text(check.status)}): {escape_text(message)}"
         for check in plan.checks
@@ -474,6 +324,7 @@ def _format_drift(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[Iterable[L
             "Changed outside of this plan:", [escape_text(change.address) for change in drifted]
         )
         return
+
     for change in sorted(drifted, key=_make_action_sort_key):
         if change.is_no_op:
             yield _format_heading(change, "has moved")
@@ -528,65 +379,161 @@ def format_actions(change: Change, separator: str = ", ") -> str:
     return ", ".join(actions) or "none"
 
 
-def list_change_notes(change: Change) -> tuple[str, ...]:
-    """Return the labels to show next to a change, such as `deposed`. Redact the plan first."""
-    return (*_list_action_notes(change), *_list_value_notes(change))
+def list_shown_changes(plan: ParsedPlan) -> list[Change]:
+    """Return the changes to show: resources, then outputs. Destructive ones come first."""
+    return [*list_changed_resources(plan), *list_changed_outputs(plan)]
 
 
-def _list_action_notes(change: Change) -> Iterator[str]:
-    """Yield labels for unusual actions, such as `create before destroy`, and for their causes."""
-    if not change.has_known_actions:
-        yield f"unknown action: {escape_text('+'.join(change.actions) or 'none')}"
-    if change.actions == ("create", "delete"):
-        yield "create before destroy"
-    if change.actions == ("read",):
-        yield READ_DURING_APPLY
-    yield from _list_reason_notes(change)
+def list_changed_resources(plan: ParsedPlan) -> list[Change]:
+    """Return the changed resources, highest impact first.
+
+    At equal impact, bulk updates (the same attributes on many resources) come last.
+    """
+    changes = [change for change in plan.changes if change.is_shown]
+    # A `Change` contains dicts, so it can't be a key itself.
+    changed_paths = {id(change): list_changed_paths(change) for change in changes}
+    counts = Counter(paths for paths in changed_paths.values() if paths)
+
+    def sort_key(change: Change) -> tuple[int, bool, object]:
+        resource_count = counts[changed_paths[id(change)]]
+        return _make_impact_sort_key(change, is_bulk_update=resource_count > _GROUPING_THRESHOLD)
+
+    return sorted(changes, key=sort_key)
 
 
-def _list_reason_notes(change: Change) -> Iterator[str]:
-    """Yield labels that explain a change, such as `moved from x.a` or `forced by ami`."""
-    if change.is_moved:
-        yield f"moved from {escape_text(change.previous_address)}"
-    if change.is_imported:
-        yield f"imported from {describe_import(change)}"
-    if change.deposed:
-        yield "deposed"
-    if change.reason:
-        yield escape_text(describe_reason(change.reason))
-    if change.replace_paths:
-        attribute_names = dict.fromkeys(str(path[0]) for path in change.replace_paths if path)
-        yield f"forced by {escape_text(', '.join(attribute_names))}"
+def list_changed_outputs(plan: ParsedPlan) -> list[Change]:
+    """Return the changed outputs."""
+    changed = [output for output in plan.outputs if not output.is_no_op]
+    return sorted(changed, key=_make_action_sort_key)
 
 
-def _list_value_notes(change: Change) -> Iterator[str]:
-    """Yield labels for an update with little or no effect, such as `tags only`."""
-    if change.actions != ("update",):
-        return
-    changed = [item for item in list_attributes(change) if item.differs]
-    if not changed:
-        yield "no difference"
-    if find_tag_only_changes(change):
-        yield "tags only"
-    if changed and all(_has_only_noted_change(item, SENSITIVITY_NOTE) for item in changed):
-        yield "sensitivity only"
-    if changed and all(_has_only_noted_change(item, FORMATTING_NOTE) for item in changed):
-        yield "formatting only"
+def determine_resource_impact(change: Change) -> Impact:
+    """Return the impact of a change, based on its action and resource type.
+
+    Unknown actions and removals from the state (`forget`) get the impact `Impact.RECREATION`.
+    """
+    if not change.has_known_actions or "forget" in change.actions:
+        return Impact.RECREATION
+    if change.mode == "output" or change.is_no_op or change.actions == ("read",):
+        return Impact.NONE
+    if is_metadata_only(change, list_changed_paths(change)):
+        return Impact.METADATA
+
+    # A routine replacement, such as that of an ECS task definition, only publishes a new version.
+    is_deletion = "delete" in change.actions and not change.is_routine
+    action = Action.DELETE if is_deletion else Action.MODIFY
+    return determine_impact(ResourceChange(change.type, change.name, action))
 
 
-def _has_only_noted_change(attribute: Attribute, note: str) -> bool:
-    """Return whether the attribute's only change is the one in `note`, such as its formatting."""
-    if note == SENSITIVITY_NOTE:
-        return attribute.notes == (note,) and attribute.before == attribute.after
-    return attribute.notes == (note,)
+def group_resources(plan: ParsedPlan) -> list[list[Change]]:
+    """Group resources with the same update. Sort by impact, then single resources before groups.
+
+    Every changed resource is in exactly one group, which may have no other member.
+    """
+    ordered = list_changed_resources(plan)
+    similar_changes: dict[Hashable, list[Change]] = {}
+    for change in ordered:
+        similar_changes.setdefault(_make_similarity_key(change), []).append(change)
+
+    groups: list[list[Change]] = []
+    for changes in similar_changes.values():
+        if _can_share_one_diff(changes):
+            groups.append(changes)
+        else:
+            groups.extend([change] for change in changes)
+
+    positions = {id(change): index for index, change in enumerate(ordered)}
+
+    def sort_key(group: list[Change]) -> tuple[int, bool, int]:
+        first = group[0]
+        return RANKS[determine_resource_impact(first)], len(group) > 1, positions[id(first)]
+
+    return sorted(groups, key=sort_key)
 
 
-def format_address(change: Change) -> str:
-    """Return the address, with the key of a deposed object."""
-    deposed = f" (deposed object {escape_text(change.deposed)})" if change.deposed else ""
-    return escape_text(change.address) + deposed
+def _can_share_one_diff(similar_changes: Sequence[Change]) -> bool:
+    if len(similar_changes) > _GROUPING_THRESHOLD:
+        return True
+    is_tag_only = bool(find_tag_only_changes(similar_changes[0]))
+    return is_tag_only and _have_identical_diffs(similar_changes)
 
 
-def format_block_header(change: Change) -> str:
-    kind = "data" if change.mode == "data" else "resource"
-    return f'{kind} "{escape_text(change.type)}" "{escape_text(change.name)}" {{'
+def _make_similarity_key(change: Change) -> Hashable:
+    """Return a key that is equal for resources that are updated in the same way.
+
+    For an update that only changes tags, the tags' values and the resource's type don't matter.
+    """
+    if change.actions != ("update",) or change.is_moved or change.is_imported:
+        return id(change)  # unique, so the change is never grouped
+    return find_tag_only_changes(change) or (change.type, _list_changed_lines(change))
+
+
+def _have_identical_diffs(changes: Sequence[Change]) -> bool:
+    """Return whether all resources have exactly the same changed lines."""
+    diffs = set()
+    for change in changes:
+        diffs.add(tuple(line for line in _list_changed_lines(change) if line.sign))
+    return len(diffs) == 1
+
+
+def _list_changed_lines(change: Change) -> tuple[Line, ...]:
+    changed = [attribute for attribute in list_attributes(change) if attribute.differs]
+    return tuple(format_block_body(changed, collapse_unknown=False))
+
+
+def _make_impact_sort_key(
+    change: Change, *, is_bulk_update: bool = False
+) -> tuple[int, bool, object]:
+    """Return a sort key: highest impact first, then bulk updates after individual ones."""
+    return RANKS[determine_resource_impact(change)], is_bulk_update, _make_action_sort_key(change)
+
+
+def _make_action_sort_key(change: Change) -> tuple[int, list[tuple[int, int, str]], str]:
+    """Return a key that sorts by action, then by address.
+
+    The order is: delete, replace, unknown, create with forget, update, create, forget, move or
+    import, read.
+    """
+    return (
+        _ACTION_RANKS.get(change.actions, _UNKNOWN_ACTION_RANK),
+        make_natural_sort_key(change.address),
+        change.deposed,
+    )
+
+
+def make_natural_sort_key(address: str) -> list[tuple[int, int, str]]:
+    """Sort key for addresses: index 2 comes before index 10."""
+    key = []
+    for part in _DIGITS.split(address):
+        if part.isdecimal():
+            digits = part.lstrip("0")  # not int(), which rejects very long numbers
+            key.append((0, len(digits), digits))
+        elif part:
+            key.append((1, 0, part))
+    return key
+
+
+def group_moves(moves: list[Change]) -> dict[tuple[str, str], list[Change]]:
+    """Group moves by the part of the address that changes, such as a renamed module.
+
+    For example, `module.a.x.y` -> `module.b.x.y` has the key ("module.a", "module.b"). In a key,
+    "" stands for the root module.
+    """
+    groups: dict[tuple[str, str], list[Change]] = {}
+    for move in moves:
+        old = split_address(move.previous_address)
+        new = split_address(move.address)
+        while old and new and old[-1] == new[-1]:
+            old.pop()
+            new.pop()
+        groups.setdefault((".".join(old), ".".join(new)), []).append(move)
+    return groups
+
+
+def split_address(address: str) -> list[str]:
+    """Split an address at its dots, except for dots in index keys.
+
+    >>> split_address('module.dns["a.test"].x.y[0]')
+    ['module', 'dns["a.test"]', 'x', 'y[0]']
+    """
+    return _ADDRESS_SEGMENT.findall(address)
