@@ -51,6 +51,8 @@ from foretell.terraform.plan.values import (
 from foretell.terraform.plan.verdict import PlanCategory, PlanVerdict
 from foretell.text.wording import join_names, pluralize
 
+SIMILAR_UPDATES_PREFIX: Final = "the same for "
+"""Starts the comment below a shared diff, which lists the group's other resources."""
 _DIGITS: Final = re.compile(r"(\d+)")
 _ADDRESS_SEGMENT: Final = re.compile(r'(?:[^.\[]|\["(?:[^"\\]|\\.)*"\]|\[\d+\])+')
 _ACTION_RANKS: Final = {
@@ -235,7 +237,7 @@ def _format_similar_updates(
         yield Line(f"({outliers})", "#")
     yield from _format_resource_block(first, "~")
     addresses = join_names([format_address(change) for change in others], _MAX_SIMILAR_LISTED)
-    yield Line(f"the same for {addresses}", "#")
+    yield Line(SIMILAR_UPDATES_PREFIX + addresses, "#")
 
 
 def _format_heading(change: Change, action_phrase: str) -> Iterator[Line]:

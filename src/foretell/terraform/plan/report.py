@@ -22,6 +22,7 @@ from foretell.terraform.plan.attributes import list_changed_paths
 from foretell.terraform.plan.labels import format_address, list_change_notes
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.plan_text import (
+    SIMILAR_UPDATES_PREFIX,
     determine_resource_impact,
     format_actions,
     format_counts,
@@ -172,13 +173,13 @@ def list_rows_with_anchors(plan: ParsedPlan) -> Iterator[ChangeRow]:
             yield _make_table_row(changes)
         else:
             yield _make_table_row(changes, f"change-{anchor_number}")
-            anchor_number += len(changes)
+            anchor_number += 1
 
 
 def list_lines_with_anchors(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[tuple[str, Line]]:
     """Yield (HTML anchor, line) for each line. Only the heading of a change has an anchor."""
     anchor_numbers = count()
     for line in format_plan_lines(plan, verdict):
-        is_heading = line.sign == "#" and not line.text.startswith("(")
+        is_heading = line.sign == "#" and not line.text.startswith(("(", SIMILAR_UPDATES_PREFIX))
         anchor = f"change-{next(anchor_numbers)}" if is_heading else ""
         yield anchor, line

@@ -20,7 +20,12 @@ from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.plan_text import format_plan_text
 from foretell.terraform.plan.redaction import MaskingRules, redact
-from foretell.terraform.plan.report import format_markdown, make_summary
+from foretell.terraform.plan.report import (
+    format_markdown,
+    list_lines_with_anchors,
+    list_rows_with_anchors,
+    make_summary,
+)
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.verdict import classify_plan
 from foretell.text.exact_json import dumps, loads
@@ -876,3 +881,16 @@ def test_the_same_text_with_another_compression_is_a_change() -> None:
         plan(change("x.a", "update", compress("a=1"), repacked))
     ).result.resources
     assert "only the encoding changes" in changed.diff
+
+
+def test_each_row_links_to_its_diff_also_after_a_group() -> None:
+    updates = [
+        change(f"{kind}.r{index}", "update", {"v": 1}, {"v": 2})
+        for kind in "xy"
+        for index in range(5)
+    ]
+    masked = redact(plan(*updates))
+
+    headings = dict(list_lines_with_anchors(masked, classify_plan(masked)))
+    targets = [headings[row.anchor].text for row in list_rows_with_anchors(masked)]
+    assert targets == ["x.r0 will be updated in place", "y.r0 will be updated in place"]
