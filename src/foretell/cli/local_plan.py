@@ -120,7 +120,7 @@ async def plan_change(
             await _print_rule_warnings(runner.validator, policies)
 
     if directory := options.policy_input_directory:
-        from foretell.cli.policy.inputs import write_policy_inputs  # slow to import
+        from foretell.cli.policy_input import write_policy_inputs  # slow to import
 
         await write_policy_inputs(report.plans, planner.invocations, directory)
 
