@@ -9,6 +9,8 @@ environment. Start reading at `load/schema.py`, which defines the files.
 - `template.py` fills in the config of each target, and `secrets.py` resolves its secrets.
 - `changes.py` compares two inventories, and `repository.py` finds the git repositories in a config.
 - `validation.py` words pydantic's errors, and `json_schema.py` exports the schema for editors.
+- `bundle.py` merges the files for a server.
+- `policy_targets.py` lists the targets that a policy applies to.
 
 A pull request can edit the inventory, so selectors, templates and secret references are untrusted.
 Each of their modules starts with the rules that contain them.

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from foretell.cli.inventory.command import merge_files
 from foretell.errors import InvalidRequest
+from foretell.inventory.bundle import merge_files
 from foretell.inventory.load import load_inventory, parse_inventory
 from foretell.model.verdict import Rule, VerdictStatus, list_rules
 from tests.support.tools.downloads import make_opa

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -13,20 +13,14 @@ from foretell.cli.inventory import discover, import_argocd, schema
 from foretell.cli.options import DEFAULT_SERVER, Server, ServerOption, TokenOption
 from foretell.cli.repository import add_discovered_items, discover_work_tree, find_default_files
 from foretell.errors import InvalidRequest, NotFound, Problem
-from foretell.inventory.load import (
-    DeploymentTargets,
-    LoadedInventory,
-    find_inventory_files,
-    load_inventory,
-)
+from foretell.inventory.bundle import merge_files
+from foretell.inventory.load import DeploymentTargets, LoadedInventory, load_inventory
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
 from foretell.kubernetes.ignore_rules import check_jq
-from foretell.model.inventory import Inventory
 from foretell.planning.approvers import check_approvers
 from foretell.system.settings import read_settings
 from foretell.system.tree import find_work_tree
 from foretell.text.wording import pluralize
-from foretell.text.yaml import dump, load_documents
 
 app = typer.Typer(
     help="Check foretell.yaml, list what it deploys, or send it to a server.", no_args_is_help=True
@@ -43,7 +37,7 @@ Files = Annotated[
         help="YAML files, or directories of them.",
     ),
 ]
-_MAX_LISTED = 20
+_MAX_LISTED_DEPLOYMENTS = 20
 
 
 @app.command("validate")
@@ -56,9 +50,32 @@ def validate(files: Files) -> None:
     Example:  foretell inventory validate
     """
     loaded = _load_and_check(files, allows_discovery=True)
-    _check_lists(loaded.discovery, files[0])
+    _check_discovery_paths(loaded.discovery, files[0])
     if loaded.approvers:
         check_approvers(loaded.approvers, add_discovered_items(loaded, files[0]))
+
+    _print_summary(loaded)
+
+
+def _check_discovery_paths(settings: DiscoveryModel, file: Path) -> None:
+    """Raise InvalidRequest for a bad template in `apps` or `stacks`, or a path that's missing."""
+    if not (settings.apps or settings.stacks):
+        return
+
+    try:
+        root = find_work_tree(file.resolve())
+    except InvalidRequest:
+        typer.echo(
+            f"warning: {file} isn't in a git repository, so its paths aren't checked", err=True
+        )
+        return
+
+    repository = asyncio.run(discover_work_tree(root, settings))
+    if problems := repository.list_missing_paths():
+        raise InvalidRequest("\n".join(f"{file}: {problem}" for problem in problems))
+
+
+def _print_summary(loaded: LoadedInventory) -> None:
     inventory = loaded.inventory
     counts = (
         pluralize(len(inventory.deployments), "deployment"),
@@ -72,25 +89,12 @@ def validate(files: Files) -> None:
         typer.echo(
             "Plans discover the deployments. To list them, run `foretell inventory discover`"
         )
-    for slug in sorted(loaded.targets)[:_MAX_LISTED]:
+
+    for slug in sorted(loaded.targets)[:_MAX_LISTED_DEPLOYMENTS]:
         typer.echo(f"{slug}: {_describe_targets(loaded.targets[slug])}")
-    if len(loaded.targets) > _MAX_LISTED:
-        typer.echo(f"and {len(loaded.targets) - _MAX_LISTED} more deployments")
-
-
-def _check_lists(settings: DiscoveryModel, file: Path) -> None:
-    """Raise InvalidRequest for a bad template in `apps` or `stacks`, or a path that's missing."""
-    if not (settings.apps or settings.stacks):
-        return
-    try:
-        root = find_work_tree(file.resolve())
-    except InvalidRequest:
-        typer.echo(
-            f"warning: {file} isn't in a git repository, so its paths aren't checked", err=True
-        )
-        return
-    if problems := asyncio.run(discover_work_tree(root, settings)).list_missing_paths():
-        raise InvalidRequest("\n".join(f"{file}: {problem}" for problem in problems))
+    unlisted_count = len(loaded.targets) - _MAX_LISTED_DEPLOYMENTS
+    if unlisted_count > 0:
+        typer.echo(f"and {unlisted_count} more deployments")
 
 
 def _describe_targets(selection: DeploymentTargets) -> str:
@@ -103,6 +107,7 @@ def _describe_targets(selection: DeploymentTargets) -> str:
 @app.command("diff")
 def diff(
     files: Files,
+    *,
     server: ServerOption = DEFAULT_SERVER,
     token: TokenOption = "",
 ) -> None:
@@ -116,6 +121,7 @@ def diff(
 @app.command("apply")
 def apply(
     files: Files,
+    *,
     create_workspace: Annotated[
         bool,
         typer.Option(
@@ -145,11 +151,17 @@ def _send_inventory(
             server, loaded.workspace, text, dry_run=dry_run, create_workspace=create_workspace
         )
     )
+    _print_response(response, loaded)
+
+
+def _print_response(response: Mapping[str, Any], loaded: LoadedInventory) -> None:
+    """Print the changes and the warnings that the server has returned."""
     for change in response["changes"]:
         fields = f" ({', '.join(change['fields'])})" if change["fields"] else ""
         typer.echo(f"{change['action']} {change['kind']}/{change['ref']}{fields}")
     if not response["changes"]:
         typer.echo("no changes")
+
     # The server also returns the warnings that `_load_and_check` has printed. Skip those.
     printed = {warning.message for warning in loaded.warnings}
     for warning in response["warnings"]:
@@ -160,6 +172,7 @@ def _send_inventory(
 async def _put_inventory(
     server: Server, workspace: str, text: str, *, dry_run: bool, create_workspace: bool
 ) -> Mapping[str, Any]:
+    """Send the inventory. If the workspace is missing and may be created, do that and retry."""
     async with open_client(server.url, server.token) as client:
         try:
             return await client.put_inventory(workspace, text, dry_run=dry_run)
@@ -167,42 +180,25 @@ async def _put_inventory(
             if not create_workspace:
                 hint = "To create it, run `foretell inventory apply --create-workspace`"
                 raise NotFound(f"{error}. {hint}") from None
+
         await client.put_workspace(workspace)
         return await client.put_inventory(workspace, text)
 
 
 def _load_and_check(files: list[Path], *, allows_discovery: bool = False) -> LoadedInventory:
-    """Load and validate the inventory, and print its warnings."""
+    """Load and validate the inventory, and print its warnings.
+
+    Args:
+        allows_discovery: Accept an inventory that has `discovery` settings, but no items.
+    """
     from foretell.engine.local import find_installed_agents
 
     loaded = load_inventory(files, agents=find_installed_agents(read_settings()))
-    if loaded.inventory.is_empty and not (allows_discovery and loaded.has_discovery_key):
+    uses_discovery = allows_discovery and loaded.has_discovery_key
+    if loaded.inventory.is_empty and not uses_discovery:
         raise InvalidRequest(f"The inventory is empty: {', '.join(map(str, files))}")
+
     asyncio.run(check_jq(loaded.jq_expressions))
     for warning in loaded.warnings:
         typer.echo(f"warning: {warning}", err=True)
     return loaded
-
-
-def merge_files(paths: Sequence[Path], inventory: Inventory) -> str:
-    """Return one YAML document with the items of all files, with rule files inlined.
-
-    `inventory` must have been loaded from the same `paths`.
-    """
-    merged: dict[str, Any] = {}
-    for file in find_inventory_files(paths):
-        for document in load_documents(file.read_text(encoding="utf-8"), source=str(file)):
-            for key, value in document.value.items():
-                merged[key] = [*merged.get(key, []), *value] if isinstance(value, list) else value
-    loaded_rules = {
-        (policy.name, rule.name): rule for policy in inventory.policies for rule in policy.rules
-    }
-    for policy in merged.get("policies", []):
-        for entry in policy.get("rules", []):
-            rule = entry["planValidationOpa"]
-            loaded = loaded_rules[policy["name"], rule["name"]]
-            if rule.pop("file", None):
-                rule["rego"] = loaded.rego
-            if loaded.conftest:
-                rule["conftest"] = dict(loaded.conftest)
-    return dump(merged)

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from foretell.cli.inventory.command import merge_files
+from foretell.inventory.bundle import merge_files
 from foretell.inventory.load import load_inventory, parse_inventory
 
 
