@@ -10,7 +10,7 @@ import jsonschema_rs
 import pytest
 import yaml
 
-from foretell.cli.inventory.schema import format_schema
+from foretell.cli.editor_schema import format_schema
 from tests.support.paths import ROOT
 
 INVENTORY_KEY = re.compile(r"(?m)^(jobAgents|deployments|policies|discovery|checks|maskNames):")

@@ -12,5 +12,8 @@ The commands share these modules. They are separate so that a command imports on
     signals.py                      graceful shutdown
     repository.py, local_plan.py    the current repository, and plans on this machine
     client.py, stored_plan.py       a server's API, and its plans
+    policy_input.py                 the files of `--policy-input`
+    target_tables.py                tables of discovered targets
+    editor_schema.py                the JSON Schema of inventory files
     terraform/                      options and output of the Terraform commands
 """

@@ -8,14 +8,15 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.inventory.discover import print_deployments
-from foretell.cli.inventory.schema import SCHEMA_FILE, format_schema
+from foretell.cli.editor_schema import SCHEMA_FILE, format_schema
 from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_name
 from foretell.cli.output import write_report
 from foretell.cli.progress import show_progress
 from foretell.cli.repository import discover_work_tree
+from foretell.cli.target_tables import print_deployments
 from foretell.discovery.overrides import is_enabled
+from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.starter import format_starter_inventory
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
@@ -32,6 +33,7 @@ from foretell.text.wording import pluralize
 
 
 def init(
+    *,
     file: Annotated[
         Path,
         typer.Option(
@@ -61,43 +63,65 @@ def init(
         raise InvalidRequest(f"{file} already exists: replace it with --force, or use --file")
     root = find_work_tree(file.resolve().parent)
     _reject_second_inventory(file)
+
     repository = asyncio.run(discover_work_tree(root, DiscoveryModel()))
     if not repository.targets:
         raise InvalidRequest(
             f"found no chart, kustomization, manifest or Terraform configuration in {root}. To "
             "see an example inventory, run `foretell demo --keep DIRECTORY`"
         )
+
+    schema_file = file.with_name(SCHEMA_FILE)
+    _write_files(repository, file, schema_file)
+    if repository.proposals.from_workflows:
+        # The entries from CI's helm commands aren't commented out, so they change the targets.
+        repository = asyncio.run(discover_work_tree(root, load_inventory([file]).discovery))
+    typer.echo(f"Wrote {file}, and {schema_file} for your editor.")
+    _print_discovered(repository, file)
+
+    targets = [target for target in repository.targets if is_enabled(target, repository.settings)]
+    exit_code = _show_first_plan(root, file, targets) if plan and targets else 0
+    _print_next_steps(file)
+    raise CommandExit(exit_code)
+
+
+def _reject_second_inventory(file: Path) -> None:
+    """Raise InvalidRequest if the directory has an inventory under the other default name.
+
+    The default names are `foretell.yaml` and its former name, `inventory.yaml`.
+    """
+    existing = InventoryLocator((Path(file.name),)).find_relative(file.parent.resolve())
+    if existing and existing.name != file.name:
+        raise InvalidRequest(
+            f"{file.parent / existing} already configures Foretell: rename it to {file}"
+        )
+
+
+def _write_files(repository: DiscoveredRepository, file: Path, schema_file: Path) -> None:
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(format_starter_inventory(repository, SCHEMA_FILE), "utf-8")
-    schema = file.with_name(SCHEMA_FILE)
-    schema.unlink(missing_ok=True)  # it could be a link to any file
-    schema.write_text(format_schema() + "\n", "utf-8")
-    if repository.proposals.from_workflows:
-        repository = asyncio.run(discover_work_tree(root, load_inventory([file]).discovery))
-    typer.echo(f"Wrote {file}, and {schema} for your editor.")
+
+    schema_file.unlink(missing_ok=True)  # writing to a symbolic link could overwrite any file
+    schema_file.write_text(format_schema() + "\n", "utf-8")
+
+
+def _print_discovered(repository: DiscoveredRepository, file: Path) -> None:
+    """Print the deployments, and what the user has to confirm in `file`."""
     typer.echo("Foretell has found these deployments:\n")
     print_deployments(repository)
+
     if count := len(repository.app_ambiguities):
         typer.echo(f"\n{file} has {pluralize(count, 'guess', 'guesses')} for you to confirm.")
     if any(target.tool is Tool.TERRAFORM for target in repository.targets):
         typer.echo(
             f"\nTo plan Terraform, correct the list of stacks in {file}, and set `enabled: true`."
         )
-    targets = [target for target in repository.targets if is_enabled(target, repository.settings)]
-    exit_code = _show_first_plan(root, file, targets) if plan and targets else 0
+
+
+def _print_next_steps(file: Path) -> None:
     option = "" if file == Path(DEFAULT_FILE) else f" --file {file}"
     typer.echo(f"\nCheck {file}, and commit both files. Then change a file, and run:\n")
     typer.echo(f"    {get_command_name()} plan{option}")
-    raise CommandExit(exit_code)
-
-
-def _reject_second_inventory(file: Path) -> None:
-    """Raise InvalidRequest if the directory has an inventory under the other default name."""
-    existing = InventoryLocator((Path(file.name),)).find_relative(file.parent.resolve())
-    if existing and existing.name != file.name:
-        raise InvalidRequest(
-            f"{file.parent / existing} already configures Foretell: rename it to {file}"
-        )
 
 
 def _show_first_plan(root: Path, file: Path, targets: Sequence[DiscoveredTarget]) -> int:
@@ -108,19 +132,24 @@ def _show_first_plan(root: Path, file: Path, targets: Sequence[DiscoveredTarget]
         return 0
 
     typer.echo(f"\nPlanning {escape_invisible(example.description)}\n")
-    options = LocalPlanOptions(file, example.base, WORKTREE, plans_all=example.is_empty)
+    options = LocalPlanOptions(file, base=example.base, head=WORKTREE, plans_all=example.is_empty)
     with show_progress() as progress:
         report = asyncio.run(plan_locally(options, progress))
-    if options.plans_all and (errors := _list_render_errors(report)):
+
+    # A plan doesn't fail for an error that its base has too. But the purpose of planning unchanged
+    # files is to check that they render, so these errors count here.
+    errors = _list_render_errors(report) if example.is_empty else []
+    if errors:
         for error in errors:
             typer.echo(escape_invisible(error))
         return EXIT_ERROR
+
     write_report(report, Output.TABLE)
     return report.choose_exit_code()
 
 
 def _list_render_errors(report: CommitReport) -> list[str]:
-    """Return the errors that a plan exempts, because both of its sides have them."""
+    """Return a line for each render error that the planned change didn't cause."""
     errors = []
     for rollup in report.targets:
         for diagnostic in rollup.diagnostics:

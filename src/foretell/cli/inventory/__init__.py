@@ -1,5 +1,6 @@
 """`foretell inventory`: check inventory files, and apply them to a server.
 
-Start reading at `command.py`, which registers all subcommands. `discover.py`, `import_argocd.py`
-and `schema.py` each have one more.
+Start reading at `command.py`, which has `validate`, `diff` and `apply`. It also registers the
+subcommands in `discover.py`, `import_argocd.py` and `schema.py`. `foretell.inventory` loads and
+checks the files.
 """

@@ -1,7 +1,10 @@
-"""`foretell inventory discover`: show what discovery finds in the work tree."""
+"""`foretell inventory discover`: show what discovery finds in the work tree.
+
+*Discovery* detects the charts, overlays and Terraform stacks of a repository, so that the inventory
+doesn't have to list them. An *ambiguity* is a guess that the user should confirm in the inventory.
+"""
 
 import asyncio
-from collections import defaultdict
 from dataclasses import replace
 from enum import StrEnum
 from pathlib import Path
@@ -10,21 +13,18 @@ from typing import Annotated
 import typer
 
 from foretell.cli.repository import discover_work_tree, warn_about_old_name
+from foretell.cli.target_tables import print_targets
 from foretell.discovery.overrides import is_enabled
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.stack_ambiguities import list_stack_ambiguities
 from foretell.discovery.suggestions import format_suggestion, merge_suggestions
-from foretell.discovery.target import DiscoveredTarget
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE
 from foretell.planning.local import locate_inventory
 from foretell.text.invisible import escape_invisible
-from foretell.text.wording import join_names
 from foretell.text.yaml import dump
 
-_HEADER = ("Deployment", "Environment", "Resource", "Agent", "Path")
-_MAX_LISTED = 8
 _STACKS_HEADER = """
 The Terraform stacks above are guesses. To correct them, and to turn Terraform on, add this list to
 the inventory:
@@ -41,6 +41,7 @@ class DiscoveryOutput(StrEnum):
 
 
 def discover(
+    *,
     file: Annotated[
         Path | None,
         typer.Option(
@@ -66,22 +67,33 @@ def discover(
     path = locator.find(root) or file
     settings = load_inventory([path]).discovery if path else DiscoveryModel()
     repository = asyncio.run(discover_work_tree(root, settings))
+
     if output is DiscoveryOutput.YAML:
         _print_inventory(repository)
         return
+
     for warning in repository.list_warnings():
         typer.echo(escape_invisible(warning), err=True)
-    rows = (_make_row(target, repository) for target in repository.targets)
-    _print_columns([_HEADER, *sorted(rows)])
+    print_targets(repository)
+    _print_ambiguities(repository)
+    if not settings.stacks:
+        _print_guessed_stacks(repository)
+
+
+def _print_ambiguities(repository: DiscoveredRepository) -> None:
+    """Print the ambiguities, and the settings that resolve those of Kubernetes applications."""
     for ambiguity in repository.list_ambiguities():
         typer.echo(escape_invisible(f"ambiguous: {ambiguity.text}"))
-    if suggestion := merge_suggestions(
-        ambiguity.suggestion for ambiguity in repository.app_ambiguities
-    ):
+
+    suggestion = merge_suggestions(ambiguity.suggestion for ambiguity in repository.app_ambiguities)
+    if suggestion:
         typer.echo("\nTo resolve this, add this to the inventory:\n\ndiscovery:")
         for line in format_suggestion(suggestion):
             typer.echo(escape_invisible(f"  {line}"))
-    if not settings.stacks and (lines := repository.format_stack_list()):
+
+
+def _print_guessed_stacks(repository: DiscoveredRepository) -> None:
+    if lines := repository.format_stack_list():
         typer.echo(_STACKS_HEADER)
         for line in lines:
             typer.echo(escape_invisible(f"    {line}"))
@@ -108,46 +120,3 @@ def _print_inventory(repository: DiscoveredRepository) -> None:
 
 def _warn(message: str) -> None:
     typer.echo(escape_invisible(f"warning: {message}"), err=True)
-
-
-def _make_row(target: DiscoveredTarget, repository: DiscoveredRepository) -> tuple[str, ...]:
-    paths = " ".join((target.path or ".", *target.files))
-    return (
-        target.deployment,
-        target.environment,
-        target.resource,
-        _name_agent(target, repository),
-        paths,
-    )
-
-
-def _name_agent(target: DiscoveredTarget, repository: DiscoveredRepository) -> str:
-    return target.tool if is_enabled(target, repository.settings) else f"{target.tool} (off)"
-
-
-def print_deployments(repository: DiscoveredRepository) -> None:
-    """Print one line for each deployment, with its agent and its environments."""
-    environments = defaultdict(set)
-    for target in repository.targets:
-        # The environment of a chart's defaults is only named after the repository.
-        is_guessed = target.is_beside_values_files and not target.is_declared
-        name = (
-            target.report_names.destination
-            if is_guessed and target.report_names
-            else target.environment
-        )
-        environments[target.deployment, _name_agent(target, repository)].add(name)
-    _print_columns(
-        [
-            (*key, join_names(sorted(names), _MAX_LISTED))
-            for key, names in sorted(environments.items())
-        ],
-        indent="  ",
-    )
-
-
-def _print_columns(rows: list[tuple[str, ...]], indent: str = "") -> None:
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        line = "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True))
-        typer.echo(escape_invisible(indent + line.rstrip()))

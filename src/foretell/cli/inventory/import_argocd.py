@@ -31,6 +31,7 @@ STDOUT = "-"
 
 @app.command("argo-cd")
 def import_argo_cd(
+    *,
     argocd: Annotated[
         str,
         typer.Option(
@@ -67,6 +68,7 @@ def import_argo_cd(
         ca_file=argo_cd_server.ca_file,
         tree=asyncio.run(_read_file_tree_of_clone(repo)),
     )
+
     _write(dump(document), file)
     if file != STDOUT:
         directory_count = len({application.path for application in applications})
@@ -93,7 +95,11 @@ def _warn_about_secrets(applications: Sequence[ApplicationSummary]) -> None:
         has_plaintext_secrets,  # slow to import
     )
 
-    names = [item.name for item in applications if has_plaintext_secrets(build_manifest(item))]
+    names = [
+        application.name
+        for application in applications
+        if has_plaintext_secrets(build_manifest(application))
+    ]
     if names:
         typer.echo(
             f"warning: the inventory contains plain-text passwords from {', '.join(names)}. Move "
@@ -106,6 +112,7 @@ def _write(text: str, file: str) -> None:
     if file == STDOUT:
         sys.stdout.write(text)
         return
+
     try:
         Path(file).write_text(text, encoding="utf-8")
     except OSError as error:

@@ -1,14 +1,8 @@
 """`foretell inventory schema`: print the JSON Schema of inventory files."""
 
-import json
-from typing import Final
-
 import typer
 
-from foretell.system.settings import read_settings
-
-SCHEMA_FILE: Final = ".foretell.schema.json"
-"""The name of the copy next to an inventory. It works offline, and knows the installed plug-ins."""
+from foretell.cli.editor_schema import format_schema
 
 
 def schema() -> None:
@@ -17,12 +11,3 @@ def schema() -> None:
     Example:  foretell inventory schema > .foretell.schema.json
     """
     typer.echo(format_schema())
-
-
-def format_schema() -> str:
-    """Return the schema in one line, so that it doesn't fill the diff of a pull request."""
-    from foretell.engine.local import find_installed_agents  # slow to import
-    from foretell.inventory.json_schema import make_inventory_schema
-
-    agents = find_installed_agents(read_settings())
-    return json.dumps(make_inventory_schema(agents), separators=(",", ":"))
