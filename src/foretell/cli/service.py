@@ -1,4 +1,9 @@
-"""`foretell serve`, `worker` and `migrate`: run and update a server."""
+"""`foretell serve`, `worker` and `migrate`: run and update a server.
+
+`serve` and `worker` both end in `run_service`, which runs the queued jobs of plans. It also runs
+the *sweep*, the regular cleanup of the database. `foretell.server.setup` builds the `Backend`: the
+database, the agents and the tasks of one process.
+"""
 
 import asyncio
 import gc
@@ -26,40 +31,8 @@ if TYPE_CHECKING:
 _log = structlog.get_logger()
 
 
-async def run_service(backend: "Backend") -> None:
-    """Run jobs and regular sweeps until SIGTERM or SIGINT. Unfinished jobs are requeued."""
-    stopping = make_stop_event()
-    _log_broken_agents(backend)
-    queue = backend.make_queue()
-    async with asyncio.TaskGroup() as group:
-        group.create_task(queue.run())
-        group.create_task(_sweep_until(stopping, backend))
-        await stopping.wait()
-        await queue.stop()
-
-
-def _log_broken_agents(backend: "Backend") -> None:
-    for entry_point, problem in backend.agents.list_problems().items():
-        _log.warning("agent.not_loaded", entry_point=entry_point, problem=problem)
-
-
-async def _sweep_until(stopping: asyncio.Event, backend: "Backend") -> None:
-    """Sweep at startup, to clean up after earlier processes, and then at regular intervals."""
-    interval_seconds = backend.settings.sweep_interval.total_seconds()
-    gc.freeze()  # so that the garbage collector skips the imported modules
-    while not stopping.is_set():
-        try:
-            await backend.tasks.sweep()
-        except ForetellError as error:
-            _log.warning("sweep.failed", error=error.message)
-        release_memory()
-        try:
-            await asyncio.wait_for(stopping.wait(), interval_seconds)
-        except TimeoutError:
-            continue
-
-
 def serve(
+    *,
     host: Annotated[
         str | None, typer.Option(metavar="ADDRESS", help="Address to listen on.")
     ] = None,
@@ -105,6 +78,7 @@ async def _serve(settings: Settings, *, demo: bool, first_token: bool) -> None:
     configure_logging(settings)
     if demo:
         settings = await prepare_demo_settings(settings)
+
     # Listen first: if the port is in use, no token is created and the demo isn't reset.
     async with open_backend(settings) as backend, serve_api(backend) as url:
         token = await ensure_first_token(backend.store, backend.clock) if first_token else None
@@ -112,12 +86,18 @@ async def _serve(settings: Settings, *, demo: bool, first_token: bool) -> None:
             typer.echo(f"The first admin token, shown only once:\n\n    {token}\n")
         typer.echo(f"Foretell listens on {url}")
         if demo:
-            inventory = await create_example(backend)
-            demo_token, path = await start_demo_plan(backend)
-            link = (settings.public_url or url) + path
-            typer.echo(format_next_steps(url, link, demo_token, inventory))
+            await _start_demo(backend, url, public_url=settings.public_url or url)
+
         await run_service(backend)
         typer.echo("Foretell has stopped")
+
+
+async def _start_demo(backend: "Backend", url: str, *, public_url: str) -> None:
+    """Create the example workspace, submit its plan, and print how to see it."""
+    inventory = await create_example(backend)
+    access = await start_demo_plan(backend)
+    link = public_url + access.login_path
+    typer.echo(format_next_steps(url, link, access.token, inventory))
 
 
 def worker() -> None:
@@ -145,7 +125,42 @@ async def _run_worker(settings: Settings) -> None:
         await run_service(backend)
 
 
+async def run_service(backend: "Backend") -> None:
+    """Run jobs and regular sweeps until SIGTERM or SIGINT. Unfinished jobs are requeued."""
+    stopping = make_stop_event()
+    _log_broken_agents(backend)
+    queue = backend.make_queue()
+    async with asyncio.TaskGroup() as group:
+        group.create_task(queue.run())
+        group.create_task(_sweep_until(stopping, backend))
+        await stopping.wait()
+        await queue.stop()
+
+
+def _log_broken_agents(backend: "Backend") -> None:
+    for entry_point, problem in backend.agents.list_problems().items():
+        _log.warning("agent.not_loaded", entry_point=entry_point, problem=problem)
+
+
+async def _sweep_until(stopping: asyncio.Event, backend: "Backend") -> None:
+    """Sweep at startup, to clean up after earlier processes, and then at regular intervals."""
+    interval_seconds = backend.settings.sweep_interval.total_seconds()
+    gc.freeze()  # so that the garbage collector skips the imported modules
+    while not stopping.is_set():
+        try:
+            await backend.tasks.sweep()
+        except ForetellError as error:
+            _log.warning("sweep.failed", error=error.message)
+
+        release_memory()
+        try:
+            await asyncio.wait_for(stopping.wait(), interval_seconds)
+        except TimeoutError:
+            continue  # the interval has passed
+
+
 def migrate(
+    *,
     new_secret_key: Annotated[
         bool,
         typer.Option(
@@ -168,12 +183,14 @@ def migrate(
         asyncio.run(_replace_secret_key(settings))
         typer.echo("the installation has a new secret key: copy it to every worker")
         return
+
     if settings.database_url is None:
         raise InvalidRequest(
             "set FORETELL_DATABASE_URL. An embedded database is migrated when the server starts"
         )
-    if revision := run_migrations(settings.database_url.get_secret_value()):
-        typer.echo(f"migrated the database to the schema {revision}")
+    new_revision = run_migrations(settings.database_url.get_secret_value())
+    if new_revision:
+        typer.echo(f"migrated the database to the schema {new_revision}")
     else:
         typer.echo("the database is already up to date")
 
@@ -187,7 +204,7 @@ def _confirm_new_key(settings: Settings) -> None:
 
 
 async def _replace_secret_key(settings: Settings) -> None:
-    """Save the id of this machine's installation key."""
+    """Record this machine's secret key as the installation's. Only the key's id is saved."""
     from foretell.engine.installation_key import make_installation_key_id, read_installation_key
     from foretell.server.store.postgres import open_database
 

@@ -25,6 +25,7 @@ _EXIT_CODE_MEANINGS = {
 
 
 def demo(
+    *,
     output: Annotated[
         Output, typer.Option("--output", "-o", help="The format of the report.")
     ] = Output.TABLE,
@@ -48,16 +49,19 @@ def demo(
     """
     with tempfile.TemporaryDirectory(prefix="foretell-demo-") as directory:
         report = asyncio.run(_plan_example(read_settings(), keep or Path(directory) / "shop"))
+
     write_report(report, output)
     exit_code = report.choose_exit_code(detailed=True)
     if output is Output.TABLE:
         typer.echo(_describe_kinds(report))
         typer.echo(_format_next_steps(exit_code, keep))
+
+    # The example is meant to have changes and a denial, so only an error fails the demo.
     raise CommandExit(EXIT_ERROR if exit_code == EXIT_ERROR else 0)
 
 
 def _describe_kinds(report: CommitReport) -> str:
-    """Show that the result of a target consists of several diffs."""
+    """List the kinds of diffs of the target with the most resources, as an example."""
     rollup = max(report.targets, key=lambda rollup: len(rollup.resources))
     name = rollup.target.resource_name
     lines = [
@@ -69,11 +73,13 @@ def _describe_kinds(report: CommitReport) -> str:
 
 
 def _format_next_steps(exit_code: int, directory: Path | None) -> str:
-    purpose, command = (
-        ("To plan your own changes to the example", f"plan -f {directory}/foretell.yaml")
-        if directory
-        else ("To change this repository and plan it", "demo --keep /tmp/shop")
-    )
+    if directory:
+        purpose = "To plan your own changes to the example"
+        command = f"plan -f {directory}/foretell.yaml"
+    else:
+        purpose = "To change this repository and plan it"
+        command = "demo --keep /tmp/shop"
+
     return f"""
 The exit code of `foretell plan` would be {_EXIT_CODE_MEANINGS[exit_code]}.
 {purpose}: {get_command_name()} {command}
@@ -83,6 +89,6 @@ To do the same on a server: {get_command_name()} serve --demo"""
 async def _plan_example(settings: Settings, directory: Path) -> CommitReport:
     helm = await find_demo_helm(settings)
     repository = await make_repository(directory)
-    options = LocalPlanOptions(repository.path / "foretell.yaml", BASE_TAG, HEAD_TAG)
+    options = LocalPlanOptions(repository.path / "foretell.yaml", base=BASE_TAG, head=HEAD_TAG)
     with show_progress() as progress:
         return await plan_locally(options, progress, settings.model_copy(update={"helm": helm}))

@@ -15,7 +15,11 @@ async def find_demo_helm(settings: Settings) -> Path:
     from foretell.system.toolchain import HELM, Toolchain
 
     toolchain = Toolchain(settings)
+    if settings.helm:
+        return settings.helm
+
     try:
-        return settings.helm or (await inspect_helm(await toolchain.find(HELM))).path
+        helm = await inspect_helm(await toolchain.find(HELM))
     except ToolUnusable:
         return await toolchain.find_pinned(HELM)
+    return helm.path

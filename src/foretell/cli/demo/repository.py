@@ -46,15 +46,20 @@ async def make_repository(directory: Path) -> DemoRepository:
     """
     if directory.exists() and any(directory.iterdir()):
         raise InvalidRequest(f"{directory} is not empty: use a new directory")
+
     with as_file(files("foretell.cli.demo") / "files") as content:
         shutil.copytree(content / "before", directory, dirs_exist_ok=True)
         await _run_git(directory, "init", "--quiet", "--initial-branch=main")
         base = await _commit_release(directory, BASE_TAG)
+
+        # `after` has only the files that the second release adds or changes.
         shutil.copytree(content / "after", directory, dirs_exist_ok=True)
-    return DemoRepository(directory, base, await _commit_release(directory, HEAD_TAG))
+    head = await _commit_release(directory, HEAD_TAG)
+    return DemoRepository(directory, base, head)
 
 
 async def _commit_release(directory: Path, tag: str) -> str:
+    """Commit all files, tag the commit, and return its id."""
     await _run_git(directory, "add", "--all")
     await _run_git(directory, "commit", "--quiet", "--no-gpg-sign", f"--message=Storefront {tag}")
     await _run_git(directory, "tag", "--no-sign", tag)

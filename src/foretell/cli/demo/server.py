@@ -1,6 +1,15 @@
-"""Set up the example on a server: its inventory, and a release that is already deployed."""
+"""Set up the example on a server: its inventory, and a release that is already deployed.
+
+`foretell serve --demo` calls these functions, in this order:
+
+1. `prepare_demo_settings`, before it opens the backend with these settings.
+2. `create_example` writes the repository, and saves the workspace.
+3. `start_demo_plan` submits a plan of the next release to that workspace.
+4. `format_next_steps` explains how to see the plan.
+"""
 
 import shutil
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -22,8 +31,22 @@ from foretell.system.settings import Settings
 if TYPE_CHECKING:
     from foretell.server.setup import Backend
 
+# Lines of `files/before/foretell.yaml`, after which `add_repository_fields` inserts fields.
 _SLUG_LINE: Final = "    slug: storefront\n"
 _CHART_LINE: Final = "      chart: charts/storefront\n"
+
+
+@dataclass(frozen=True, slots=True)
+class DemoAccess:
+    """The user's credentials for the demo workspace.
+
+    Attributes:
+        token: A temporary admin token for that workspace.
+        login_path: A URL path that signs the user in once, and opens the plan.
+    """
+
+    token: str = field(repr=False)
+    login_path: str = field(repr=False)
 
 
 async def prepare_demo_settings(settings: Settings) -> Settings:
@@ -46,24 +69,24 @@ async def create_example(backend: "Backend") -> Path:
     directory = _get_repository_directory(backend.settings)
     shutil.rmtree(directory, ignore_errors=True)
     await make_repository(directory)
+
     file = directory / "foretell.yaml"
     file.write_text(add_repository_fields(file.read_text(), directory))
+
     loaded = load_inventory([file])
     await _save_inventory(backend, loaded)
     await _record_base_version_as_deployed(backend, loaded.inventory)
     return file
 
 
-async def start_demo_plan(backend: "Backend") -> tuple[str, str]:
-    """Submit the demo plan, and create a temporary admin token for the demo workspace.
-
-    Return that token, and a URL path that signs the user in and opens the plan.
-    """
+async def start_demo_plan(backend: "Backend") -> DemoAccess:
+    """Submit the demo plan, and create the credentials to see it."""
     from foretell.engine.steps.submit import Submission, submit
     from foretell.server.auth.sessions import SESSION_TTL, create_login_code
     from foretell.server.auth.tokens import Grant, create_token
 
-    store, clock, tasks = backend.store, backend.clock, backend.tasks
+    store = backend.store
+    clock = backend.clock
     workspace_id = WorkspaceId(make_workspace_id("demo"))
     grant = Grant("demo", Role.ADMIN, workspace_id, clock.now() + SESSION_TTL)
     secret, token = await create_token(store, clock, grant)
@@ -71,9 +94,13 @@ async def start_demo_plan(backend: "Backend") -> tuple[str, str]:
         code = await create_login_code(tx, token.id, clock.now())
         deployment = await tx.find_deployment(workspace_id, "storefront")
     assert deployment is not None, "`create_example` saves this deployment"
+
     submission = Submission(workspace_id, deployment.id, PlanRequest(HEAD_TAG))
-    plan = await submit(store, tasks.selectors, clock, tasks.limits, submission=submission)
-    return secret, f"/login?code={code}&next={make_page_path('demo', deployment.slug, plan.id)}"
+    plan = await submit(
+        store, backend.tasks.selectors, clock, limits=backend.tasks.limits, submission=submission
+    )
+    page_path = make_page_path("demo", deployment.slug, plan.id)
+    return DemoAccess(token=secret, login_path=f"/login?code={code}&next={page_path}")
 
 
 def _get_repository_directory(settings: Settings) -> Path:
@@ -84,9 +111,8 @@ def add_repository_fields(inventory: str, repository: Path) -> str:
     """Add the chart's `repoURL` and `revision`, and GitHub metadata, to the demo inventory."""
     source = f"      repoURL: {repository}\n      revision: '{{{{ version.tag }}}}'\n"
     metadata = "    metadata: {github/owner: acme, github/repo: shop}\n"
-    return inventory.replace(_CHART_LINE, _CHART_LINE + source).replace(
-        _SLUG_LINE, _SLUG_LINE + metadata
-    )
+    with_source = inventory.replace(_CHART_LINE, _CHART_LINE + source)
+    return with_source.replace(_SLUG_LINE, _SLUG_LINE + metadata)
 
 
 async def _save_inventory(backend: "Backend", loaded: LoadedInventory) -> None:
@@ -103,13 +129,14 @@ async def _record_base_version_as_deployed(backend: "Backend", inventory: Invent
     request = PlanRequest(BASE_TAG)
     async with backend.store.begin() as tx:
         for deployment in inventory.deployments:
-            for target in select_targets(
+            targets = select_targets(
                 deployment,
                 inventory.environments,
                 inventory.resources,
                 request=request,
                 matches=matches,
-            ):
+            )
+            for target in targets:
                 await tx.record_deployed(
                     deployment.id,
                     target.environment.id,
