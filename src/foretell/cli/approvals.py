@@ -1,8 +1,14 @@
-"""`foretell approvals`: list, show and approve TerraformPlans with your kubeconfig."""
+"""`foretell approvals`: list, show and approve TerraformPlans with your kubeconfig.
+
+A TerraformPlan is a custom resource in which Foretell's operator stores a plan that waits for
+approval. These commands only call the Kubernetes API, and enforce nothing themselves: RBAC and
+admission control in the cluster decide who may approve.
+"""
 
 import asyncio
 import shlex
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Annotated
 
 import typer
@@ -21,6 +27,8 @@ from foretell.text.invisible import escape_invisible
 
 app = typer.Typer(help="List, show and approve TerraformPlans in Kubernetes.", no_args_is_help=True)
 
+_LABEL_WIDTH = 13
+
 Name = Annotated[str, typer.Argument(help="The name of the TerraformPlan.")]
 Namespace = Annotated[
     str,
@@ -33,6 +41,7 @@ ContextName = Annotated[
 
 @app.command("list")
 def list_approvals(
+    *,
     namespace: Namespace = "",
     context: ContextName = "",
     all_namespaces: Annotated[
@@ -45,71 +54,84 @@ def list_approvals(
     Example:  foretell approvals list -A
     """
 
-    async def run(client: KubernetesClient, namespace: str) -> None:
-        if plans := await list_plans(
-            client, "" if all_namespaces else namespace, include_finished=finished
-        ):
-            _print_table(plans)
-        else:
-            write("No plans are waiting" + ("" if all_namespaces else f" in namespace {namespace}"))
+    async def run() -> None:
+        async with _connect(context) as (client, default_namespace):
+            if all_namespaces:
+                plans = await list_plans(client, namespace="", include_finished=finished)
+                _print_table(plans, if_empty="No plans are waiting")
+            else:
+                plan_namespace = namespace or default_namespace
+                plans = await list_plans(client, plan_namespace, include_finished=finished)
+                _print_table(plans, if_empty=f"No plans are waiting in namespace {plan_namespace}")
 
-    _run_with_client(run, context, namespace)
+    asyncio.run(run())
 
 
 @app.command()
-def show(name: Name, namespace: Namespace = "", context: ContextName = "") -> None:
+def show(name: Name, *, namespace: Namespace = "", context: ContextName = "") -> None:
     """Show the changes of a plan, and the command that approves it.
 
     Example:  foretell approvals show demo-3f9a1c07be
     """
 
-    async def run(client: KubernetesClient, namespace: str) -> None:
-        stored_plan = await fetch_plan(client, namespace, name)
-        _print_plan(stored_plan)
-        if stored_plan.plan.phase is PlanPhase.PENDING:
-            option = f" --context {shlex.quote(context)}" if context else ""
-            write(f"\nTo approve it: foretell approvals approve {name} -n {namespace}{option}")
+    async def run() -> None:
+        async with _connect(context) as (client, default_namespace):
+            plan_namespace = namespace or default_namespace
+            stored_plan = await fetch_plan(client, plan_namespace, name)
+            _print_plan(stored_plan)
+            if stored_plan.plan.phase is PlanPhase.PENDING:
+                _print_approve_command(name, plan_namespace, context)
 
-    _run_with_client(run, context, namespace)
+    asyncio.run(run())
 
 
 @app.command()
-def approve(name: Name, namespace: Namespace = "", context: ContextName = "") -> None:
+def approve(name: Name, *, namespace: Namespace = "", context: ContextName = "") -> None:
     """Approve a plan as the current user. You can't withdraw an approval.
 
     Example:  foretell approvals approve demo-3f9a1c07be
     """
 
-    async def run(client: KubernetesClient, namespace: str) -> None:
-        _print_plan(await approve_plan(client, namespace, name))
-
-    _run_with_client(run, context, namespace)
-
-
-def _run_with_client(
-    command: Callable[[KubernetesClient, str], Awaitable[None]], context_name: str, namespace: str
-) -> None:
     async def run() -> None:
-        context = load_context(context_name)
-        async with connect(context) as client:
-            await command(client, namespace or context.namespace)
+        async with _connect(context) as (client, default_namespace):
+            _print_plan(await approve_plan(client, namespace or default_namespace, name))
 
     asyncio.run(run())
 
 
-def _print_table(plans: list[StoredPlan]) -> None:
+@asynccontextmanager
+async def _connect(context_name: str) -> AsyncIterator[tuple[KubernetesClient, str]]:
+    """Yield a client for a kubeconfig context ("" for the current one), and its namespace."""
+    context = load_context(context_name)
+    async with connect(context) as client:
+        yield client, context.namespace
+
+
+def _print_table(plans: list[StoredPlan], *, if_empty: str) -> None:
+    if not plans:
+        write(if_empty)
+        return
+
     table = Table(box=None, pad_edge=False, header_style="bold")
     for title in ("Namespace", "Name", "Reason", "Phase", "Changes"):
         table.add_column(title, overflow="fold")
     for stored_plan in plans:
         plan = stored_plan.plan
         changes = Text(describe_counts(plan.summary), style="red" if plan.is_destructive else "")
-        table.add_row(stored_plan.target.namespace, plan.name, plan.reason, plan.phase, changes)
+        cells = (stored_plan.target.namespace, plan.name, plan.reason, plan.phase, changes)
+        table.add_row(*cells)
     make_console().print(table)
 
 
 def _print_plan(stored_plan: StoredPlan) -> None:
-    plan = stored_plan.plan
-    lines = [f"{name + ':':<13}{value}" for name, value in stored_plan.details.items()]
-    lines += [f"  {resource}" for resource in plan.summary.get("resources", ())]
-    write("\n".join(map(escape_invisible, [*lines, *stored_plan.caveats])))
+    lines = [
+        f"{label + ':':<{_LABEL_WIDTH}}{value}" for label, value in stored_plan.details.items()
+    ]
+    lines += [f"  {resource}" for resource in stored_plan.plan.summary.get("resources", ())]
+    lines += stored_plan.caveats
+    write("\n".join(map(escape_invisible, lines)))
+
+
+def _print_approve_command(name: str, namespace: str, context_name: str) -> None:
+    option = f" --context {shlex.quote(context_name)}" if context_name else ""
+    write(f"\nTo approve it: foretell approvals approve {name} -n {namespace}{option}")
