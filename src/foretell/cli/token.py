@@ -1,4 +1,9 @@
-"""`foretell token`: create, list and revoke tokens. Needs the database, but no token."""
+"""`foretell token`: create, list and revoke tokens.
+
+These commands open the server's database directly, and don't call its API. They need no token,
+so anybody who can connect to the database can create an admin token. A token is valid either for
+one workspace or, only with the role admin, for the whole instance.
+"""
 
 import asyncio
 import os
@@ -18,7 +23,7 @@ from foretell.errors import InvalidRequest, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.model.roles import Role
 from foretell.report.terminal import make_console
-from foretell.system.settings import read_settings
+from foretell.system.settings import Settings, read_settings
 from foretell.text.invisible import escape_invisible
 
 T = TypeVar("T")
@@ -41,6 +46,7 @@ def create(
     name: Annotated[
         str, typer.Argument(help="The name of the person or pipeline, shown in lists and logs.")
     ],
+    *,
     role: Annotated[Role, typer.Option(help="The token's role.")] = Role.PLANNER,
     workspace: WorkspaceOption = "",
     lifetime: Annotated[
@@ -66,16 +72,20 @@ def create(
         warn_about_old_option("--expires-in-days", f"--expires-in {expires_in_days}d")
         lifetime = lifetime or timedelta(days=expires_in_days)
 
-    typer.echo(_run_with_store(lambda store: _create_token(store, name, role, workspace, lifetime)))
+    secret = _run_with_store(
+        lambda store: _create_token(store, name, role, workspace_ref=workspace, lifetime=lifetime)
+    )
+    typer.echo(secret)
 
 
 @app.command("list")
-def list_tokens(workspace: WorkspaceOption = "") -> None:
+def list_tokens(*, workspace: WorkspaceOption = "") -> None:
     """List tokens, newest first, without their secret part.
 
     Example:  foretell token list --workspace acme
     """
-    _print_tokens(*_run_with_store(lambda store: _fetch_tokens(store, workspace)))
+    tokens, workspace_slugs = _run_with_store(lambda store: _fetch_tokens(store, workspace))
+    _print_tokens(tokens, workspace_slugs)
 
 
 @app.command("revoke")
@@ -91,14 +101,10 @@ def revoke(
 
 
 def _run_with_store(operation: Callable[[Store], Awaitable[T]]) -> T:
+    """Open the database, and return the result of `operation`."""
     settings = read_settings()
     if settings.database_url is None and os.environ.get("FORETELL_URL"):
-        if not (settings.data_dir / "postgres").exists():
-            raise InvalidRequest(
-                "`foretell token` works on the server's database, and can't use FORETELL_URL. Run "
-                "it where the server runs, or set FORETELL_DATABASE_URL"
-            )
-        typer.echo(f"Using the database in {settings.data_dir}, and not FORETELL_URL", err=True)
+        _check_embedded_database(settings)
 
     async def run() -> T:
         from foretell.server.store.postgres import open_database
@@ -109,9 +115,23 @@ def _run_with_store(operation: Callable[[Store], Awaitable[T]]) -> T:
     return asyncio.run(run())
 
 
+def _check_embedded_database(settings: Settings) -> None:
+    """Report that FORETELL_URL is ignored, or fail if there is no embedded database to use.
+
+    Opening a missing embedded database would create it, and no server would accept its tokens.
+    """
+    if not (settings.data_dir / "postgres").exists():
+        raise InvalidRequest(
+            "`foretell token` works on the server's database, and can't use FORETELL_URL. Run "
+            "it where the server runs, or set FORETELL_DATABASE_URL"
+        )
+    typer.echo(f"Using the database in {settings.data_dir}, and not FORETELL_URL", err=True)
+
+
 async def _create_token(
-    store: Store, name: str, role: Role, workspace_ref: str, lifetime: timedelta | None
+    store: Store, name: str, role: Role, *, workspace_ref: str, lifetime: timedelta | None
 ) -> str:
+    """Save a new token, and return its secret. A `workspace_ref` of "" is the whole instance."""
     from foretell.server.auth.tokens import Grant, create_token
 
     if not workspace_ref and role is not Role.ADMIN:
@@ -119,8 +139,10 @@ async def _create_token(
             "--workspace is missing: only tokens with the role admin can be valid for the whole "
             "instance"
         )
+
     async with store.begin() as tx:
         workspace = await _find_workspace(tx, workspace_ref)
+
     expires_at = None if lifetime is None else store.clock.now() + lifetime
     grant = Grant(name, role, workspace.id if workspace else None, expires_at)
     secret, _ = await create_token(store, store.clock, grant)
@@ -145,7 +167,8 @@ async def _fetch_tokens(store: Store, workspace_ref: str) -> tuple[list[Token], 
         workspace_slugs = {
             str(existing.id): existing.slug for existing in await tx.list_workspaces()
         }
-        return list(await tx.list_tokens(workspace.id if workspace else None)), workspace_slugs
+        tokens = await tx.list_tokens(workspace.id if workspace else None)
+    return list(tokens), workspace_slugs
 
 
 def _print_tokens(tokens: list[Token], workspace_slugs: dict[str, str]) -> None:
@@ -153,11 +176,15 @@ def _print_tokens(tokens: list[Token], workspace_slugs: dict[str, str]) -> None:
     for title in ("Id", "Name", "Role", "Workspace", "Created", "Expires"):
         table.add_column(title, overflow="fold")
     for token in tokens:
-        workspace = (
-            workspace_slugs.get(str(token.workspace_id), "") if token.workspace_id else "(all)"
+        cells = (
+            token.id,
+            token.name,
+            token.role,
+            workspace_slugs.get(str(token.workspace_id), "") if token.workspace_id else "(all)",
+            f"{token.created_at:%Y-%m-%d}",
+            _format_expiry(token),
         )
-        cells = (token.id, token.name, token.role, workspace, f"{token.created_at:%Y-%m-%d}")
-        table.add_row(*(Text(escape_invisible(cell)) for cell in (*cells, _format_expiry(token))))
+        table.add_row(*(Text(escape_invisible(cell)) for cell in cells))
     make_console().print(table)
 
 
@@ -172,6 +199,7 @@ async def _revoke_token(store: Store, token_id: str) -> None:
         raise InvalidRequest(
             f"expected the id of a token, found {token_id!r}. `foretell token list` shows the ids"
         )
+
     async with store.begin() as tx:
         if not await tx.revoke_token(token_id, store.clock.now()):
             raise NotFound(f"no active token {token_id!r}. See `foretell token list`")
