@@ -12,11 +12,6 @@ from foretell.system.log import configure_logging
 from foretell.system.settings import read_settings
 
 
-def register(app: typer.Typer) -> None:
-    """Add the command."""
-    app.command()(operator)
-
-
 def operator(
     *,
     runner_image: Annotated[
@@ -52,10 +47,17 @@ def operator(
     """
     if not runner_image:
         raise InvalidRequest("--runner-image is missing: pass Foretell's image, which Jobs need")
+
     from foretell.operator.setup import OperatorOptions, run_operator
 
     async def run() -> None:
-        options = OperatorOptions(namespace, runner_image, host, port, metrics_port)
+        options = OperatorOptions(
+            namespace=namespace,
+            runner_image=runner_image,
+            host=host,
+            port=port,
+            metrics_port=metrics_port,
+        )
         await run_operator(load_context(context), options, make_stop_event())
 
     configure_logging(read_settings())
