@@ -1,5 +1,14 @@
-"""Parse the output of `terraform show -json PLANFILE`. Errors name fields, but never values."""
+"""Parse the output of `terraform show -json PLANFILE`.
 
+The input often comes from a CI job, so it may have log lines around the JSON, or be the wrong kind
+of file. `parse` finds the JSON, and `parse_document` validates and converts it.
+
+A plan contains secrets, so errors name the path and type of a field instead of quoting its value:
+"resource_changes[3].change must be an object, not a list". The `_read_*` functions take the path
+of the object that they read for this purpose. The path of the whole document is "".
+"""
+
+import json
 import re
 from collections.abc import Iterator
 from typing import Any, AnyStr, Final
@@ -11,21 +20,21 @@ from foretell.terraform.plan.plan import (
     Deferred,
     FailedCheck,
     ParsedPlan,
-    read_entry_address,
 )
 from foretell.text.exact_json import dumps, loads
-from foretell.text.nested import describe_type
+from foretell.text.nested import describe_type, get_map
 
 _PLAN_START: Final = re.compile(
     r'^(?:\x1b\[[\d;]*m)*(\{\s*"(?:plan_)?format_version")', re.MULTILINE
 )
+"""A line that starts with `{"format_version"` or HCP's equivalent, after any ANSI color codes."""
 _VERSION: Final = re.compile(r"(\d+)\.(\d+)(?:\D.*)?\Z")
 _FAILED_STATUSES: Final = frozenset({"fail", "error"})
 _USAGE_HINT: Final = "pass the whole output of `terraform show -json PLANFILE`"
 _SEVERAL_PLANS_HINT: Final = "pass one plan at a time (with terragrunt, use --json-out-dir)"
+_PLAN_FIELDS: Final = ("planned_values", "resource_changes")
+"""A document with one of these top-level fields is a plan."""
 _DOCUMENT_KIND_BY_FIELD: Final = {
-    "planned_values": "",
-    "resource_changes": "",
     "values": "a state",
     "provider_schemas": "the output of `providers schema -json`",
     "diagnostics": "the output of `validate -json`",
@@ -34,10 +43,7 @@ _DOCUMENT_KIND_BY_FIELD: Final = {
     "remote_plan_format": "a link to a plan in HCP Terraform",
     "encrypted_data": "an encrypted file",
 }
-"""Maps a top-level field to the kind of Terraform JSON that has it, to explain wrong input.
-
-The fields are checked in this order. "" means that the document is a plan.
-"""
+"""Top-level fields that identify Terraform's other JSON documents. The first match wins."""
 _MAX_PREAMBLE_LENGTH: Final = 100_000
 """The JSON has to start within this many characters."""
 BINARY_PLAN: Final = b"PK\x03\x04"
@@ -54,12 +60,14 @@ def parse(text: str | bytes | dict[str, Any]) -> ParsedPlan:
         text = dumps(text)
     if isinstance(text, bytes) and text.startswith(BINARY_PLAN):
         raise InvalidRequest(f"this is a binary plan file: {_USAGE_HINT}")
+
     try:
         document = loads(_extract_json(text), source="the plan")
     except InvalidRequest as error:
         if len(_PLAN_START.findall(_decode_latin1(text))) > 1:
             raise InvalidRequest(f"the input has several plans: {_SEVERAL_PLANS_HINT}") from None
         raise InvalidRequest(f"{error}; {_USAGE_HINT}") from None
+
     if not isinstance(document, dict):
         raise InvalidRequest(f"the plan must be a JSON object, not {describe_type(document)}")
     return parse_document(document)
@@ -70,6 +78,7 @@ def _extract_json(text: str | bytes) -> str | bytes:
     match = _PLAN_START.search(_decode_latin1(text[:_MAX_PREAMBLE_LENGTH]))
     if match is None:
         return text
+
     start = match.start(1)
     # GitHub Actions commands, such as `::debug::`, may follow the JSON.
     if isinstance(text, str):
@@ -95,10 +104,15 @@ def _decode_latin1(text: str | bytes) -> str:
 def parse_document(document: dict[str, Any], *, redacted: bool = False) -> ParsedPlan:
     """Parse JSON that `exact_json.loads` has read. Set `redacted` if its secrets are masked."""
     is_hcp_redacted = "plan_format_version" in document
-    version = _check_version(document, is_hcp_redacted)
+    if not is_hcp_redacted:
+        _reject_other_documents(document)
+    version = _read_version(
+        document, "plan_format_version" if is_hcp_redacted else "format_version"
+    )
+
     return ParsedPlan(
         format_version=version,
-        terraform_version=_read_string(document, "terraform_version", ""),
+        terraform_version=_read_string(document, "terraform_version", path=""),
         changes=_read_changes(document, "resource_changes"),
         outputs=_read_outputs(document),
         drift=_read_changes(document, "resource_drift"),
@@ -117,46 +131,70 @@ def parse_document(document: dict[str, Any], *, redacted: bool = False) -> Parse
     )
 
 
-def _check_version(document: dict[str, Any], is_hcp_redacted: bool) -> str:
-    """Return the format version. Raises InvalidRequest if this isn't a supported plan."""
-    key = "plan_format_version" if is_hcp_redacted else "format_version"
-    kind = next((kind for field, kind in _DOCUMENT_KIND_BY_FIELD.items() if field in document), "")
-    if kind and not is_hcp_redacted:
-        raise InvalidRequest(f"this is {kind}, not a plan; {_USAGE_HINT}")
+def _reject_other_documents(document: dict[str, Any]) -> None:
+    """Raise InvalidRequest if the document is another kind of Terraform JSON, such as a state."""
+    if any(field in document for field in _PLAN_FIELDS):
+        return
+    for field, kind in _DOCUMENT_KIND_BY_FIELD.items():
+        if field in document:
+            raise InvalidRequest(f"this is {kind}, not a plan; {_USAGE_HINT}")
+
+
+def _read_version(document: dict[str, Any], key: str) -> str:
     version = document.get(key)
     if not isinstance(version, str):
         raise InvalidRequest(f'the plan has no {key} like "1.2"; {_USAGE_HINT}')
-    match = _VERSION.match(version)
-    if match is None or int(match[1]) > 1 or (int(match[1]), int(match[2])) < (0, 1):
+    if not _is_supported_version(version):
         raise InvalidRequest(f"{key} {version[:20]!r} is not supported: expected 0.1 to 1.x")
     return version
 
 
+def _is_supported_version(version: str) -> bool:
+    match = _VERSION.match(version)
+    if match is None:
+        return False
+    major = int(match[1])
+    return major <= 1 and (major, int(match[2])) >= (0, 1)
+
+
 def _read_changes(document: dict[str, Any], key: str) -> tuple[Change, ...]:
-    return tuple(
-        _read_change(entry, field_path) for entry, field_path in _read_objects(document, key, key)
-    )
+    return tuple(_read_change(entry, path) for entry, path in _read_objects(document, key, path=""))
 
 
-def _read_change(entry: dict[str, Any], field_path: str) -> Change:
-    change = _read_object(entry, "change", field_path)
+def _read_change(entry: dict[str, Any], path: str) -> Change:
+    change_path = f"{path}.change"
+    change = _require_object(entry.get("change"), change_path)
     return Change(
-        address=_read_address(entry, field_path),
-        mode=_read_string(entry, "mode", "managed", field_path),
-        type=_read_string(entry, "type", "", field_path),
-        name=_read_string(entry, "name", "", field_path),
-        deposed=_read_string(entry, "deposed", "", field_path),
-        previous_address=_read_string(entry, "previous_address", "", field_path),
-        reason=_read_string(entry, "action_reason", "", field_path),
+        address=_read_address(entry, path),
+        mode=_read_string(entry, "mode", path, default="managed"),
+        type=_read_string(entry, "type", path),
+        name=_read_string(entry, "name", path),
+        deposed=_read_string(entry, "deposed", path),
+        previous_address=_read_string(entry, "previous_address", path),
+        reason=_read_string(entry, "action_reason", path),
         replace_paths=_read_replace_paths(change.get("replace_paths")),
         importing=change.get("importing"),
-        **_read_actions_and_values(change, f"{field_path}.change"),
+        **_read_actions_and_values(change, change_path),
     )
 
 
-def _read_actions_and_values(change: dict[str, Any], field_path: str) -> dict[str, Any]:
+def _read_address(entry: dict[str, Any], path: str) -> str:
+    """Return a resource's address. Build it if it's missing, as in Terraform 1.0's drift."""
+    if address := _read_string(entry, "address", path):
+        return address
+    if not _read_string(entry, "name", path):
+        raise InvalidRequest(f"{path}.address is missing")
+
+    parts = (entry.get("module_address"), entry.get("type"), entry.get("name"))
+    index = entry.get("index")
+    suffix = "" if index is None else f"[{json.dumps(index)}]"
+    return ".".join(str(part) for part in parts if part) + suffix
+
+
+def _read_actions_and_values(change: dict[str, Any], path: str) -> dict[str, Any]:
+    """Return the arguments of `Change` that resources and outputs have in common."""
     return {
-        "actions": _read_actions(change, field_path),
+        "actions": _read_actions(change, path),
         "before": change.get("before"),
         "after": change.get("after"),
         "after_unknown": change.get("after_unknown"),
@@ -165,11 +203,11 @@ def _read_actions_and_values(change: dict[str, Any], field_path: str) -> dict[st
     }
 
 
-def _read_actions(change: dict[str, Any], field_path: str) -> tuple[str, ...]:
+def _read_actions(change: dict[str, Any], path: str) -> tuple[str, ...]:
     actions = change.get("actions")
     if not isinstance(actions, list) or not all(isinstance(action, str) for action in actions):
         raise InvalidRequest(
-            f"{field_path}.actions must be a list of strings, not {describe_type(actions)}"
+            f"{path}.actions must be a list of strings, not {describe_type(actions)}"
         )
     return tuple(actions)
 
@@ -181,108 +219,92 @@ def _read_replace_paths(paths: Any) -> tuple[tuple[Any, ...], ...]:
 
 
 def _read_outputs(document: dict[str, Any]) -> tuple[Change, ...]:
-    outputs = document.get("output_changes") or {}
-    if not isinstance(outputs, dict):
-        raise InvalidRequest(f"output_changes must be an object, not {describe_type(outputs)}")
-    return tuple(
-        Change(
-            address=f"output.{name}",
-            mode="output",
-            name=name,
-            **_read_actions_and_values(
-                _read_object(outputs, name, "output_changes"), "output_changes[…]"
-            ),
-        )
-        for name in outputs
+    outputs = _require_object(document.get("output_changes") or {}, "output_changes")
+    return tuple(_read_output(name, entry) for name, entry in outputs.items())
+
+
+def _read_output(name: str, entry: Any) -> Change:
+    # Errors have `[…]` in place of the name, because it may contain a secret.
+    change = _require_object(entry, "output_changes.[…]")
+    return Change(
+        address=f"output.{name}",
+        mode="output",
+        name=name,
+        **_read_actions_and_values(change, "output_changes[…]"),
     )
 
 
 def _read_deferred(document: dict[str, Any]) -> tuple[Deferred, ...]:
-    return tuple(
-        Deferred(
-            _read_string(entry, "reason", "unknown", field_path),
-            _read_change(
-                _read_object(entry, "resource_change", field_path), f"{field_path}.resource_change"
-            ),
-        )
-        for entry, field_path in _read_objects(document, "deferred_changes", "deferred_changes")
-    )
+    deferred = []
+    for entry, path in _read_objects(document, "deferred_changes", path=""):
+        reason = _read_string(entry, "reason", path, default="unknown")
+        change_path = f"{path}.resource_change"
+        change_entry = _require_object(entry.get("resource_change"), change_path)
+        deferred.append(Deferred(reason, _read_change(change_entry, change_path)))
+    return tuple(deferred)
 
 
 def _read_action_invocations(document: dict[str, Any], key: str) -> tuple[ActionInvocation, ...]:
-    return tuple(
-        _read_action_invocation(entry, field_path)
-        for entry, field_path in _read_objects(document, key, key)
-    )
+    entries = _read_objects(document, key, path="")
+    return tuple(_read_action_invocation(entry, path) for entry, path in entries)
 
 
-def _read_action_invocation(entry: dict[str, Any], field_path: str) -> ActionInvocation:
+def _read_action_invocation(entry: dict[str, Any], path: str) -> ActionInvocation:
     """Parse a call of a provider action. A deferred one is nested under `action_invocation`."""
     nested_entry = entry.get("action_invocation")
     invocation = nested_entry if isinstance(nested_entry, dict) else entry
     return ActionInvocation(
-        _read_string(invocation, "address", "", field_path),
-        _read_string(invocation, "type", "", field_path),
+        address=_read_string(invocation, "address", path),
+        type=_read_string(invocation, "type", path),
         entry=entry,
     )
 
 
 def _read_failing_checks(document: dict[str, Any]) -> Iterator[FailedCheck]:
-    for entry, field_path in _read_objects(document, "checks", "checks"):
-        if str(entry.get("status")) in _FAILED_STATUSES:
-            address = entry.get("address")
-            name = address.get("to_display") if isinstance(address, dict) else None
-            yield FailedCheck(
-                str(name or "?"),
-                str(entry["status"]),
-                tuple(_read_check_messages(entry, field_path)),
-            )
+    for entry, path in _read_objects(document, "checks", path=""):
+        status = str(entry.get("status"))
+        if status in _FAILED_STATUSES:
+            address = get_map(entry, "address").get("to_display") or "?"
+            yield FailedCheck(str(address), status, tuple(_read_check_messages(entry, path)))
 
 
-def _read_check_messages(check: dict[str, Any], field_path: str) -> Iterator[str]:
-    for instance, instance_path in _read_objects(check, "instances", f"{field_path}.instances"):
-        for problem, _ in _read_objects(instance, "problems", f"{instance_path}.problems"):
+def _read_check_messages(check: dict[str, Any], path: str) -> Iterator[str]:
+    for instance, instance_path in _read_objects(check, "instances", path):
+        for problem, _ in _read_objects(instance, "problems", instance_path):
             if isinstance(message := problem.get("message"), str):
                 yield message
 
 
 def _read_objects(
-    parent: dict[str, Any], key: str, list_path: str
+    parent: dict[str, Any], key: str, path: str
 ) -> Iterator[tuple[dict[str, Any], str]]:
-    """Yield each object of the list under `key`, with its path for error messages."""
+    """Yield (object, its path) for each entry of the list under `key`. The list may be missing."""
     entries = parent.get(key)
     if entries is None:
         return
+    list_path = _join_path(path, key)
     if not isinstance(entries, list):
         raise InvalidRequest(f"{list_path} must be a list, not {describe_type(entries)}")
+
     for index, entry in enumerate(entries):
         entry_path = f"{list_path}[{index}]"
-        if not isinstance(entry, dict):
-            raise InvalidRequest(f"{entry_path} must be an object, not {describe_type(entry)}")
-        yield entry, entry_path
+        yield _require_object(entry, entry_path), entry_path
 
 
-def _read_object(parent: dict[str, Any], key: str, field_path: str) -> dict[str, Any]:
-    value = parent.get(key)
+def _require_object(value: Any, path: str) -> dict[str, Any]:
     if not isinstance(value, dict):
-        name = key if field_path != "output_changes" else "[…]"  # the name may contain a secret
-        raise InvalidRequest(f"{field_path}.{name} must be an object, not {describe_type(value)}")
+        raise InvalidRequest(f"{path} must be an object, not {describe_type(value)}")
     return value
 
 
-def _read_address(entry: dict[str, Any], field_path: str) -> str:
-    if not any(_read_string(entry, key, "", field_path) for key in ("address", "name")):
-        raise InvalidRequest(f"{field_path}.address is missing")
-    return read_entry_address(entry)
-
-
-def _read_string(parent: dict[str, Any], key: str, default: str, field_path: str = "") -> str:
+def _read_string(parent: dict[str, Any], key: str, path: str, default: str = "") -> str:
     value = parent.get(key)
     if value is None:
         return default
     if not isinstance(value, str):
-        value_path = f"{field_path}.{key}" if field_path else key
-        raise InvalidRequest(f"{value_path} must be a string, not {describe_type(value)}")
+        raise InvalidRequest(
+            f"{_join_path(path, key)} must be a string, not {describe_type(value)}"
+        )
     return value
 
 
@@ -291,3 +313,7 @@ def _read_bool(document: dict[str, Any], key: str) -> bool | None:
     if value is not None and not isinstance(value, bool):
         raise InvalidRequest(f"{key} must be true or false, not {describe_type(value)}")
     return value
+
+
+def _join_path(path: str, key: str) -> str:
+    return f"{path}.{key}" if path else key
