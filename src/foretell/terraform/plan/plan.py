@@ -1,14 +1,15 @@
-"""The classes of a parsed Terraform plan.
+"""The classes of a parsed Terraform plan, and helpers that read its unparsed sections.
 
-Their `repr` omits attribute values, so logging a plan by accident reveals no secret.
+Most fields mirror Terraform's JSON output format. The `repr` of these classes omits attribute
+values, so logging a plan by accident reveals no secret.
 """
 
-import json
-from collections.abc import Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.terraform.plan.resource_types import ROUTINE_TYPES
+from foretell.text.nested import get_map, get_maps
 
 Json = Any
 
@@ -19,11 +20,32 @@ FORGET_AND_CREATE_ACTIONS: Final = frozenset({("create", "forget"), ("forget", "
 differently."""
 _SINGLE_ACTIONS: Final = frozenset({("create",), ("update",), ("delete",), ("read",), ("forget",)})
 _EPHEMERAL_ACTIONS: Final = frozenset({("open",), ("renew",), ("close",)})
+_KNOWN_ACTIONS: Final = (
+    frozenset({NO_OP}) | _SINGLE_ACTIONS | REPLACE_ACTIONS | FORGET_AND_CREATE_ACTIONS
+)
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Change:
-    """An entry of `resource_changes` or `resource_drift`, or an output (`mode` "output")."""
+    """An entry of `resource_changes` or `resource_drift`, or a change of an output.
+
+    Attributes:
+        address: For example `module.db.aws_db_instance.main[0]`, or `output.NAME` for an output.
+        actions: For example `("update",)`. A replacement has two, in the order in which they run.
+        mode: "managed", "data", "ephemeral" or "output".
+        before: The old value, or None if the object doesn't exist yet.
+        after: The new value without its unknown parts, or None if the object is deleted.
+        after_unknown: Flags for the parts of `after` that are known only after apply. Flags are
+            nested like the value, as in `{"id": True}`. True alone marks the whole value.
+        before_sensitive: Flags for the sensitive parts of `before`.
+        after_sensitive: Flags for the sensitive parts of `after`.
+        deposed: The key of an old object that `create_before_destroy` has replaced but not yet
+            destroyed. It shares its address with the current object, for which this is "".
+        previous_address: The address that the object moves from, or "" if it doesn't move.
+        importing: For example `{"id": "i-1"}`, or None if the object isn't imported.
+        replace_paths: The paths of the attributes that force a replacement.
+        reason: Terraform's `action_reason`, such as "replace_because_tainted", or "".
+    """
 
     address: str
     actions: tuple[str, ...]
@@ -55,8 +77,7 @@ class Change:
     @property
     def has_known_actions(self) -> bool:
         """Return whether Foretell recognizes the actions. A newer Terraform may add others."""
-        known_actions = {NO_OP} | _SINGLE_ACTIONS | REPLACE_ACTIONS | FORGET_AND_CREATE_ACTIONS
-        return self.actions in known_actions or self.is_ephemeral
+        return self.actions in _KNOWN_ACTIONS or self.is_ephemeral
 
     @property
     def is_ephemeral(self) -> bool:
@@ -126,9 +147,17 @@ class FailedCheck:
 class ParsedPlan:
     """A plan.
 
-    `applyable`, `complete` and `errored` are None if the Terraform or OpenTofu version doesn't
-    write them. `is_hcp_redacted` means that the plan is HCP Terraform's redacted JSON, which
-    omits some sections and can't be hashed. `redacted` means that Foretell has masked its secrets.
+    Attributes:
+        changes: The entries of `resource_changes`, including no-ops.
+        drift: The changes that were made outside of Terraform.
+        checks: Only the checks that failed.
+        applyable: Whether the plan needs an apply. Like `complete` and `errored`, it is None if
+            the Terraform or OpenTofu version doesn't write it.
+        complete: False if more plans are needed, as after `-target` or with deferred changes.
+        document: The whole JSON. The parser doesn't validate the sections that have no field here,
+            such as `prior_state` and `configuration`, so they may have any shape.
+        is_hcp_redacted: The input was HCP Terraform's redacted JSON, which omits some sections.
+        redacted: Foretell has masked the secrets. Neither kind of redacted plan can be hashed.
     """
 
     format_version: str
@@ -151,11 +180,19 @@ class ParsedPlan:
         return f"Plan(format {self.format_version}, {len(self.changes)} changes)"
 
 
-def read_entry_address(entry: Mapping[str, Json]) -> str:
-    """Return a resource's address. Build it if it's missing, as in Terraform 1.0's drift."""
-    if address := entry.get("address"):
-        return str(address)
-    parts = (entry.get("module_address"), entry.get("type"), entry.get("name"))
-    index = entry.get("index")
-    suffix = "" if index is None else f"[{json.dumps(index)}]"
-    return ".".join(str(part) for part in parts if part) + suffix
+def list_prior_resources(plan: ParsedPlan) -> Iterator[dict[str, Json]]:
+    """Yield the resources and data sources of the state that the plan starts from."""
+    return list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
+
+
+def list_resources(module: Json) -> Iterator[dict[str, Json]]:
+    """Yield the resources of a module in a state, with those of its child modules."""
+    yield from get_maps(module, "resources")
+    for child in get_maps(module, "child_modules"):
+        yield from list_resources(child)
+
+
+def list_child_objects(parent: Json) -> Iterator[tuple[str, dict[str, Json]]]:
+    """Yield (key, value) for each field whose value is an object."""
+    if isinstance(parent, dict):
+        yield from ((key, value) for key, value in parent.items() if isinstance(value, dict))
