@@ -1,11 +1,14 @@
-"""Read a plan's configuration: the programs that it runs, its providers and its references."""
+"""Read a plan's `configuration` section: its provisioners, providers and references.
+
+The configuration lists *blocks*, such as `module.a.aws_instance.web`. With `count` or `for_each`,
+one block has many objects, whose addresses have *instance keys*: `module.a.aws_instance.web[0]`.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from foretell.terraform.plan.plan import ParsedPlan
-from foretell.terraform.plan.redaction import list_child_objects
+from foretell.terraform.plan.plan import ParsedPlan, list_child_objects
 from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 
 _INSTANCE_KEY: Final = re.compile(r'\[(?:\d+|"(?:[^"\\]|\\.)*")\]')
@@ -15,7 +18,11 @@ def find_provisioned_changes(plan: ParsedPlan, *, has_removed_provisioner: bool)
     """Return the addresses of the created and deleted objects that may have a provisioner.
 
     The list can have false positives: a plan doesn't say whether a provisioner runs on creation or
-    on deletion. A resource that isn't in the configuration can only have one in a `removed` block.
+    on deletion.
+
+    Args:
+        has_removed_provisioner: Whether a `removed` block of the stack may have a provisioner.
+            This is assumed for each object whose block is no longer in the configuration.
     """
     has_provisioner = {name: bool(block.get("provisioners")) for name, block in _list_blocks(plan)}
     return [
@@ -37,34 +44,53 @@ def find_external_programs(plan: ParsedPlan) -> list[str]:
 
 
 def find_providers(plan: ParsedPlan) -> dict[str, str]:
-    """Return the provider's configuration, such as `aws.replica`, by the address of an object.
+    """Map the address of each object to its provider's key, such as `aws` or `aws.replica`.
+
+    The key is "" if the object's block isn't in the configuration.
 
     An object is left out if its provider may have several instances. OpenTofu allows `for_each` on
-    a provider with an alias, and a plan says neither that nor which instance an object has.
+    a provider with an alias, and a plan shows neither that nor which instance an object uses. The
+    signs are a provider that refers to `each`, or an alias and a `for_each` key in the address.
     """
     configs = get_map(plan.document, "configuration", "provider_config")
-    keys = {address: block.get("provider_config_key", "") for address, block in _list_blocks(plan)}
-    uses_each = {
-        key
-        for key in configs
-        if any(name.startswith("each.") for name in _list_references(configs[key]))
+    keys_using_each = {key for key, config in configs.items() if _refers_to_each(config)}
+    key_by_block = {
+        address: block.get("provider_config_key", "") for address, block in _list_blocks(plan)
     }
+
     providers = {}
     for change in plan.changes:
-        key = str(keys.get(remove_instance_keys(change.address), ""))
-        has_alias = "." in key.rpartition(":")[2]
-        if key not in uses_each and not (has_alias and '["' in change.address):
+        key = str(key_by_block.get(remove_instance_keys(change.address), ""))
+        has_alias = "." in key.rpartition(":")[2]  # a key in a module is `module.a:aws.replica`
+        has_for_each_key = '["' in change.address
+        if key not in keys_using_each and not (has_alias and has_for_each_key):
             providers[change.address] = key
     return providers
 
 
 def find_references(plan: ParsedPlan) -> dict[str, set[str]]:
-    """Return what each block refers to in its own module, all as addresses without keys."""
+    """Map the address of each block to the addresses that it refers to, without instance keys."""
     references = {}
     for address, block in _list_blocks(plan):
-        module = address.removesuffix(str(block.get("address", "")))
-        references[address] = {module + remove_instance_keys(x) for x in _list_references(block)}
+        # Terraform writes a block's address and its references relative to the block's module.
+        module_prefix = address.removesuffix(str(block.get("address", "")))
+        references[address] = {
+            module_prefix + remove_instance_keys(reference) for reference in _list_references(block)
+        }
     return references
+
+
+def remove_instance_keys(address: str) -> str:
+    """Return the address of an object's block.
+
+    >>> remove_instance_keys('module.a["x[1]"].b.c[0]')
+    'module.a.b.c'
+    """
+    return _INSTANCE_KEY.sub("", address)
+
+
+def _refers_to_each(block: Any) -> bool:
+    return any(reference.startswith("each.") for reference in _list_references(block))
 
 
 def _list_references(block: Any) -> Iterator[str]:
@@ -72,12 +98,8 @@ def _list_references(block: Any) -> Iterator[str]:
         yield from find_strings(expression.get("references"))
 
 
-def remove_instance_keys(address: str) -> str:
-    """Return the address of an object's block: `module.a.b.c` for `module.a["x"].b.c[0]`."""
-    return _INSTANCE_KEY.sub("", address)
-
-
 def _list_blocks(plan: ParsedPlan) -> Iterator[tuple[str, Mapping[str, Any]]]:
+    """Yield (full address, block) for the resources and data sources of all modules."""
     return _list_module_blocks(get_map(plan.document, "configuration", "root_module"), "")
 
 
