@@ -1,12 +1,30 @@
-"""Hash what a plan does.
+"""Hash the changes of a plan, so that an apply can check that they are the approved ones.
 
-Two plans have the same hash if they make the same changes. The time, the prior state, unchanged
-resources and the order of changes don't matter.
+Each change becomes one line, and the plan hash is the SHA-256 of the sorted lines:
+
+    aws_instance.web|update|HMAC(key, '{"paths":[{"path":["size"],"before":1,"after":2}]}')
+
+The hash covers the address and actions of each change, the source of a move or import, and:
+
+    create, read      all new values
+    delete, forget    no values
+    other actions     each changed *leaf*: a value that isn't compared child by child
+
+Nothing else affects it: not the time, the prior state, unchanged resources and attributes, or the
+order of the changes. So planning the same change again gives the same hash. Deferred changes and
+provider actions aren't covered either. `approval.py` extends the hash to the stack's files.
+
+Two rules protect secrets. The hash is keyed, so that nobody can use it to guess a short secret such
+as a PIN. And it needs the unmasked plan, so that a changed secret changes the hash.
+
+The serialized bytes, including the order of the fields, are the scheme `p2` (ADR 7). Any change to
+them voids existing approvals. `tests/unit/terraform/plan/test_hash.py` has test vectors.
 """
 
 import hashlib
 import hmac
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
@@ -17,79 +35,136 @@ from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.text.exact_json import dump_canonical
 
 Path = tuple[str | int, ...]
+"""The keys and indexes that lead to a nested value, such as `("ingress", 0, "port")`."""
+
+EMPTY_HASH: Final = "p2:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+"""The hash of a plan that changes nothing. It is the same for every key."""
+
 _MISSING: Final = object()
+"""A key or list item that exists only on the other side of a change. It differs from null."""
 _HASHED_IN_FULL: Final = frozenset({("create",), ("read",)})
 _HASHED_WITHOUT_VALUES: Final = frozenset({("delete",), ("forget",)})
 
 
-EMPTY_HASH: Final = "p2:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
-"""The hash of a plan that changes nothing."""
+def hash_plan(plan: ParsedPlan, key: bytes) -> str:
+    """Return the keyed hash: `p2:` and 64 hex digits.
+
+    Raises:
+        InvalidRequest: The key is too short, or the plan is redacted.
+    """
+    if len(key) < MIN_KEY_BYTES:
+        raise InvalidRequest(f"the plan key is shorter than {MIN_KEY_BYTES} bytes")
+    if plan.redacted or plan.is_hcp_redacted:
+        raise InvalidRequest(
+            "a redacted plan has no hash: pass the full output of `terraform show -json`"
+        )
+
+    lines = sorted(_make_line(change, key) for change in select_hashed_changes(plan))
+    return "p2:" + hashlib.sha256(b"\n".join(lines)).hexdigest()
+
+
+def choose_plan_key(configured_key: str | None, secret_key: bytes, context: DispatchContext) -> Key:
+    """Return the key for a target's plan hashes, and its id.
+
+    Args:
+        configured_key: The agent's `planKey` setting. Anyone with that key can compute the same
+            hashes, for example with `foretell apply`.
+        secret_key: Used if `configured_key` is None, to derive a key for this target alone. Two
+            targets with the same changes then get different hashes.
+
+    Raises:
+        InvalidRequest: `configured_key` is shorter than 32 bytes.
+    """
+    if configured_key is not None:
+        return make_key_with_id(configured_key.encode())
+
+    side = context.side
+    target = [str(part["id"]) for part in (side.deployment, side.environment, side.resource)]
+    return derive_key_with_id(secret_key, "plan key", str(context.workspace_id), *target)
+
+
+def select_hashed_changes(plan: ParsedPlan) -> Iterator[Change]:
+    """Yield the changes of resources and outputs that the hash covers.
+
+    Each run opens the ephemeral resources, so a plan with nothing else counts as empty.
+    """
+    changes = [change for change in plan.changes if change.has_effect]
+    changes += (output for output in plan.outputs if not output.is_no_op)
+    if not all(change.is_ephemeral for change in changes):
+        yield from changes
+
+
+def _make_line(change: Change, key: bytes) -> bytes:
+    mac = hmac.digest(key, serialize_change(change).encode(), "sha256").hex()
+    return f"{change.address}|{','.join(change.actions)}|{mac}".encode()
 
 
 def serialize_change(change: Change) -> str:
-    """Return the canonical JSON that is hashed for a change."""
-    fields = [
-        *_dump_optional_field("importing", change.importing),
-        *_dump_optional_field("previous_address", change.previous_address or None),
-    ]
+    """Return the canonical JSON that is hashed for a change, without its address and actions.
+
+    >>> serialize_change(Change("a.b", ("create",), after={"n": 1}, after_unknown={"id": True}))
+    '{"after":{"n":1},"after_unknown":{"id":true}}'
+    """
+    fields = _dump_fields_except_none(
+        importing=change.importing, previous_address=change.previous_address or None
+    )
     if change.actions in _HASHED_IN_FULL:
-        fields += _dump_new_object_fields(change)
+        fields += _dump_fields_except_none(
+            after=change.after,
+            after_unknown=normalize_flags(change.after_unknown),
+            after_sensitive=normalize_flags(change.after_sensitive),
+        )
     elif change.actions not in _HASHED_WITHOUT_VALUES:
         leaves = ",".join(leaf for _, leaf in find_changed_leaves(change))
-        fields += [f'"paths":[{leaves}]'] if leaves else []
+        if leaves:
+            fields.append(f'"paths":[{leaves}]')
     return "{" + ",".join(fields) + "}"
 
 
-def _dump_new_object_fields(change: Change) -> list[str]:
-    """Return the JSON fields that are hashed for a new object."""
-    return [
-        *_dump_optional_field("after", change.after),
-        *_dump_optional_field("after_unknown", normalize_flags(change.after_unknown)),
-        *_dump_optional_field("after_sensitive", normalize_flags(change.after_sensitive)),
-    ]
+@dataclass(slots=True)  # not frozen: that is slower to create, and each value gets one
+class _ValueFlags:
+    """The parts of a change's `after_unknown` and `*_sensitive` that belong to one value."""
 
-
-def _dump_optional_field(name: str, value: Any) -> list[str]:
-    """Return `['"name":value']`, or [] if `value` is None."""
-    return [] if value is None else [f'"{name}":{dump_canonical(value)}']
+    unknown: Any
+    before_sensitive: Any
+    after_sensitive: Any
 
 
 def find_changed_leaves(change: Change) -> Iterator[tuple[Path, str]]:
     """Yield (path, JSON to hash) for each innermost value that the change modifies."""
-    sensitive = change.before_sensitive, change.after_sensitive
-    yield from _find_leaves((), change.before, change.after, change.after_unknown, sensitive)
+    flags = _ValueFlags(change.after_unknown, change.before_sensitive, change.after_sensitive)
+    return _find_leaves((), change.before, change.after, flags)
 
 
 def _find_leaves(
-    path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
+    path: Path, before: Any, after: Any, flags: _ValueFlags
 ) -> Iterator[tuple[Path, str]]:
-    """Yield (path, JSON to hash) for each innermost value that changes below `path`.
-
-    `unknown` is Terraform's `after_unknown` at this path. `sensitive` is its `before_sensitive`
-    and `after_sensitive`.
-    """
-    if unknown is True:
+    if flags.unknown is True:
         # The old value is left out, because the new one may be anything.
-        yield path, _dump_leaf(path, None, None, True, sensitive)
+        yield path, _dump_leaf(path, None, None, flags)
         return
-    keys = _list_child_keys(before, after, unknown)
+
+    keys = _list_child_keys(before, after, flags.unknown)
     if keys is None:
-        yield from _dump_leaf_if_changed(path, before, after, unknown, sensitive)
+        if _is_leaf_changed(before, after, flags):
+            yield path, _dump_leaf(path, before, after, flags)
         return
+
     for key in keys:
+        child_flags = _ValueFlags(
+            _get_flags_at(flags.unknown, key),
+            _get_flags_at(flags.before_sensitive, key),
+            _get_flags_at(flags.after_sensitive, key),
+        )
         yield from _find_leaves(
-            (*path, key),
-            _get_child(before, key),
-            _get_child(after, key),
-            _get_flags_at(unknown, key),
-            (_get_flags_at(sensitive[0], key), _get_flags_at(sensitive[1], key)),
+            (*path, key), _get_child(before, key), _get_child(after, key), child_flags
         )
 
 
 def _list_child_keys(before: Any, after: Any, unknown: Any) -> list[str] | range | None:
-    """Return all keys of two maps, all indexes of two lists, or None for empty or other values.
+    """Return all keys of two maps, all indexes of two lists, or None if the value is a leaf.
 
-    `unknown` is Terraform's `after_unknown`, which has the keys that are known only after apply.
+    Terraform leaves an unknown attribute out of `after`, so the keys of `unknown` count too.
     """
     match before, after:
         case dict(), dict() if before or after:
@@ -102,19 +177,14 @@ def _list_child_keys(before: Any, after: Any, unknown: Any) -> list[str] | range
             return None
 
 
-def _dump_leaf_if_changed(
-    path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
-) -> Iterator[tuple[Path, str]]:
-    """Yield (path, JSON to hash) if the value is unknown, changes, or changes its sensitivity."""
-    unknown = normalize_flags(unknown)
-    presence_differs = (before is _MISSING) != (after is _MISSING)
-    if (
-        unknown is not None
-        or presence_differs
+def _is_leaf_changed(before: Any, after: Any, flags: _ValueFlags) -> bool:
+    """Return whether a value is partly unknown, added, removed, edited, or marked differently."""
+    return (
+        normalize_flags(flags.unknown) is not None
+        or (before is _MISSING) != (after is _MISSING)
         or _differ_as_json(before, after)
-        or normalize_flags(sensitive[0]) != normalize_flags(sensitive[1])
-    ):
-        yield path, _dump_leaf(path, before, after, unknown, sensitive)
+        or normalize_flags(flags.before_sensitive) != normalize_flags(flags.after_sensitive)
+    )
 
 
 def _differ_as_json(before: Any, after: Any) -> bool:
@@ -124,25 +194,35 @@ def _differ_as_json(before: Any, after: Any) -> bool:
     return _dump_value(before) != _dump_value(after)
 
 
-def _dump_value(value: Any) -> str:
-    return "null" if value is _MISSING else dump_canonical(value)
-
-
-def _dump_leaf(
-    path: Path, before: Any, after: Any, unknown: Any, sensitive: tuple[Any, Any]
-) -> str:
+def _dump_leaf(path: Path, before: Any, after: Any, flags: _ValueFlags) -> str:
     """Return the canonical JSON that is hashed for one changed value."""
     fields = [
         f'"path":{dump_canonical(list(path))}',
         f'"before":{_dump_value(before)}',
         f'"after":{_dump_value(after)}',
-        *(['"before_absent":true'] if before is _MISSING else []),
-        *(['"after_absent":true'] if after is _MISSING else []),
-        *_dump_optional_field("unknown", unknown),
-        *_dump_optional_field("before_sensitive", normalize_flags(sensitive[0])),
-        *_dump_optional_field("after_sensitive", normalize_flags(sensitive[1])),
     ]
+    if before is _MISSING:
+        fields.append('"before_absent":true')
+    if after is _MISSING:
+        fields.append('"after_absent":true')
+
+    fields += _dump_fields_except_none(
+        unknown=normalize_flags(flags.unknown),
+        before_sensitive=normalize_flags(flags.before_sensitive),
+        after_sensitive=normalize_flags(flags.after_sensitive),
+    )
     return "{" + ",".join(fields) + "}"
+
+
+def _dump_value(value: Any) -> str:
+    return "null" if value is _MISSING else dump_canonical(value)
+
+
+def _dump_fields_except_none(**values: Any) -> list[str]:
+    """Return `"name":value` for each argument that isn't None, in the order of the arguments."""
+    return [
+        f'"{name}":{dump_canonical(value)}' for name, value in values.items() if value is not None
+    ]
 
 
 def _get_child(value: Any, key: str | int) -> Any:
@@ -155,54 +235,7 @@ def _get_child(value: Any, key: str | int) -> Any:
 
 def _get_flags_at(flags: Any, key: str | int) -> Any:
     """Return a child's sensitive or unknown flags. A boolean applies to all nested values."""
-    if isinstance(flags, bool):
+    if flags is None or isinstance(flags, bool):
         return flags
-    value = _get_child(flags, key)
-    return None if value is _MISSING else value
-
-
-def hash_plan(plan: ParsedPlan, key: bytes) -> str:
-    """Return the keyed hash: `p2:` and 64 hex digits.
-
-    Without a key, a short secret such as a PIN could be guessed from the hash. The plan must be
-    unredacted, so that a changed secret changes the hash. Raises InvalidRequest for a short key and
-    for a redacted plan.
-    """
-    if len(key) < MIN_KEY_BYTES:
-        raise InvalidRequest(f"the plan key is shorter than {MIN_KEY_BYTES} bytes")
-    if plan.redacted or plan.is_hcp_redacted:
-        raise InvalidRequest(
-            "a redacted plan has no hash: pass the full output of `terraform show -json`"
-        )
-    lines = sorted(line.encode() for line in _list_lines_to_hash(plan, key))
-    return "p2:" + hashlib.sha256(b"\n".join(lines)).hexdigest()
-
-
-def select_hashed_changes(plan: ParsedPlan) -> Iterator[Change]:
-    """Yield the changes that the hash covers. A plan with only ephemeral resources is empty."""
-    changes = [change for change in plan.changes if change.has_effect]
-    changes += (output for output in plan.outputs if not output.is_no_op)
-    if not all(change.is_ephemeral for change in changes):
-        yield from changes
-
-
-def _list_lines_to_hash(plan: ParsedPlan, key: bytes) -> Iterator[str]:
-    """Yield `address|actions|HMAC of the serialized change` for each change."""
-    for change in select_hashed_changes(plan):
-        mac = hmac.digest(key, serialize_change(change).encode(), "sha256").hex()
-        yield f"{change.address}|{','.join(change.actions)}|{mac}"
-
-
-def choose_plan_key(configured_key: str | None, secret_key: bytes, context: DispatchContext) -> Key:
-    """Return the key for a target's plan hashes, and its id.
-
-    `configured_key` is the agent's `planKey` setting. Anyone with that key can compute the same
-    hashes, for example with `foretell apply`. If it's None, a key for this target is derived from
-    `secret_key`, so two targets with the same changes get different hashes.
-    Raises InvalidRequest if `configured_key` is shorter than 32 bytes.
-    """
-    if configured_key is not None:
-        return make_key_with_id(configured_key.encode())
-    side = context.side
-    target = [str(part["id"]) for part in (side.deployment, side.environment, side.resource)]
-    return derive_key_with_id(secret_key, "plan key", str(context.workspace_id), *target)
+    child_flags = _get_child(flags, key)
+    return None if child_flags is _MISSING else child_flags
