@@ -1,4 +1,15 @@
-"""Compute approvals: plan hashes whose key is derived from everything else that an apply uses.
+"""Compute a plan's *approval*: the hash that a reviewer approves and an apply checks.
+
+A plan hash covers only the changes. The same changes can mean something else in another workspace,
+or with other code for a value that is known only after apply. So an approval also covers the
+plan's *scope*: the stack's files and variables, the backend's location, the workspace, the state's
+lineage, the providers and the downloaded modules.
+
+    approval = hash_plan(plan, key derived from the plan key and the scope)
+
+If any entry of the scope changes, even a comment in a file, so does the approval. The exception is
+a plan without changes, which always has `EMPTY_HASH`. The names of the entries are hashed too, so
+rewording one voids existing approvals.
 
 See docs/adr/0032-an-approval-covers-the-stack.md.
 """
@@ -9,13 +20,14 @@ from typing import Any, Final
 
 from foretell.model.digest import derive_key, digest
 from foretell.terraform.plan.hash import hash_plan
-from foretell.terraform.plan.plan import ParsedPlan
-from foretell.terraform.plan.redaction import list_resources
-from foretell.text.nested import get_map
+from foretell.terraform.plan.plan import ParsedPlan, list_prior_resources
 
 DEFAULT_WORKSPACE: Final = "default"
 LOCAL_BACKEND: Final = "local"
 LINEAGE: Final = "lineage of the state"
+"""The name of the scope's entry for the unique id that Terraform gives to a new state."""
+_FILE_SCOPE_PREFIXES: Final = ("root module", "list of variables files", "file ", "variable ")
+"""The beginnings of all names in `make_file_scope`."""
 _LOCATION_SETTINGS: Final = frozenset(
     {"path", "workspace_dir", "address", "bucket", "key", "prefix", "workspace_key_prefix"}
     | {"region", "endpoint", "endpoints", "storage_account_name", "container_name"}
@@ -27,7 +39,10 @@ The others are mostly credentials, which differ between a job that plans and one
 """
 
 Scope = Mapping[str, Any]
-"""What an approval covers besides the plan's changes: JSON values, by a name for messages."""
+"""Everything that an approval covers besides the changes, as JSON values.
+
+The keys, such as "file main.tf", appear in the messages that explain a mismatch.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,13 +55,13 @@ class StateBackend:
 
     @property
     def location(self) -> dict[str, Any]:
-        """The type, the workspace, and the settings that aren't credentials."""
+        """The type, the workspace, and the settings that locate the state."""
         settings = {name: self.settings[name] for name in _LOCATION_SETTINGS & self.settings.keys()}
         return {"type": self.type or LOCAL_BACKEND, "workspace": self.workspace, **settings}
 
     @property
     def relative_state_path(self) -> str:
-        """The path of a local state that is relative to the root module, or else ""."""
+        """The state file's path from the root module, or "" if it is remote or absolute."""
         if self.type not in ("", LOCAL_BACKEND):
             return ""
         path = str(self.settings.get("path", "terraform.tfstate"))
@@ -58,11 +73,14 @@ class StateBackend:
 
 @dataclass(frozen=True, slots=True)
 class StackSetup:
-    """What `init` has set up.
+    """The backend, providers and modules that `init` has set up for a stack.
 
-    `providers` has the version and checksums of each provider. `modules` has a digest of each
-    downloaded module. `has_removed_provisioner` says whether a `removed` block may have one.
-    `plan_programs` and `apply_hooks` name what Terragrunt runs for a unit.
+    Attributes:
+        providers: The version and checksums of each provider.
+        modules: A digest of each downloaded module.
+        has_removed_provisioner: Whether a `removed` block may have a provisioner.
+        plan_programs: The programs that Terragrunt runs when it plans the stack.
+        apply_hooks: The hooks that Terragrunt runs when it applies the stack.
     """
 
     backend: StateBackend = field(default_factory=StateBackend)
@@ -73,12 +91,25 @@ class StackSetup:
     apply_hooks: tuple[str, ...] = ()
 
 
+def compute_approval(plan: ParsedPlan, plan_key: bytes, scope: Scope) -> str:
+    """Return the approval of a plan: `p2:` and 64 hex digits.
+
+    Raises:
+        InvalidRequest: The key is too short, or the plan is redacted.
+    """
+    scope_key = derive_key(plan_key, "approval", digest("scope1", scope))
+    return hash_plan(plan, scope_key)
+
+
 def make_file_scope(
     module: str, var_files: Sequence[str], files: Mapping[str, str], inputs: Mapping[str, str]
 ) -> Scope:
     """Return the part of a scope that is known before Terraform runs.
 
-    `files` has a digest of each file, and `inputs` the values of variables such as those of `-var`.
+    Args:
+        module: The directory of the root module.
+        files: A digest of each file, by path.
+        inputs: The values of variables that don't come from a file, such as those of `-var`.
     """
     return {
         "root module": module,
@@ -89,24 +120,26 @@ def make_file_scope(
 
 
 def select_file_scope(scope: Mapping[str, str]) -> dict[str, str]:
-    """Return the entries that `make_file_scope` has named."""
-    names = tuple(make_file_scope("", (), {"": ""}, {"": ""}))
-    return {name: value for name, value in scope.items() if name.startswith(names)}
+    """Return the entries of a whole scope that come from `make_file_scope`."""
+    return {name: value for name, value in scope.items() if name.startswith(_FILE_SCOPE_PREFIXES)}
 
 
 def make_scope(
     plan: ParsedPlan, file_scope: Scope, installation: StackSetup, lineage: str
 ) -> Scope:
-    """Return a whole scope. `lineage` is the id of the plan's state, or "" if it's unknown.
+    """Return the whole scope: `file_scope`, plus the entries that are known after planning.
 
-    The lineage also tells apart two states that the environment selects, as `PG_CONN_STR` does.
-    An empty state gets a new one in each plan.
+    Args:
+        lineage: The id of the plan's state, or "" if it's unknown. It distinguishes two states
+            with the same backend settings, such as those that `PG_CONN_STR` selects.
     """
     location = installation.backend.location
+    workspace = location.pop("workspace")  # a separate entry, so that messages can name it
     return {
         **file_scope,
-        "workspace": location.pop("workspace"),
+        "workspace": workspace,
         "backend": location,
+        # An empty state gets a new lineage in each plan, so no approval would ever match.
         LINEAGE: "" if is_state_empty(plan) else lineage,
         **{f"provider {name}": lock for name, lock in installation.providers.items()},
         **{f"module {name}": content for name, content in installation.modules.items()},
@@ -114,22 +147,23 @@ def make_scope(
 
 
 def is_state_empty(plan: ParsedPlan) -> bool:
-    """Return whether the plan's state has no managed resources."""
-    resources = list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
-    return all(resource.get("mode") == "data" for resource in resources)
+    """Return whether the plan's prior state has no managed resources."""
+    return all(resource.get("mode") == "data" for resource in list_prior_resources(plan))
 
 
 def builds_from_nothing(plan: ParsedPlan) -> bool:
-    """Return whether a plan fills a state that has no managed resources."""
-    managed = (change for change in plan.changes if change.mode == "managed")
-    is_filled = any("create" in change.actions or change.is_imported for change in managed)
+    """Return whether a plan creates or imports the first managed resources of its state."""
+    adds_resources = any(
+        "create" in change.actions or change.is_imported
+        for change in plan.changes
+        if change.mode == "managed"
+    )
+
+    # The prior state already has the objects that the plan imports, so `is_state_empty` won't do.
     imported = {change.address for change in plan.changes if change.is_imported}
-    # The prior state of a plan already has the objects that the plan imports.
-    resources = list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
-    existing = {x.get("address") for x in resources if x.get("mode") != "data"} - imported
-    return is_filled and not existing
-
-
-def compute_approval(plan: ParsedPlan, plan_key: bytes, scope: Scope) -> str:
-    """Return the approval of a plan, `p2:` and 64 hex digits. Raises as `hash_plan` does."""
-    return hash_plan(plan, derive_key(plan_key, "approval", digest("scope1", scope)))
+    in_state = {
+        resource.get("address")
+        for resource in list_prior_resources(plan)
+        if resource.get("mode") != "data"
+    }
+    return adds_resources and in_state <= imported
