@@ -235,12 +235,12 @@ def test_a_part_of_a_plan_is_covered_only_as_the_remainder_of_an_apply() -> None
         return Fingerprint(digests, scope, resources)
 
     def remains(begun: PlanDigests, rest: Fingerprint) -> bool:
-        return find_covering_plan([], begun, "new", rest, KEY) == begun
+        return find_covering_plan([], begun, "new", rest, hmac_key=KEY) == begun
 
     approved = digest_plan("approved", make("ab"))
-    assert find_covering_plan([approved], None, "approved", make("ab"), KEY) == approved
-    assert not find_covering_plan([approved], None, "new", make("b"), KEY)
-    assert not find_covering_plan([approved], OTHER_PLAN, "new", make("b"), KEY)
+    assert find_covering_plan([approved], None, "approved", make("ab"), hmac_key=KEY) == approved
+    assert not find_covering_plan([approved], None, "new", make("b"), hmac_key=KEY)
+    assert not find_covering_plan([approved], OTHER_PLAN, "new", make("b"), hmac_key=KEY)
     assert remains(approved, make("b"))
     assert not remains(approved, make("b", "b"))
     assert not remains(approved, make("b", "ab", **{"file a": "2"}))
@@ -259,9 +259,9 @@ def test_a_resource_that_drops_out_of_a_plan_does_not_count_as_applied() -> None
         return make_fingerprint(replace(plan, changes=tuple(changes)), KEY)
 
     begun = digest_plan("approved", make(old="delete", new="create"))
-    assert find_covering_plan([], begun, "rest", make(new="create"), KEY)
-    assert find_covering_plan([], begun, "rest", make(old="delete", new="no-op"), KEY)
-    assert not find_covering_plan([], begun, "rest", make(old="delete"), KEY)
+    assert find_covering_plan([], begun, "rest", make(new="create"), hmac_key=KEY)
+    assert find_covering_plan([], begun, "rest", make(old="delete", new="no-op"), hmac_key=KEY)
+    assert not find_covering_plan([], begun, "rest", make(old="delete"), hmac_key=KEY)
 
 
 def test_old_pull_requests_without_a_record_are_left_alone() -> None:

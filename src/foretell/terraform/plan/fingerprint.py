@@ -1,4 +1,18 @@
-"""Describe a plan without its values, to explain later why another plan has a different hash."""
+"""Record a plan without its values, to compare it with a later plan.
+
+An *approval* (see `approval.py`) is one hash of a plan's changes and of its *scope*: the stack's
+files, backend, providers and so on. It shows whether two plans differ, but not where. This module
+has two more detailed records:
+
+- A `Fingerprint` has a digest of each change, attribute and scope entry. `compare_fingerprints`
+  uses them for messages such as "aws_instance.web: different values for ami".
+- `PlanDigests` condenses a fingerprint to fit in a pull request comment. `find_covering_plan` uses
+  them to decide whether a new plan may be applied.
+
+Both are stored, so they must not reveal values. Every digest is an HMAC or is computed from HMACs,
+and addresses are masked. The digests of a change include its address, so they don't reveal that
+two resources have equal values. Changing the input or length of a digest voids stored approvals.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -24,8 +38,12 @@ from foretell.terraform.plan.plan_text import format_actions, make_natural_sort_
 from foretell.terraform.plan.redaction import DEFAULT_RULES, MaskingRules, collect_secrets
 from foretell.text.wording import shorten
 
-_DIGEST_LENGTH: Final = 16
-"""Short digests are enough: they only explain a difference that the plan hash has detected."""
+_DIGEST_HEX_DIGITS: Final = 16
+"""The length of the digests in a `Fingerprint`."""
+_APPROVAL_BYTES: Final = 12
+"""The length of `PlanDigests.approval`."""
+_SHORT_DIGEST_BYTES: Final = 8
+"""The length of the other digests in `PlanDigests`."""
 _MAX_ADDRESSES: Final = 200
 _MAX_ADDRESS_LENGTH: Final = 120
 
@@ -44,9 +62,10 @@ class ChangeFingerprint:
 class Fingerprint:
     """A plan's changes and the scope of its approval, with digests in place of values.
 
-    The keys of `changes` are digests of the addresses, because masked addresses may be equal.
-    `scope` is empty if the hash covers only the changes. `resources` is a digest of the addresses
-    that exist after the apply.
+    Attributes:
+        changes: The keys are digests of the addresses, because masked addresses may be equal.
+        scope: A digest of each entry of the scope. It is empty if the plan has only a plan hash.
+        resources: A digest of the addresses of all managed resources that exist after the apply.
     """
 
     changes: dict[str, ChangeFingerprint]
@@ -55,11 +74,19 @@ class Fingerprint:
 
 
 class PlanDigests(msgspec.Struct, frozen=True, array_like=True):
-    """An approval, short enough for a comment to keep hundreds. All digests are keyed.
+    """An approved or current plan, short enough for one comment to hold hundreds.
 
-    With `scope` and `changes`, it also covers what remains of the plan after an interrupted apply.
-    `content` is for everything but the stack's files. `addresses` has the masked address of each
-    of the `changes`, unless there are too many. Both are for messages, and approve nothing.
+    It is stored as an array, so don't reorder the fields. Only `approval` is set if the plan had no
+    fingerprint.
+
+    Attributes:
+        approval: A digest of the approval.
+        scope: A digest of the scope, and of the resources that exist after the apply.
+        changes: A digest of each change, sorted.
+        content: A digest of the changes and the scope, except for the stack's files and variables.
+            It is only for messages, and approves nothing.
+        addresses: The masked address of each of the `changes`, or empty if there are too many.
+            They are only for messages too.
     """
 
     approval: bytes
@@ -70,7 +97,8 @@ class PlanDigests(msgspec.Struct, frozen=True, array_like=True):
 
     def list_differing_addresses(self, other: "PlanDigests") -> list[str]:
         """Return the addresses whose changes differ between two plans, as far as they're known."""
-        if not (self.content and other.content):  # a record had no room for the changes
+        # Without `content`, an empty `changes` means that the changes weren't recorded.
+        if not (self.content and other.content):
             return []
 
         address_by_change = dict(zip(self.changes, self.addresses, strict=False))
@@ -82,29 +110,77 @@ class PlanDigests(msgspec.Struct, frozen=True, array_like=True):
         return sorted(addresses, key=make_natural_sort_key)
 
 
-def digest_plan(approval: str, fingerprint: Fingerprint | None) -> PlanDigests:
-    """Return the digests of the plan with this approval."""
+def make_fingerprint(
+    plan: ParsedPlan,
+    hmac_key: bytes,
+    rules: MaskingRules = DEFAULT_RULES,
+    scope: Scope | None = None,
+) -> Fingerprint:
+    """Return the fingerprint of an unmasked plan. Raises InvalidRequest for a short key."""
+    mask = collect_secrets(plan, rules=rules).mask_text
+    changes = {}
+    for change in select_hashed_changes(plan):
+        address_digest = _digest(hmac_key, change.address, change.deposed)
+        changes[address_digest] = _make_change_fingerprint(change, hmac_key, mask)
 
-    def short_digest(value: object, size: int) -> bytes:
-        return bytes.fromhex(digest("digests1", value)[-2 * size :])
-
-    if fingerprint is None:
-        return PlanDigests(short_digest(approval, 12))
-
-    address_by_change = {
-        short_digest((key, change.digest), 8): shorten(change.address, _MAX_ADDRESS_LENGTH)
-        for key, change in fingerprint.changes.items()
-    }
-    changes = tuple(sorted(address_by_change))
-    addresses = tuple(address_by_change[change] for change in changes)
-    setup = sorted(fingerprint.scope.items() - select_file_scope(fingerprint.scope).items())
-    return PlanDigests(
-        approval=short_digest(approval, 12),
-        scope=short_digest((fingerprint.scope, fingerprint.resources), 8),
-        changes=changes,
-        content=short_digest((setup, [change.hex() for change in changes]), 8),
-        addresses=addresses if len(addresses) <= _MAX_ADDRESSES else (),
+    addresses_after_apply = sorted(
+        change.address
+        for change in plan.changes
+        if change.mode == "managed" and change.after is not None
     )
+    resources = _digest(hmac_key, addresses_after_apply)
+    return Fingerprint(changes, digest_scope(scope or {}, hmac_key), resources)
+
+
+def digest_scope(scope: Scope, hmac_key: bytes) -> dict[str, str]:
+    """Return a digest of each entry of a scope, by name. Invalid UTF-8 in file names is escaped."""
+    return {
+        name.encode(errors="backslashreplace").decode(): _digest(hmac_key, name, value)
+        for name, value in scope.items()
+    }
+
+
+def _make_change_fingerprint(
+    change: Change, hmac_key: bytes, mask: Callable[[str], str]
+) -> ChangeFingerprint:
+    leaves_by_attribute = _group_leaves_by_attribute(change)
+    return ChangeFingerprint(
+        address=mask(change.address),
+        actions=format_actions(change),
+        digest=_digest(hmac_key, change.address, change.actions, serialize_change(change)),
+        attributes={
+            name: _digest(hmac_key, change.address, leaves)
+            for name, leaves in leaves_by_attribute.items()
+        },
+    )
+
+
+def _group_leaves_by_attribute(change: Change) -> dict[str, list[str]]:
+    """Return the JSON of each changed value, by the name of its top-level attribute.
+
+    The names are stored as plain text. Nested keys and the keys of an output are left out, because
+    they're user data and may be secret.
+    """
+    if change.mode == "output" or change.after is None:
+        return {}
+    sensitive = merge_flags(
+        normalize_flags(change.before_sensitive), normalize_flags(change.after_sensitive)
+    )
+    # Compare a new object with {} instead of null, or it would be a single leaf.
+    comparable = replace(change, before=change.before or {})
+
+    leaves: dict[str, list[str]] = {}
+    for path, leaf in find_changed_leaves(comparable):
+        attribute = format_path(tuple(truncate_sensitive_path(path[:1], sensitive)))
+        leaves.setdefault(attribute, []).append(leaf)
+    return leaves
+
+
+def _digest(hmac_key: bytes, *parts: object) -> str:
+    return digest_with_key("fingerprint1", hmac_key, *parts)[-_DIGEST_HEX_DIGITS:]
+
+
+# Decide whether a plan is approved
 
 
 def find_covering_plan(
@@ -112,52 +188,69 @@ def find_covering_plan(
     begun: PlanDigests | None,
     approval: str,
     fingerprint: Fingerprint,
+    *,
     hmac_key: bytes,
 ) -> PlanDigests | None:
-    """Return the `approved` plan that equals a plan, or `begun` if the plan is what remains of it.
+    """Return the approved plan that permits applying the current plan, or None if none does.
 
-    Pass `begun` only if each of the plan's changes is one that its apply didn't complete. This
-    function checks the other conditions: the same scope, and the same resources afterward.
+    Args:
+        approved: The approved plans. One of them matches if it has the same approval, or the same
+            changes, scope and resulting resources.
+        begun: A plan whose apply has failed. It matches if it has the same approval, or the same
+            scope and resulting resources. Its changes are NOT compared here: pass None unless
+            `remainder.matches_patterns` has accepted the current plan.
+        approval: The approval of the current plan.
+        fingerprint: The fingerprint of the current plan, made with `hmac_key`.
     """
     current = digest_plan(approval, fingerprint)
-    # An empty state has no lineage, and gets one from the first change that is applied.
-    first = replace(fingerprint, scope=fingerprint.scope | digest_scope({LINEAGE: ""}, hmac_key))
-    scopes = current.scope, digest_plan(approval, first).scope
+
+    # A plan for an empty state is approved without a lineage, and the state gets one with the
+    # first applied change. So also accept the current scope with its lineage cleared.
+    scope_without_lineage = fingerprint.scope | digest_scope({LINEAGE: ""}, hmac_key)
+    without_lineage = digest_plan(approval, replace(fingerprint, scope=scope_without_lineage))
+    accepted_scopes = (current.scope, without_lineage.scope)
+
     for plan in approved:
-        has_same_changes = plan.scope in scopes and plan.changes == current.changes
-        if plan.approval == current.approval or has_same_changes:
+        has_same_effect = plan.scope in accepted_scopes and plan.changes == current.changes
+        if plan.approval == current.approval or has_same_effect:
             return plan
-    if begun is None or begun.approval == current.approval:
+
+    if begun is not None and (begun.approval == current.approval or begun.scope in accepted_scopes):
         return begun
-    return begun if begun.scope in scopes else None
+    return None
 
 
-def make_fingerprint(
-    plan: ParsedPlan,
-    hmac_key: bytes,
-    rules: MaskingRules = DEFAULT_RULES,
-    scope: Scope | None = None,
-) -> Fingerprint:
-    """Return digests of each change, to compare plans later without storing their values.
+def digest_plan(approval: str, fingerprint: Fingerprint | None) -> PlanDigests:
+    """Condense a plan's approval and its fingerprint, if it has one."""
+    approval_digest = _short_digest(approval, _APPROVAL_BYTES)
+    if fingerprint is None:
+        return PlanDigests(approval_digest)
 
-    Raises InvalidRequest for a short key.
-    """
-    mask = collect_secrets(plan, rules=rules).mask_text
-    changes = {}
-    for change in select_hashed_changes(plan):
-        address_digest = _digest(hmac_key, change.address, change.deposed)
-        changes[address_digest] = _make_change_fingerprint(change, hmac_key, mask)
-    kept = (item for item in plan.changes if item.mode == "managed" and item.after is not None)
-    resources = _digest(hmac_key, sorted(item.address for item in kept))
-    return Fingerprint(changes, digest_scope(scope or {}, hmac_key), resources)
-
-
-def digest_scope(scope: Scope, hmac_key: bytes) -> dict[str, str]:
-    """Return a digest of each part of a scope. A file's name can be invalid UTF-8."""
-    return {
-        name.encode(errors="backslashreplace").decode(): _digest(hmac_key, name, value)
-        for name, value in scope.items()
+    address_by_change = {
+        _short_digest((address_digest, change.digest)): shorten(change.address, _MAX_ADDRESS_LENGTH)
+        for address_digest, change in fingerprint.changes.items()
     }
+    changes = tuple(sorted(address_by_change))
+    addresses = tuple(address_by_change[change] for change in changes)
+
+    file_scope = select_file_scope(fingerprint.scope)
+    scope_without_files = sorted(fingerprint.scope.items() - file_scope.items())
+    return PlanDigests(
+        approval=approval_digest,
+        scope=_short_digest((fingerprint.scope, fingerprint.resources)),
+        changes=changes,
+        content=_short_digest((scope_without_files, [change.hex() for change in changes])),
+        addresses=addresses if len(addresses) <= _MAX_ADDRESSES else (),
+    )
+
+
+def _short_digest(keyed_digests: object, size: int = _SHORT_DIGEST_BYTES) -> bytes:
+    """Return a digest of `size` bytes. It has no key, so never pass a plan's values."""
+    hex_digits = 2 * size
+    return bytes.fromhex(digest("digests1", keyed_digests)[-hex_digits:])
+
+
+# Explain why two plans differ
 
 
 def compare_fingerprints(approved: Fingerprint, current: Fingerprint) -> list[Difference]:
@@ -165,24 +258,28 @@ def compare_fingerprints(approved: Fingerprint, current: Fingerprint) -> list[Di
 
     Both fingerprints must use the same HMAC key.
     """
-    differences = _find_differences(approved.changes, current.changes)
-    return [
-        *(compare_scopes(approved.scope, current.scope) if approved.scope else ()),
-        *sorted(differences, key=lambda difference: make_natural_sort_key(difference.address)),
-    ]
+    scope_differences = compare_scopes(approved.scope, current.scope) if approved.scope else []
+    change_differences = sorted(
+        _compare_changes(approved.changes, current.changes),
+        key=lambda difference: make_natural_sort_key(difference.address),
+    )
+    return scope_differences + change_differences
 
 
 def compare_scopes(approved: Mapping[str, str], current: Mapping[str, str]) -> list[Difference]:
-    """Return the parts that differ between two results of `digest_scope`, sorted by name."""
-    return [
-        Difference(
-            name, "added" if name not in approved else "changed" if name in current else "removed"
-        )
-        for name in sorted({name for name, _ in approved.items() ^ current.items()})
-    ]
+    """Return the entries that differ between two results of `digest_scope`, sorted by name."""
+    differences = []
+    for name in _list_differing_keys(approved, current):
+        if name not in approved:
+            differences.append(Difference(name, "added"))
+        elif name not in current:
+            differences.append(Difference(name, "removed"))
+        else:
+            differences.append(Difference(name, "changed"))
+    return differences
 
 
-def _find_differences(
+def _compare_changes(
     approved: dict[str, ChangeFingerprint], current: dict[str, ChangeFingerprint]
 ) -> Iterator[Difference]:
     for address_digest, old in approved.items():
@@ -192,38 +289,14 @@ def _find_differences(
         elif new.actions != old.actions:
             yield Difference(new.address, f"{new.actions} instead of {old.actions}")
         elif new.digest != old.digest:
-            changed_names = {name for name, _ in old.attributes.items() ^ new.attributes.items()}
-            yield Difference(new.address, VALUES_DIFFER, tuple(sorted(changed_names)))
+            attributes = _list_differing_keys(old.attributes, new.attributes)
+            yield Difference(new.address, VALUES_DIFFER, tuple(attributes))
+
     for address_digest, new in current.items():
         if address_digest not in approved:
             yield Difference(new.address, f"{new.actions} was not approved")
 
 
-def _make_change_fingerprint(
-    change: Change, hmac_key: bytes, mask: Callable[[str], str]
-) -> ChangeFingerprint:
-    """Return the digests of a change and of each changed top-level attribute.
-
-    Nested keys are left out, because they're user data and may be secret.
-    """
-    sensitive = merge_flags(
-        normalize_flags(change.before_sensitive), normalize_flags(change.after_sensitive)
-    )
-    leaves: dict[str, list[str]] = {}
-    if change.mode != "output" and change.after is not None:
-        for path, leaf in find_changed_leaves(replace(change, before=change.before or {})):
-            attribute = format_path(tuple(truncate_sensitive_path(path[:1], sensitive)))
-            leaves.setdefault(attribute, []).append(leaf)
-    # Each digest includes the address, so it doesn't reveal that two resources have equal values.
-    return ChangeFingerprint(
-        address=mask(change.address),
-        actions=format_actions(change),
-        digest=_digest(hmac_key, change.address, change.actions, serialize_change(change)),
-        attributes={
-            name: _digest(hmac_key, change.address, values) for name, values in leaves.items()
-        },
-    )
-
-
-def _digest(hmac_key: bytes, *parts: object) -> str:
-    return digest_with_key("fingerprint1", hmac_key, *parts)[-_DIGEST_LENGTH:]
+def _list_differing_keys(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
+    """Return the keys that only one map has, or whose values differ, sorted."""
+    return sorted({key for key, _ in old.items() ^ new.items()})
