@@ -1,16 +1,28 @@
-"""Recognize the changes of a failed apply in the next plan, where they can look different.
+"""Recognize the *remainder* of a failed apply: the approved changes that it didn't complete.
 
-If A was created and B failed, then B's `input = A.id` is no longer "known after apply". So an apply
-records a *pattern* of each change: which of its values are unknown, and a digest of all else. A
-later change matches if it has the same digest once those values are made unknown again.
+The remainder may be applied without a new approval, but it can look different in the next plan.
+Suppose that a subnet has `vpc_id = aws_vpc.a.id`, and the apply fails after it creates the VPC:
 
-A completed change gets no pattern. If it's planned again, then somebody has undone it, for example
-by restoring a deleted database, and repeating it needs a new approval.
+    approved plan    create subnet   cidr = "10.0.0.0/24"   vpc_id = (known after apply)
+    next plan        create subnet   cidr = "10.0.0.0/24"   vpc_id = "vpc-1"
+
+So the apply records a *pattern* of each change: which of its values are unknown, and a digest of
+everything else. A later change matches if it has the same digest once those values are made
+unknown again. Patterns contain only keyed digests, so storing them reveals no values.
+
+These rules keep the approval from covering more than the reviewer saw:
+
+- A value may differ only where it was unknown in the approved plan.
+- A completed change gets no pattern. If it's planned again, then somebody has undone it, for
+  example by restoring a deleted database, and repeating it needs a new approval.
+- A deletion matches only if the object still has the same values, unless it is deposed.
+
+A match isn't enough to apply: `fingerprint.find_covering_plan` checks the other conditions.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -19,16 +31,26 @@ from foretell.terraform.plan.hash import Path, select_hashed_changes, serialize_
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.text.exact_json import dump_canonical
 
+_ANY_DEPOSED_KEY: Final = "a key that the apply chooses"
+"""A placeholder. Patterns record only whether an object is deposed, and not its key."""
+_DIGEST_HEX_DIGITS: Final = 16
+
 
 class ChangePattern(msgspec.Struct, frozen=True, array_like=True):
-    """Keyed digests of a change's address and actions, of its unknown paths, and of its values."""
+    """Keyed digests of one change. It is stored as an array, so don't reorder the fields.
+
+    Attributes:
+        subject: Covers the address, the actions, and whether the object is deposed.
+        unknown_paths: A digest of the path of each value that is known only after apply.
+        values: Covers the other values.
+    """
 
     subject: bytes
     unknown_paths: tuple[bytes, ...]
     values: bytes
 
 
-class _Planned(NamedTuple):
+class _PlannedValue(NamedTuple):
     """A value of a change's `after`, with its part of `after_unknown` and `after_sensitive`."""
 
     value: Any
@@ -46,11 +68,12 @@ def make_patterns(
     """
     patterns = []
     for change in select_hashed_changes(plan):
-        for rest in _list_possible_rests(change):
-            if any((rest.address, action) in completed for action in rest.actions):
+        for remainder in _list_possible_remainders(change):
+            if any((remainder.address, action) in completed for action in remainder.actions):
                 continue
-            paths = {_digest(key, path) for path in _list_unknown_paths(rest.after_unknown)}
-            patterns.append(_make_pattern(rest, tuple(sorted(paths)), key))
+            unknown_paths = _list_unknown_paths(remainder.after_unknown)
+            path_digests = sorted({_digest(key, path) for path in unknown_paths})
+            patterns.append(_make_pattern(remainder, tuple(path_digests), key))
     return tuple(patterns)
 
 
@@ -64,70 +87,98 @@ def matches_patterns(plan: ParsedPlan, patterns: Iterable[ChangePattern], key: b
     return True
 
 
-def _list_possible_rests(change: Change) -> Iterator[Change]:
-    """Yield the change itself, and the second half of a replacement."""
-    # Moves, imports and `forget` only edit the state. Terraform doesn't report all of them, so they
-    # count as completed.
+def _list_possible_remainders(change: Change) -> Iterator[Change]:
+    """Yield the change itself and, for a replacement, its second half."""
+    # Moves, imports and `forget` only edit the state. Terraform's output doesn't report all of
+    # them, so they count as completed.
     if "forget" in change.actions:
         return
-    change = replace(change, previous_address="", importing=None)
+    remainder = replace(change, previous_address="", importing=None)
+    yield remainder
 
-    yield change
     if change.actions == ("delete", "create"):
-        yield replace(change, actions=("create",))
+        yield replace(remainder, actions=("create",))
     elif change.actions == ("create", "delete"):
-        yield Change(change.address, ("delete",), deposed="a key that the apply chooses")
+        # Once the new object exists, Terraform keeps the old one as a deposed object.
+        yield Change(change.address, ("delete",), deposed=_ANY_DEPOSED_KEY)
 
 
 def _list_unknown_paths(flags: Any, path: Path = ()) -> Iterator[Path]:
+    """Yield the path of each True in a change's `after_unknown`."""
     if flags is True:
         yield path
-    elif isinstance(flags, dict | list):
-        for step, child in flags.items() if isinstance(flags, dict) else enumerate(flags):
-            yield from _list_unknown_paths(child, (*path, step))
+    elif isinstance(flags, dict):
+        for name, child in flags.items():
+            yield from _list_unknown_paths(child, (*path, name))
+    elif isinstance(flags, list):
+        for index, child in enumerate(flags):
+            yield from _list_unknown_paths(child, (*path, index))
 
 
 def _make_pattern(change: Change, unknown_paths: tuple[bytes, ...], key: bytes) -> ChangePattern:
-    digests = frozenset(unknown_paths)
-    planned = _Planned(change.after, change.after_unknown, change.after_sensitive)
-    after, unknown, sensitive = _make_unknown(planned, (), lambda x: _digest(key, x) in digests)
-    general = replace(change, after=after, after_unknown=unknown, after_sensitive=sensitive)
-    # Only the object that was planned may be destroyed, and not a restored one at its address.
+    """Return the pattern of a change, ignoring its values at the digests in `unknown_paths`."""
+    path_digests = frozenset(unknown_paths)
+
+    def was_unknown(path: Path) -> bool:
+        return _digest(key, path) in path_digests
+
+    planned = _PlannedValue(change.after, change.after_unknown, change.after_sensitive)
+    after, unknown, sensitive = _make_unknown(planned, (), was_unknown)
+    generalized = replace(change, after=after, after_unknown=unknown, after_sensitive=sensitive)
+
+    # `serialize_change` omits the values of a deleted object. Add them, so that only the planned
+    # object may be destroyed, and not one that was restored at its address.
     destroyed = change.before if "delete" in change.actions and not change.deposed else None
-    values = _digest(key, (change.address, serialize_change(general), dump_canonical(destroyed)))
-    return ChangePattern(_digest_subject(change, key), unknown_paths, values)
+    values = (change.address, serialize_change(generalized), dump_canonical(destroyed))
+    return ChangePattern(_digest_subject(change, key), unknown_paths, _digest(key, values))
 
 
-def _make_unknown(planned: _Planned, path: Path, was_unknown: Callable[[Path], bool]) -> _Planned:
-    """Return the value, without the parts whose paths were unknown in the approved plan."""
+def _make_unknown(
+    planned: _PlannedValue, path: Path, was_unknown: Callable[[Path], bool]
+) -> _PlannedValue:
+    """Return a copy in which each part that `was_unknown` is null and marked as unknown."""
     if was_unknown(path):
-        return _Planned(None, True, None)
-    steps: list[Any] = []
-    if isinstance(planned.value, dict):
-        # Terraform leaves an unknown attribute out of `after`.
-        unknown_names = planned.unknown if isinstance(planned.unknown, dict) else ()
-        steps = sorted({*planned.value, *unknown_names})
-    elif isinstance(planned.value, list):
-        steps = list(range(len(planned.value)))
+        return _PlannedValue(value=None, unknown=True, sensitive=None)
+    steps = _list_steps(planned)
     if not steps:
         return planned
 
     children = []
     for step in steps:
-        child = _Planned(*(_get_child(part, step) for part in planned))
+        child = _PlannedValue(
+            _get_child(planned.value, step),
+            _get_child(planned.unknown, step),
+            _get_child(planned.sensitive, step),
+        )
         children.append(_make_unknown(child, (*path, step), was_unknown))
-    parts = zip(*children, strict=True)
+
+    values, unknown_flags, sensitive_flags = zip(*children, strict=True)
     if isinstance(planned.value, list):
-        return _Planned(*map(list, parts))
-    return _Planned(*(dict(zip(steps, part, strict=True)) for part in parts))
+        return _PlannedValue(list(values), list(unknown_flags), list(sensitive_flags))
+    return _PlannedValue(
+        dict(zip(steps, values, strict=True)),
+        dict(zip(steps, unknown_flags, strict=True)),
+        dict(zip(steps, sensitive_flags, strict=True)),
+    )
 
 
-def _get_child(parent: Any, step: Any) -> Any:
+def _list_steps(planned: _PlannedValue) -> Sequence[str | int]:
+    """Return the keys of a map or the indexes of a list. Other values have none."""
+    if isinstance(planned.value, dict):
+        # Terraform leaves an unknown attribute out of `after`.
+        unknown_names = planned.unknown if isinstance(planned.unknown, dict) else ()
+        return sorted({*planned.value, *unknown_names})
+    if isinstance(planned.value, list):
+        return range(len(planned.value))
+    return ()
+
+
+def _get_child(parent: Any, step: str | int) -> Any:
     """Return an attribute or an item. A flag for a whole value also holds for its parts."""
     if isinstance(parent, dict):
         return parent.get(step)
     if isinstance(parent, list):
-        return parent[step] if step in range(len(parent)) else None
+        return parent[step] if isinstance(step, int) and step < len(parent) else None
     return parent
 
 
@@ -136,4 +187,4 @@ def _digest_subject(change: Change, key: bytes) -> bytes:
 
 
 def _digest(key: bytes, value: object) -> bytes:
-    return bytes.fromhex(digest_with_key("pattern1", key, value)[-16:])
+    return bytes.fromhex(digest_with_key("pattern1", key, value)[-_DIGEST_HEX_DIGITS:])
