@@ -1,8 +1,15 @@
-"""Compare the changes of two plans. The result has addresses and attribute paths, but no values."""
+"""List the differences between the changes of two plans.
+
+The plans must be unmasked, so that a changed secret is a difference. The result is safe to show:
+it has masked addresses and attribute paths, but no values. For example:
+
+    aws_instance.web: different values for ami, tags.team
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import reduce
+from itertools import zip_longest
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
@@ -51,6 +58,7 @@ def compare(
     """
     if first.redacted or second.redacted or first.is_hcp_redacted or second.is_hcp_redacted:
         raise InvalidRequest("redacted plans cannot be compared, because their values are missing")
+
     differences = [
         *_compare_changes(first, second),
         *_compare_actions_and_deferred_changes(first, second),
@@ -58,18 +66,34 @@ def compare(
     ]
     if not differences:
         return ()
+
     mask = collect_secrets(first, second, rules=rules).mask_text
+    differences.sort(key=lambda difference: make_natural_sort_key(difference.address))
     return tuple(
-        Difference(mask(item.address), item.description, tuple(map(mask, item.paths)))
-        for item in sorted(differences, key=lambda item: make_natural_sort_key(item.address))
+        Difference(
+            mask(difference.address), difference.description, tuple(map(mask, difference.paths))
+        )
+        for difference in differences
     )
 
 
 def _compare_changes(first: ParsedPlan, second: ParsedPlan) -> Iterator[Difference]:
-    old, new = _group_by_address(first), _group_by_address(second)
-    for key in old.keys() | new.keys():
-        address, _ = key
-        yield from _compare_changes_at_address(address, old.get(key, []), new.get(key, []))
+    first_groups = _group_by_address(first)
+    second_groups = _group_by_address(second)
+    for key in first_groups.keys() | second_groups.keys():
+        address, _deposed = key
+        for first_change, second_change in zip_longest(
+            first_groups.get(key, []), second_groups.get(key, [])
+        ):
+            if second_change is None:
+                yield Difference(address, ONLY_FIRST)
+            elif first_change is None:
+                yield Difference(address, ONLY_SECOND)
+            elif first_change.actions != second_change.actions:
+                yield Difference(address, ACTIONS_DIFFER)
+            elif serialize_change(first_change) != serialize_change(second_change):
+                paths = _find_differing_paths(first_change, second_change)
+                yield Difference(address, VALUES_DIFFER, tuple(paths))
 
 
 def _group_by_address(plan: ParsedPlan) -> dict[tuple[str, str], list[Change]]:
@@ -80,92 +104,92 @@ def _group_by_address(plan: ParsedPlan) -> dict[tuple[str, str], list[Change]]:
     return changes
 
 
-def _compare_changes_at_address(
-    address: str, old: list[Change], new: list[Change]
-) -> Iterator[Difference]:
-    for old_change, new_change in zip(old, new, strict=False):
-        if old_change.actions != new_change.actions:
-            yield Difference(address, ACTIONS_DIFFER)
-        elif serialize_change(old_change) != serialize_change(new_change):
-            yield Difference(
-                address, VALUES_DIFFER, tuple(_find_differing_paths(old_change, new_change))
-            )
-    yield from (Difference(address, ONLY_FIRST) for _ in old[len(new) :])
-    yield from (Difference(address, ONLY_SECOND) for _ in new[len(old) :])
-
-
-def _find_differing_paths(old: Change, new: Change) -> Iterator[str]:
-    """Yield the attribute paths where two changes differ.
+def _find_differing_paths(first: Change, second: Change) -> Iterator[str]:
+    """Yield the attribute paths where two changes with the same actions differ.
 
     The keys of a sensitive map are secret too: if `data` is sensitive, yield `data`, not `data.x`.
     """
-    if dump_canonical(old.importing) != dump_canonical(new.importing):
+    if dump_canonical(first.importing) != dump_canonical(second.importing):
         yield "(import)"
-    if old.previous_address != new.previous_address:
+    if first.previous_address != second.previous_address:
         yield "(previous address)"
+
     all_flags = [
-        normalize_flags(side)
-        for change in (old, new)
-        for side in (change.before_sensitive, change.after_sensitive)
+        normalize_flags(flags)
+        for change in (first, second)
+        for flags in (change.before_sensitive, change.after_sensitive)
     ]
-    flags = reduce(merge_flags, all_flags)
-    paths = {tuple(truncate_sensitive_path(path, flags)) for path in _compare_leaves(old, new)}
+    sensitive = reduce(merge_flags, all_flags)
+    paths = {
+        tuple(truncate_sensitive_path(path, sensitive)) for path in _compare_leaves(first, second)
+    }
     yield from map(format_path, sorted(paths, key=_make_path_sort_key))
 
 
 def _compare_leaves(first: Change, second: Change) -> set[Path]:
-    """Return the paths of the leaf values that two plans change differently in one resource."""
+    """Return the paths of the innermost values that two plans change differently."""
     if first.actions in (("create",), ("read",)):
         # A new object has no old values, so compare only the new values.
-        return {
-            *_compare_json(first.after, second.after),
-            *_compare_json(
-                normalize_flags(first.after_unknown), normalize_flags(second.after_unknown)
-            ),
-            *_compare_json(
-                normalize_flags(first.after_sensitive), normalize_flags(second.after_sensitive)
-            ),
-        }
-    old, new = dict(find_changed_leaves(first)), dict(find_changed_leaves(second))
-    return {path for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
+        return (
+            _compare_json(first.after, second.after)
+            | _compare_flags(first.after_unknown, second.after_unknown)
+            | _compare_flags(first.after_sensitive, second.after_sensitive)
+        )
+
+    first_leaves = dict(find_changed_leaves(first))
+    second_leaves = dict(find_changed_leaves(second))
+    return {path for path, _ in first_leaves.items() ^ second_leaves.items()}
 
 
-def _compare_json(first: Any, second: Any) -> Iterator[Path]:
-    """Yield the paths where two JSON values differ."""
-    old, new = ({} if side is None else side for side in (first, second))
-    change = Change("", ("update",), before=old, after=new)
-    yield from (path for path, _ in find_changed_leaves(change))
+def _compare_flags(first: Any, second: Any) -> set[Path]:
+    return _compare_json(normalize_flags(first), normalize_flags(second))
+
+
+def _compare_json(first: Any, second: Any) -> set[Path]:
+    """Return the paths where two JSON values differ. None counts as an empty object."""
+    # Treat the values as the two sides of an update, to compare them exactly as the hash does.
+    update = Change(
+        address="",
+        actions=("update",),
+        before={} if first is None else first,
+        after={} if second is None else second,
+    )
+    return {path for path, _ in find_changed_leaves(update)}
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class _UnhashedEntry:
+    """A provider action or a deferred change. The plan hash covers neither."""
+
+    address: str
+    canonical_json: str
 
 
 def _compare_actions_and_deferred_changes(
     first: ParsedPlan, second: ParsedPlan
 ) -> Iterator[Difference]:
     """Yield the provider actions and deferred changes that only one of the plans has."""
-    for plan, other_plan, side in ((first, second, ONLY_FIRST), (second, first, ONLY_SECOND)):
-        other_contents = {
-            dump_canonical(item.content) for item in _list_actions_and_deferred_changes(other_plan)
-        }
-        yield from (
-            Difference(item.address, side)
-            for item in _list_actions_and_deferred_changes(plan)
-            if dump_canonical(item.content) not in other_contents
-        )
+    first_entries = list(_list_unhashed_entries(first))
+    second_entries = list(_list_unhashed_entries(second))
+    for address in _list_unmatched_addresses(first_entries, second_entries):
+        yield Difference(address, ONLY_FIRST)
+    for address in _list_unmatched_addresses(second_entries, first_entries):
+        yield Difference(address, ONLY_SECOND)
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class _ActionOrDeferredChange:
-    address: str
-    content: Any
-
-
-def _list_actions_and_deferred_changes(plan: ParsedPlan) -> Iterator[_ActionOrDeferredChange]:
-    for item in (*plan.action_invocations, *plan.deferred_action_invocations):
-        yield _ActionOrDeferredChange(f"action {item.address}", item.entry)
+def _list_unhashed_entries(plan: ParsedPlan) -> Iterator[_UnhashedEntry]:
+    for action in (*plan.action_invocations, *plan.deferred_action_invocations):
+        yield _UnhashedEntry(f"action {action.address}", dump_canonical(action.entry))
     for deferred in plan.deferred:
-        change = deferred.change
-        yield _ActionOrDeferredChange(
-            f"deferred {change.address}", [deferred.reason, serialize_change(change)]
-        )
+        content = [deferred.reason, serialize_change(deferred.change)]
+        yield _UnhashedEntry(f"deferred {deferred.change.address}", dump_canonical(content))
+
+
+def _list_unmatched_addresses(
+    entries: list[_UnhashedEntry], others: list[_UnhashedEntry]
+) -> list[str]:
+    other_contents = {other.canonical_json for other in others}
+    return [entry.address for entry in entries if entry.canonical_json not in other_contents]
 
 
 def _compare_completeness(first: ParsedPlan, second: ParsedPlan) -> Iterator[Difference]:
@@ -174,9 +198,8 @@ def _compare_completeness(first: ParsedPlan, second: ParsedPlan) -> Iterator[Dif
         ("incomplete", first.complete is False, second.complete is False),
     ):
         if in_first != in_second:
-            yield Difference(
-                "(the whole plan)", f"{status} {ONLY_FIRST if in_first else ONLY_SECOND}"
-            )
+            which_plan = ONLY_FIRST if in_first else ONLY_SECOND
+            yield Difference("(the whole plan)", f"{status} {which_plan}")
 
 
 def format_path(path: Path) -> str:
