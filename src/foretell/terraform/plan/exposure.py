@@ -1,4 +1,11 @@
-"""Describe what the attributes of a resource open to everybody."""
+"""Describe the public access that a resource's attributes grant.
+
+An *opening* is a phrase such as "opens port 22 to the internet" or "allows every principal".
+`findings.py` compares the openings before and after a change as text, and reports the new ones.
+
+The checks cover firewalls, network allow lists, public-access settings and IAM policies of AWS,
+Google Cloud and Azure. `resource_types.py` has the attribute names of each provider.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -21,59 +28,93 @@ from foretell.text.exact_json import parse_json_container
 from foretell.text.nested import find_maps, find_strings
 
 _EVERYWHERE: Final = frozenset({"0.0.0.0/0", "::/0", "*", "Internet"})
-_ALL_ADDRESSES: Final = (("0.0.0.0", "255.255.255.255"), ("0.0.0.1", "255.255.255.255"))
-_FIREWALL: Final = re.compile(r"security_(?:group|rule)|firewall$")
-_PUBLIC_PORTS: Final = frozenset({"80", "443"})
-_ALL_ACTIONS: Final = re.compile(r"(?:[a-z0-9-]{1,40}:)?\*")
+_WHOLE_ADDRESS_RANGES: Final = (("0.0.0.0", "255.255.255.255"), ("0.0.0.1", "255.255.255.255"))
+_FIREWALL_TYPE: Final = re.compile(r"security_(?:group|rule)|firewall$")
+"""Matches types such as `aws_security_group_rule` and `google_compute_firewall`."""
+_WEB_PORTS: Final = frozenset({"80", "443"})
+"""Web servers are meant to be public, so these ports aren't reported."""
+_ALL_PORTS: Final = "*"
+_WILDCARD_ACTION: Final = re.compile(r"(?:[a-z0-9-]{1,40}:)?\*")
+"""Matches the IAM actions `*` and `s3:*` in full, but not `s3:Get*`."""
 
 
 def list_openings(resource_type: str, values: Any) -> Iterator[str]:
-    """Yield phrases such as "opens port 22 to the internet"."""
+    """Yield the openings of a resource, given the `before` or `after` of its change.
+
+    >>> rule = {"from_port": 22, "to_port": 22, "cidr_blocks": ["0.0.0.0/0"]}
+    >>> list(list_openings("aws_security_group", {"ingress": [rule]}))
+    ['opens port 22 to the internet']
+    """
     if not isinstance(values, dict):
         return
-    if _FIREWALL.search(resource_type) and "egress" not in resource_type:
-        inline_rules = list_values(values, "ingress") or list_values(values, "security_rule")
-        for rule in (values, *inline_rules):
-            yield from _describe_rule(rule)
+
+    if _FIREWALL_TYPE.search(resource_type) and "egress" not in resource_type:
+        # The resource is either a single rule, or a group with rules in nested blocks.
+        nested_rules = list_values(values, "ingress") or list_values(values, "security_rule")
+        for rule in (values, *nested_rules):
+            yield from _describe_firewall_rule(rule)
+
     if _accepts_any_address(resource_type, values):
         yield "accepts connections from the whole internet"
+
     for path, value in find_matches(values, OPEN_VALUES):
-        yield f"has `{path} = {str(value).lower() if type(value) is bool else value}`"
+        hcl_value = str(value).lower() if isinstance(value, bool) else value
+        yield f"has `{path} = {hcl_value}`"
+
     for policy in _list_policies(resource_type, values):
         yield from _describe_policy(policy)
 
 
 def _accepts_any_address(resource_type: str, values: Mapping[str, Any]) -> bool:
+    """Return whether a service's allowed networks or address range include every address."""
     if path := ALLOWED_NETWORKS.get(resource_type):
         return not _EVERYWHERE.isdisjoint(find_strings(list_values(values, path)))
-    ranges = ((values.get(first), values.get(last)) for first, last in ADDRESS_RANGES)
-    return resource_type.endswith("firewall_rule") and any(x in _ALL_ADDRESSES for x in ranges)
+    return resource_type.endswith("firewall_rule") and any(
+        (values.get(start), values.get(end)) in _WHOLE_ADDRESS_RANGES
+        for start, end in ADDRESS_RANGES
+    )
 
 
-def _describe_rule(rule: Any) -> Iterator[str]:
-    """Web servers are meant to be public, so their ports don't count. Neither does ping."""
-    if not isinstance(rule, dict):
+def _describe_firewall_rule(rule: Any) -> Iterator[str]:
+    if not isinstance(rule, dict) or not _allows_traffic_from_everywhere(rule):
         return
+
+    # Google Cloud has the protocol and ports in `allow` blocks. The others have them in the rule.
+    port_blocks = list_values(rule, "allow") if "allow" in rule else [rule]
+    for block in port_blocks:
+        if not isinstance(block, dict):
+            continue
+        for port_range in set(_list_port_ranges(block)) - _WEB_PORTS:
+            ports = "all ports" if port_range == _ALL_PORTS else f"port {port_range}"
+            yield f"opens {ports} to the internet"
+
+
+def _allows_traffic_from_everywhere(rule: Mapping[str, Any]) -> bool:
     kinds = {str(rule.get(name)).lower() for name in ("type", "direction", "access")}
+    if kinds & {"egress", "outbound", "deny"}:
+        return False
     sources = find_strings([rule.get(name) for name in FIREWALL_SOURCES])
-    if kinds & {"egress", "outbound", "deny"} or _EVERYWHERE.isdisjoint(sources):
-        return
-    for item in list_values(rule, "allow") if "allow" in rule else [rule]:
-        for ports in set(_list_ports(item)) - _PUBLIC_PORTS if isinstance(item, dict) else ():
-            yield f"opens {'all ports' if ports == '*' else f'port {ports}'} to the internet"
+    return not _EVERYWHERE.isdisjoint(sources)
 
 
-def _list_ports(rule: Mapping[str, Any]) -> list[str]:
-    protocol = str(rule.get("protocol") or rule.get("ip_protocol")).lower()
+def _list_port_ranges(block: Mapping[str, Any]) -> list[str]:
+    """Return ranges such as "22", "8000-8080" or `_ALL_PORTS`. ICMP, as in ping, has none."""
+    protocol = str(block.get("protocol") or block.get("ip_protocol")).lower()
     if protocol.startswith("icmp"):
         return []
-    if rule.get("from_port") is not None and protocol not in ("-1", "all"):
-        return ["-".join(dict.fromkeys(str(rule.get(key)) for key in ("from_port", "to_port")))]
-    return list(filter(None, find_strings([rule.get(name) for name in FIREWALL_PORTS]))) or ["*"]
+
+    # AWS ignores `from_port` and `to_port` in a rule for all protocols.
+    if block.get("from_port") is not None and protocol not in ("-1", "all"):
+        first = str(block["from_port"])
+        last = str(block.get("to_port"))
+        return [first if first == last else f"{first}-{last}"]
+
+    port_ranges = find_strings([block.get(name) for name in FIREWALL_PORTS])
+    return [port_range for port_range in port_ranges if port_range] or [_ALL_PORTS]
 
 
 def _list_policies(resource_type: str, values: Mapping[str, Any]) -> Iterator[Any]:
-    """Yield the IAM policies of an object, in the form of their JSON."""
+    """Yield the IAM policies of a resource as parsed JSON, or None for text that isn't JSON."""
     texts: list[Any] = [list_values(values, path) for path in POLICY_TEXTS]
     texts += [values[name] for name in values if name.endswith("_policy")]
     if resource_type == AWS_POLICY_DOCUMENT:
@@ -81,11 +122,13 @@ def _list_policies(resource_type: str, values: Mapping[str, Any]) -> Iterator[An
         yield from map(_convert_statement, list_values(values, "statement"))
     elif resource_type == GOOGLE_POLICY:
         yield values
-    yield from map(parse_json_container, dict.fromkeys(find_strings(texts)))
+
+    unique_texts = dict.fromkeys(find_strings(texts))
+    yield from map(parse_json_container, unique_texts)
 
 
 def _convert_statement(block: Any) -> dict[str, Any]:
-    """Return what a `statement` block of an `aws_iam_policy_document` becomes."""
+    """Convert a `statement` block of an `aws_iam_policy_document` to a policy's JSON form."""
     return {
         "Effect": next(iter(list_values(block, "effect")), "Allow"),
         "Action": list_values(block, "actions"),
@@ -95,14 +138,23 @@ def _convert_statement(block: Any) -> dict[str, Any]:
 
 
 def _describe_policy(policy: Any) -> Iterator[str]:
-    """A policy of AWS has statements. One of Google Cloud has bindings with members."""
-    for part in find_maps(policy):
-        for member in list_values(part, "members"):
-            if member in EVERYBODY:
-                yield f"grants a role to `{member}`"
-        if part.get("Effect") != "Allow":
-            continue
-        for action in filter(_ALL_ACTIONS.fullmatch, find_strings(part.get("Action"))):
+    # Any map in the policy may be a binding or a statement.
+    for node in find_maps(policy):
+        yield from _describe_google_binding(node)
+        yield from _describe_aws_statement(node)
+
+
+def _describe_google_binding(binding: Mapping[str, Any]) -> Iterator[str]:
+    for member in list_values(binding, "members"):
+        if member in EVERYBODY:
+            yield f"grants a role to `{member}`"
+
+
+def _describe_aws_statement(statement: Mapping[str, Any]) -> Iterator[str]:
+    if statement.get("Effect") != "Allow":
+        return
+    for action in find_strings(statement.get("Action")):
+        if _WILDCARD_ACTION.fullmatch(action):
             yield f"allows `{action}`"
-        if "*" in find_strings(part.get("Principal")) and not part.get("Condition"):
-            yield "allows every principal"
+    if "*" in find_strings(statement.get("Principal")) and not statement.get("Condition"):
+        yield "allows every principal"
