@@ -28,12 +28,11 @@ from foretell.secrets.readable import looks_non_secret
 from foretell.secrets.sensitivity import SensitiveFlags, get_child_flags, normalize_flags
 from foretell.terraform.diagnostics import read_diagnostics
 from foretell.terraform.graph.outputs import find_read_secrets
-from foretell.terraform.plan.plan import ParsedPlan
+from foretell.terraform.plan.plan import ParsedPlan, list_resources
 from foretell.terraform.plan.redaction import (
     DEFAULT_RULES,
     MaskingRules,
     collect_secrets,
-    list_resources,
 )
 from foretell.terraform.plan.stack_result import ReadOutput
 from foretell.text.nested import get_map

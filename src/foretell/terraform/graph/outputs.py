@@ -11,8 +11,8 @@ from foretell.secrets.sensitivity import normalize_flags
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.order import StackLink
 from foretell.terraform.graph.states import REMOTE_STATE, make_address
-from foretell.terraform.plan.plan import ParsedPlan
-from foretell.terraform.plan.redaction import MaskingRules, collect_secrets, list_resources
+from foretell.terraform.plan.plan import ParsedPlan, list_resources
+from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import ReadOutput
 from foretell.text.exact_json import dumps
 from foretell.text.nested import find_strings, get_map, get_maps
