@@ -1,6 +1,39 @@
-"""Terraform and OpenTofu plans, as `terraform show -json PLANFILE` prints them.
+"""Read, mask, hash and format Terraform and OpenTofu plans.
 
-`parse` reads a plan, `verdict` counts its changes, `redaction` masks its secrets, `hash` computes
-the plan hash, and `plan_text`, `report` and `result` format the plan for output. Plans with a
-`format_version` from 0.1 to 1.x are supported. Start reading at `parse.py`.
+The input is the JSON that `terraform show -json PLANFILE` prints. Nothing here runs Terraform.
+Start reading at `plan.py`, which defines a parsed plan, and then `result.py`, which combines most
+of the steps below.
+
+Read a plan:
+
+    parse            Validates the JSON, and returns a `ParsedPlan`.
+    configuration    The provisioners, providers and references in the plan's configuration.
+    verdict          Counts the changes, and picks a category such as "destructive".
+    counts           The counts in the form that the Kubernetes operator stores.
+
+Mask its secrets, before it is shown or stored:
+
+    redaction        Returns a masked copy of a plan.
+    sensitive_flags  Determines which parts of the JSON are sensitive.
+
+Decide whether it is the approved plan. These need the unmasked plan:
+
+    hash             A keyed hash of the changes.
+    approval         A hash that also covers the stack's files, backend and providers.
+    fingerprint      A digest of each change, to match approvals and to explain mismatches.
+    remainder        Recognizes the changes that a failed apply didn't complete.
+    compare          Lists the differences between two plans.
+
+Warn about it:
+
+    findings         Likely failures, data loss and public access. It uses `exposure`, `renames`
+                     and the tables in `resource_types`.
+
+Format it:
+
+    result           The result that reports, rules and approvals read. `sides` has the old and
+                     new text of each change, and `stack_result` adds notes about the stack.
+    report           JSON, Markdown and HTML rows for `foretell tfplan show`.
+    plan_text        Text in the style of `terraform plan`. It uses `attributes`,
+                     `value_changes`, `elements` and `values`.
 """
