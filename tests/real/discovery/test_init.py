@@ -91,6 +91,16 @@ def test_init_fails_if_the_inventory_exists_or_nothing_is_found(capsys) -> None:
     assert Path("foretell.yaml").read_text() == "hosts: []"
 
 
+@pytest.mark.parametrize("name", ["foretell.yaml", ".foretell.schema.json"])
+def test_init_replaces_a_symbolic_link_and_not_its_target(name: str) -> None:
+    commit_files(Path(), {**OVERLAY, "notes.txt": "mine", name: Path("notes.txt")}, tag="first")
+
+    assert run(["init", "--force", "--no-plan"]) == 0
+
+    assert Path("notes.txt").read_text() == "mine"
+    assert not Path(name).is_symlink()
+
+
 @pytest.mark.parametrize("url", [URL, "git@git.example.test/acme/fleet"])
 def test_a_chart_of_applications_is_followed_with_one_target_for_each(url: str, capsys) -> None:
     source = "{source: {repoURL: '{{ .Values.repoURL }}', path: %s}}"

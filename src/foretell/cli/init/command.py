@@ -61,7 +61,7 @@ def init(
     """
     if os.path.lexists(file) and not force:
         raise InvalidRequest(f"{file} already exists: replace it with --force, or use --file")
-    root = find_work_tree(file.resolve().parent)
+    root = find_work_tree(file.parent.resolve())
     _reject_second_inventory(file)
 
     repository = asyncio.run(discover_work_tree(root, DiscoveryModel()))
@@ -72,7 +72,8 @@ def init(
         )
 
     schema_file = file.with_name(SCHEMA_FILE)
-    _write_files(repository, file, schema_file)
+    _replace_file(file, format_starter_inventory(repository, SCHEMA_FILE))
+    _replace_file(schema_file, format_schema() + "\n")
     if repository.proposals.from_workflows:
         # The entries from CI's helm commands aren't commented out, so they change the targets.
         repository = asyncio.run(discover_work_tree(root, load_inventory([file]).discovery))
@@ -97,12 +98,10 @@ def _reject_second_inventory(file: Path) -> None:
         )
 
 
-def _write_files(repository: DiscoveredRepository, file: Path, schema_file: Path) -> None:
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(format_starter_inventory(repository, SCHEMA_FILE), "utf-8")
-
-    schema_file.unlink(missing_ok=True)  # writing to a symbolic link could overwrite any file
-    schema_file.write_text(format_schema() + "\n", "utf-8")
+def _replace_file(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)  # writing to a symbolic link could overwrite any file
+    path.write_text(text, "utf-8")
 
 
 def _print_discovered(repository: DiscoveredRepository, file: Path) -> None:
