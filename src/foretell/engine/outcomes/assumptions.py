@@ -68,7 +68,7 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
 def _must_keep_failure(
     response: Done | FinalStatus, assumption: Assumption, context: DispatchContext
 ) -> bool:
-    """Return whether the response is a failure that the assumption doesn't excuse."""
+    """Return whether the response is a failure that the assumption doesn't exempt."""
     # Under mandatory rules, the error of a directory without a deployer stays an error (ADR 41).
     is_strict = assumption.kind is AssumptionKind.NO_DEPLOYER and context.has_mandatory_rules
     if isinstance(response, Done):

@@ -46,7 +46,7 @@ def has_errors(report: CommitReport) -> bool:
 def explain_why_no_override_helps(report: CommitReport, retry: str) -> str:
     """Return advice if overrides can't unblock the report, or else "".
 
-    The obstacles are independent. Their order only selects the one that is mentioned.
+    The conditions are independent. Their order only selects the one that is mentioned.
 
     Args:
         retry: How to plan the commit again, such as "run the job again".

@@ -36,4 +36,5 @@ Format it:
     report           JSON, Markdown and HTML rows for `foretell tfplan show`.
     plan_text        Text in the style of `terraform plan`. It uses `attributes`,
                      `value_changes`, `elements` and `values`.
+    labels           The address and the notes of one change, for all of these formats.
 """
