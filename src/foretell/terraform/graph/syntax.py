@@ -1,4 +1,9 @@
-"""Parse configuration and variables files, in HCL's native syntax and in its JSON syntax."""
+"""Parse Terraform and Terragrunt files into blocks with unevaluated expressions.
+
+An expression is a tree-sitter `Node`, which `expressions.py` can evaluate. Files in HCL's JSON
+syntax, such as `main.tf.json`, are first converted to the native syntax, so that the other modules
+only handle one syntax.
+"""
 
 import json
 import re
@@ -14,14 +19,22 @@ from foretell.errors import AgentRejected
 from foretell.terraform.hcl import format_literal
 
 _LANGUAGE: Final = Language(tree_sitter_hcl.language())
+_FILE: Final = ""
+"""The block type that stands for a whole file."""
 _LABEL_COUNTS: Final[Mapping[str, Mapping[str, int]]] = {
-    "": {"data": 2, "module": 1, "variable": 1, "output": 1, "locals": 0, "terraform": 0},
+    _FILE: {"data": 2, "module": 1, "variable": 1, "output": 1, "locals": 0, "terraform": 0},
     "terraform": {"backend": 1},
 }
-"""The blocks that Foretell reads in a JSON file, by the type of the block around them."""
+"""The number of labels of each block type that is converted from JSON, by the enclosing type.
+
+Blocks and attributes look alike in JSON. A key that isn't listed here becomes an attribute.
+"""
+_JSON_COMMENT_KEY: Final = "//"
 _MAX_DEPTH: Final = 400
-"""In nodes of the syntax tree. A block takes two, and an object four."""
+"""In levels of the syntax tree. A nested block takes two levels, and a nested object four."""
 _TEMPLATE_TOKEN: Final = re.compile(r"(\$\$\{|%%\{|[$%]?\{|\})")
+"""The escapes `$${` and `%%{`, the openers `${` and `%{`, and plain braces."""
+_COMMENT_LINE: Final = re.compile(r"(?m)^[ \t]*+(?:#|//)(?!.*\$\{).*")
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +50,9 @@ class HclBlock:
 def parse_file(text: str) -> HclBlock | None:
     """Parse a file in the native syntax. Return None if it's invalid, or nested too deeply."""
     root = _parse_tree(text)
-    return None if root.has_error or _exceeds_depth(root) else _read_block(root, "", ())
+    if root.has_error or _exceeds_depth(root):
+        return None
+    return _read_block(root, _FILE, labels=())
 
 
 def is_too_deep(text: str) -> bool:
@@ -52,7 +67,9 @@ def _parse_tree(text: str) -> Node:
 def _exceeds_depth(root: Node) -> bool:
     level = [root]
     for remaining in range(_MAX_DEPTH, 0, -1):
-        level = [node for up in level if up.descendant_count > remaining for node in up.children]
+        # A node with few descendants can't reach the limit, so most of the tree is skipped.
+        large_nodes = (node for node in level if node.descendant_count > remaining)
+        level = [child for node in large_nodes for child in node.children]
         if not level:
             return False
     return True
@@ -60,7 +77,7 @@ def _exceeds_depth(root: Node) -> bool:
 
 @cache
 def parse_expression(text: str) -> Node:
-    """Parse an expression of Foretell's own."""
+    """Parse an expression that is a constant in Foretell's code, and therefore valid."""
     file = parse_file(f"value = {text}")
     assert file is not None, "the expression is valid"
     return file.attributes["value"]
@@ -87,53 +104,82 @@ def list_attributes(blocks: Iterable[HclBlock]) -> Iterator[tuple[str, Node]]:
         yield from list_attributes(block.blocks)
 
 
+def remove_comment_lines(text: str) -> str:
+    """Blank out lines that are only a comment.
+
+    A line with `${` is kept, because in a heredoc it is no comment, and gets evaluated.
+
+    >>> remove_comment_lines("# uses var.a"), remove_comment_lines("# uses ${var.a}")
+    ('', '# uses ${var.a}')
+    """
+    return _COMMENT_LINE.sub("", text)
+
+
 def convert_to_native(name: str, text: str, *, has_variables: bool = False) -> str:
-    """Return a file in the native syntax. Invalid JSON is returned as it is, so it won't parse."""
+    """Return a file in the native syntax. For invalid JSON, return a text that won't parse.
+
+    Args:
+        name: The file's name. Only a `.json` file is converted.
+        has_variables: The file holds plain values, like a `.tfvars.json`, so `${` in its strings
+            doesn't start an interpolation.
+
+    >>> print(convert_to_native("main.tf.json", '{"output": {"id": {"value": "${var.id}"}}}'))
+    output "id" {
+    value = "${var.id}"
+    }
+    <BLANKLINE>
+    """
     if not name.endswith(".json"):
         return text
     try:
         document = json.loads(text)
-        if has_variables:  # their strings aren't templates
+        if has_variables:
             return "".join(f"{key} = {format_literal(document[key], key)}\n" for key in document)
-        return _convert_body(document, "")
+        return _convert_body(document, _FILE)
     except (ValueError, TypeError, AttributeError, RecursionError, AgentRejected):
-        return f"! {text}"
+        return f"! {text}"  # the `!` is a syntax error
 
 
 def _read_block(node: Node, block_type: str, labels: tuple[str, ...]) -> HclBlock:
-    attributes, blocks = {}, []
-    bodies = (child for child in node.named_children if child.type == "body")
-    for item in (item for body in bodies for item in list_children(body)):
-        first, *others = list_children(item)
-        if item.type == "attribute":
-            attributes[get_text(first)] = others[0]
+    bodies = [child for child in node.named_children if child.type == "body"]
+    statements = [statement for body in bodies for statement in list_children(body)]
+
+    attributes = {}
+    blocks = []
+    for statement in statements:
+        # The children are `NAME EXPRESSION` for an attribute, and `TYPE LABEL… BODY` for a block.
+        identifier, *rest = list_children(statement)
+        if statement.type == "attribute":
+            attributes[get_text(identifier)] = rest[0]
         else:
-            names = tuple(get_text(label).strip('"') for label in others if label.type != "body")
-            blocks.append(_read_block(item, get_text(first), names))
+            child_labels = tuple(get_text(part).strip('"') for part in rest if part.type != "body")
+            blocks.append(_read_block(statement, get_text(identifier), child_labels))
     return HclBlock(block_type, labels, attributes, tuple(blocks))
 
 
 def _convert_body(body: Mapping[str, Any], block_type: str) -> str:
-    """Source: HCL's json/spec.md, "Structural Elements"."""
-    counts = _LABEL_COUNTS.get(block_type, {})
-    return "".join(
-        "".join(_convert_blocks(key, (), value, counts[key]))
-        if key in counts
-        else f"{key} = {_convert_value(value)}\n"
-        for key, value in body.items()
-        if key != "//"
-    )
+    """Convert the content of a block (HCL's json/spec.md, "Structural Elements")."""
+    label_counts = _LABEL_COUNTS.get(block_type, {})
+    statements: list[str] = []
+    for key, value in body.items():
+        if key in label_counts:
+            statements.extend(_convert_blocks(key, (), value, label_counts[key]))
+        elif key != _JSON_COMMENT_KEY:
+            statements.append(f"{key} = {_convert_value(value)}\n")
+    return "".join(statements)
 
 
 def _convert_blocks(
     block_type: str, labels: tuple[str, ...], content: Any, label_count: int
 ) -> Iterator[str]:
-    for item in content if isinstance(content, list) else [content]:
+    """Yield the blocks in `content`, which has one level of objects for each remaining label."""
+    json_objects = content if isinstance(content, list) else [content]
+    for json_object in json_objects:
         if len(labels) == label_count:
             header = " ".join((block_type, *map(json.dumps, labels)))
-            yield f"{header} {{\n{_convert_body(item, block_type)}}}\n"
+            yield f"{header} {{\n{_convert_body(json_object, block_type)}}}\n"
         else:
-            for label, value in item.items():
+            for label, value in json_object.items():
                 yield from _convert_blocks(block_type, (*labels, label), value, label_count)
 
 
@@ -152,7 +198,8 @@ def _convert_value(value: Any) -> str:
 
 def _convert_template(template: str) -> str:
     """Quote a template. Only the text outside of `${…}` and `%{…}` is escaped."""
-    depth, parts = 0, []
+    depth = 0  # the number of open braces, from the outermost `${` or `%{` on
+    parts = []
     for token in _TEMPLATE_TOKEN.split(template):
         parts.append(token if depth else json.dumps(token, ensure_ascii=False)[1:-1])
         if token in ("${", "%{") or (depth and token == "{"):
