@@ -1,9 +1,16 @@
-"""Name the place of a state, and point `terraform_remote_state` at other states.
+"""Identify a state by its address, and redirect `terraform_remote_state` to other states.
 
-An *address* is a text such as `s3:bucket/key`. It may have secrets, so messages never show it.
+An *address* is a string that names the location of one state. A stack reads another stack if the
+address of one of its `terraform_remote_state` blocks equals the address of the other's backend.
+Addresses may contain secrets, so messages never show them.
+
+>>> make_address("s3", {"bucket": "acme", "key": "vpc"}, "prod", module="vpc")
+'s3:acme/env:/prod/vpc'
+>>> make_address("local", {}, "default", module="vpc")
+'local:/<repository>/vpc/terraform.tfstate'
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
 
 from foretell.terraform.graph.expressions import UNKNOWN, Evaluator, convert_to_text
@@ -13,8 +20,8 @@ from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND
 
 REMOTE_STATE: Final = "terraform_remote_state"
 TREE: Final = "/<repository>"
-"""The top of the repository, in the address of a local state."""
-_ADDRESSES: Final = {
+"""Stands for the top of the repository in absolute paths, which differs between checkouts."""
+_LOCATIONS: Final = {
     LOCAL_BACKEND: 'abspath(w == "default" ? lookup(c, "path", "terraform.tfstate") : '
     '"${lookup(c, "workspace_dir", "terraform.tfstate.d")}/${w}/terraform.tfstate")',
     "s3": '"${c.bucket}/${w == "default" ? "" : '
@@ -27,53 +34,89 @@ _ADDRESSES: Final = {
     "remote": '"${c.organization}/${try(c.workspaces.name, c.workspaces.prefix)}'
     '${try(c.workspaces.name, "") == "" ? w : ""}"',
 }
-"""Where each backend keeps the workspace `w`, given its config `c` (Terraform, "Backend block").
+"""An HCL expression for each backend: the location of the workspace `w`, given the config `c`.
 
-They are written in HCL, because Terraform evaluates them too, in `format_override`.
+They are in HCL because they are evaluated twice: by `make_address`, and by Terraform in the file
+from `format_override`. Source: Terraform's docs, "Backend block".
 """
 
 
+def make_tree_path(path: str) -> str:
+    """Turn a path relative to the repository's top into an absolute path below TREE."""
+    return f"{TREE}/{path}".rstrip("/")
+
+
+def merge_output_names(
+    first: frozenset[str] | None, second: frozenset[str] | None
+) -> frozenset[str] | None:
+    """Return the union of the outputs that two readers use. None stands for all outputs."""
+    return None if first is None or second is None else first | second
+
+
 def make_address(backend: Any, config: Any, workspace: Any, module: str) -> str:
-    """Return the address of a state for the root module `module`. It may have unknown parts."""
-    backend = convert_to_text(backend) or LOCAL_BACKEND
-    if backend not in _ADDRESSES:
-        return f"{backend}:{UNKNOWN}"
+    """Return the address of a state. The arguments and the result may have unknown parts.
+
+    `module` is the directory of the root module, against which a local path is resolved.
+    """
+    backend_type = convert_to_text(backend) or LOCAL_BACKEND
+    if backend_type not in _LOCATIONS:
+        return f"{backend_type}:{UNKNOWN}"
+
     if isinstance(config, dict):
         config = {name: value for name, value in config.items() if value is not None}
     names = {"c": config or {}, "w": workspace or DEFAULT_WORKSPACE}
-    place = Evaluator(names, f"{TREE}/{module}").evaluate(parse_expression(_ADDRESSES[backend]))
-    return f"{backend}:{convert_to_text(place)}"
+    scope = Evaluator(names, directory=f"{TREE}/{module}")
+    location = scope.evaluate(parse_expression(_LOCATIONS[backend_type]))
+    return f"{backend_type}:{convert_to_text(location)}"
 
 
 def format_override(blocks: Mapping[str, HclBlock], files: Mapping[str, str], tree: str) -> str:
-    """Return an override file for the `terraform_remote_state` blocks of a module, by name.
+    """Return an override file that makes a module read local files in place of some states.
 
-    `files` maps addresses to the local states that replace them. `tree` is the top of the copy.
-    Terraform computes the address of each instance, so this works for any expression.
+    Terraform itself computes the address of each instance of a block, and looks it up in `files`.
+    So this also works for expressions that Foretell can't evaluate.
+
+    Args:
+        blocks: The module's `terraform_remote_state` blocks, by name.
+        files: The path of the replacing state file, by the address of the replaced state.
+        tree: The real path that TREE stands for in this plan.
     """
-    table: dict[str, dict[str, str]] = {}
+    files_by_backend: dict[str, dict[str, str]] = {}
     for address, file in files.items():
-        backend, _, place = address.partition(":")
-        table.setdefault(backend, {})[place.replace(TREE, tree, 1)] = file
-    return "".join(
-        line for name, block in blocks.items() for line in _format_block(name, block, table)
+        backend, _, location = address.partition(":")
+        files_by_backend.setdefault(backend, {})[location.replace(TREE, tree, 1)] = file
+    return "".join(_format_block(name, block, files_by_backend) for name, block in blocks.items())
+
+
+def _format_block(
+    name: str, block: HclBlock, files_by_backend: Mapping[str, Mapping[str, str]]
+) -> str:
+    backend = _copy_expression(block, "backend", default="null")
+    config = _copy_expression(block, "config", default="{}")
+    workspace = _copy_expression(block, "workspace", default="null")
+
+    # In effect, `file` is `files_by_backend[backend][location]`. It fails for a state that isn't
+    # replaced, and then `can` and `try` fall back to the block's original settings.
+    locations = ", ".join(f'{key} = try({_LOCATIONS[key]}, "")' for key in files_by_backend)
+    lookup = f"{format_literal(files_by_backend, 'state')}[{backend}][{{ {locations} }}[{backend}]]"
+    lookup = _bind("w", f'coalesce({workspace}, "default")', lookup)
+    file = _bind("c", f"{{ for k, v in {config} : k => v if v != null }}", lookup)
+
+    return (
+        f'data "{REMOTE_STATE}" "{name}" {{\n'
+        f'  backend = can({file}) ? "local" : {backend}\n'
+        f"  config = try({{ path = {file} }}, {config})\n"
+        f"  workspace = can({file}) ? null : {workspace}\n"
+        "}\n"
     )
 
 
-def _format_block(name: str, block: HclBlock, table: Mapping[str, Any]) -> Iterator[str]:
-    def copy(attribute: str, default: str) -> str:
-        node = block.attributes.get(attribute)
-        return f"({get_text(node)}\n)" if node else default
+def _copy_expression(block: HclBlock, attribute: str, *, default: str) -> str:
+    """Return the source of an attribute in parentheses. The line break would end a heredoc."""
+    node = block.attributes.get(attribute)
+    return f"({get_text(node)}\n)" if node else default
 
-    backend, config = copy("backend", "null"), copy("config", "{}")
-    workspace = copy("workspace", "null")
-    places = ", ".join(f'{key} = try({_ADDRESSES[key]}, "")' for key in table)
-    file = (
-        f"[for c in [{{ for k, v in {config} : k => v if v != null }}] : "
-        f'[for w in [coalesce({workspace}, "default")] : '
-        f"{format_literal(table, 'state')}[{backend}][{{ {places} }}[{backend}]]][0]][0]"
-    )
-    yield f'data "{REMOTE_STATE}" "{name}" {{\n'
-    yield f'  backend = can({file}) ? "local" : {backend}\n'
-    yield f"  config = try({{ path = {file} }}, {config})\n"
-    yield f"  workspace = can({file}) ? null : {workspace}\n}}\n"
+
+def _bind(name: str, value: str, expression: str) -> str:
+    """Return HCL that evaluates `expression` with a variable. Only `for` can define one."""
+    return f"[for {name} in [{value}] : {expression}][0]"
