@@ -1,16 +1,34 @@
-"""Find the paths that a module's code refers to. Comments and scripts don't refer to any."""
+"""Find the files and directories that a Terraform module's code refers to.
+
+A change to such a path affects the stack, so a missed path hides a change. The search therefore
+errs toward too many: any string that looks like a path counts, and an unknown part of a path
+matches anything. For a module in `stacks/app`:
+
+    file("${path.module}/../ca.pem")     stacks/app/../ca.pem              named and read
+    script = "../bin/${var.name}.sh"     stacks/app/../bin/<unknown>.sh    named
+    # reads ../data                      stacks/app/../data                named
+
+Other comments, and the contents of scripts, aren't searched. A single `..` in them would make a
+stack depend on all of its siblings.
+"""
 
 import posixpath
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from tree_sitter import Node
 
-from foretell.terraform.graph.expressions import UNKNOWN, Evaluator, convert_to_text, is_known
-from foretell.terraform.graph.states import TREE
+from foretell.terraform.graph.expressions import (
+    UNKNOWN,
+    Evaluator,
+    convert_to_text,
+    get_parent_directory,
+    is_known,
+)
+from foretell.terraform.graph.states import TREE, make_tree_path
 from foretell.terraform.graph.syntax import (
     HclBlock,
     convert_to_native,
@@ -19,23 +37,34 @@ from foretell.terraform.graph.syntax import (
     list_children,
     parse_file,
 )
-from foretell.terraform.graph.units import DECLARED_PATH, get_parent_directory, render_heredoc
 from foretell.text.nested import find_strings
 
-_LEAVES_DIRECTORY: Final = r"\.\.|\bpath\.|file\w*+\s*+\("
+DECLARED_PATH: Final = re.compile(r"# reads (\S+)")
+"""A comment with which users declare a path that can't be found otherwise."""
+_MAY_LEAVE_DIRECTORY: Final = r"\.\.|\bpath\.|file\w*+\s*+\("
+"""Code without `..`, `path.` or a call like `file(` names no path outside of its directory."""
 _FILE_FUNCTION: Final = re.compile(r"(?:file\w*+|templatefile)\s*+\(")
-_WORD: Final = re.compile(rf"(?>{TREE})?+[\w.@+/*\0-]*+")
-_VARIABLE_PART: Final = re.compile(r"\$\{[^{}]*+\}|\{[^{}]*+\}|\[[^\[\]]*+\]|\*++/?|\?|%[sdv]")
-_DESCRIPTIONS: Final = ("description", "error_message")
+_PATH_WORD: Final = re.compile(rf"(?>{TREE})?+[\w.@+/*\0-]*+")
+"""A run of the characters that are usual in paths. The NUL character is UNKNOWN."""
+_PLACEHOLDER: Final = re.compile(r"\$\{[^{}]*+\}|\{[^{}]*+\}|\[[^\[\]]*+\]|\*++/?|\?|%[sdv]")
+"""A part of a path that stands for other text: `${a}`, `{a,b}`, `[a-z]`, `**/`, `?` or `%s`."""
+_PROSE_ATTRIBUTES: Final = ("description", "error_message")
 
 
 @dataclass(slots=True)
 class ModulePaths:
-    """The paths that the module in `directory` names, if it's part of the root module `root`.
+    """Collects the paths that one module refers to. Call `search_code` to fill it.
 
-    They start at the top of the repository, and may have unknown parts. `named` is what any text
-    may mean. `read` is what functions such as `file` get, and `is_computed` says that one of those
-    depends on a value that only Terraform knows.
+    All paths are relative to the repository's top. The results aren't normalized, may have unknown
+    parts, and don't have to exist.
+
+    Attributes:
+        directory: The module's directory.
+        root: The directory of the root module that calls it, in which Terraform runs.
+        named: Every path that a string in the code may mean.
+        read: The subset of `named` that is passed to a function such as `file`.
+        is_computed: The code may read further paths, because the argument of such a function is
+            unknown, or because it calls `templatefile`.
     """
 
     directory: str
@@ -43,113 +72,154 @@ class ModulePaths:
     named: set[str] = field(default_factory=set)
     read: set[str] = field(default_factory=set)
     is_computed: bool = False
-    _may_name_path: re.Pattern[str] = re.compile(_LEAVES_DIRECTORY)
 
     def search_code(self, files: Mapping[str, str], *, in_subdirectories: bool) -> None:
-        """Add the paths in configuration and variables files, given by name.
+        """Add the paths in configuration and variables files, given as texts by name.
 
-        Paths that stay in the module's directory may be left out, unless `in_subdirectories` is
-        set.
+        Paths within the module's directory may be left out, unless `in_subdirectories` is set.
         """
-        pattern, bodies = _LEAVES_DIRECTORY + ("|/" if in_subdirectories else ""), []
+        path_hint = _MAY_LEAVE_DIRECTORY
+        if in_subdirectories:
+            path_hint += "|/"
+
+        bodies = []
         for name, text in files.items():
-            if "local" in text or re.search(pattern, text):
-                body = parse_file(convert_to_native(name, text, has_variables=".tfvars" in name))
-                bodies += [body] if body else []
-                for path in DECLARED_PATH.findall(text):
-                    self._add_text(path)
-                if body is None:
-                    self.search_text(text)
-        scope = self._make_scope(bodies)
-        # A local such as `../..` is only the start of a path. It counts where it's used.
-        nodes = (x for x in scope.local_expressions.values() if re.search(pattern, get_text(x)))
-        starts = [node for node in nodes if _is_text(scope.evaluate(node))]
-        self._may_name_path = re.compile(pattern + (r"|\blocal\." if starts else ""))
-        for name, node in list_attributes(bodies):
-            if node not in starts and name not in _DESCRIPTIONS:
-                self._visit(scope, node)
+            # A file without paths may still define a local that is part of another file's path.
+            if "local" not in text and not re.search(path_hint, text):
+                continue
+            for path in DECLARED_PATH.findall(text):
+                self.add_string(path)
+            body = parse_file(convert_to_native(name, text, has_variables=".tfvars" in name))
+            if body is None:
+                self.search_text(text)
+            else:
+                bodies.append(body)
+
+        self._search_expressions(bodies, path_hint)
 
     def search_text(self, text: str) -> None:
         """Add the words of any text that lead to another directory, such as `../data/a.json`."""
-        lines = (line for line in text.splitlines() if "../" in line or TREE in line)
-        for line in lines:
-            for word in _WORD.findall(_VARIABLE_PART.sub(UNKNOWN, line)):
-                if word.strip("./") and ("../" in word or TREE in word):
+        for line in filter(_leads_elsewhere, text.splitlines()):
+            for word in _PATH_WORD.findall(_PLACEHOLDER.sub(UNKNOWN, line)):
+                if word.strip("./") and _leads_elsewhere(word):
                     self.named.update(self._resolve(word))
+
+    def add_string(self, text: str) -> None:
+        """Add a string that may be a path as a whole, and also the paths among its words."""
+        if "\n" not in text and ("/" in text or text == ".."):
+            self.named.update(self._resolve(_PLACEHOLDER.sub(UNKNOWN, text)))
+        self.search_text(text)
+
+    def add_read_path(self, path: str) -> None:
+        """Add the argument of a function such as `file`."""
+        # `_resolve` would drop `${var.directory}/a.json`. Look for it below the module instead.
+        if path.startswith(UNKNOWN) and path.strip(UNKNOWN) and ".." not in path:
+            path = f"./{path}"
+        candidates = self._resolve(_PLACEHOLDER.sub(UNKNOWN, path))
+        self.named.update(candidates)
+        self.read.update(candidates)
+
+    def _search_expressions(self, bodies: Sequence[HclBlock], path_hint: str) -> None:
+        scope = self._make_scope(bodies)
+
+        # A local such as `top = "../.."` is only the start of a path. Taken by itself, it would
+        # add a whole directory, so it's skipped here and counted where `local.top` is used.
+        prefix_locals = [
+            node
+            for node in scope.local_expressions.values()
+            if re.search(path_hint, get_text(node)) and _is_known_string(scope.evaluate(node))
+        ]
+        if prefix_locals:
+            path_hint += r"|\blocal\."
+
+        search = _ExpressionSearch(self, scope, re.compile(path_hint))
+        for name, node in list_attributes(bodies):
+            if node not in prefix_locals and name not in _PROSE_ATTRIBUTES:
+                search.visit(node)
 
     def _make_scope(self, bodies: Iterable[HclBlock]) -> Evaluator:
         blocks = (block for body in bodies for block in body.blocks if block.type == "locals")
         definitions = list(list_attributes(blocks))
-        counts = Counter(name for name, _ in definitions)  # an override file can repeat one
-        module, root = (f"{TREE}/{path}".rstrip("/") for path in (self.directory, self.root))
+        # A local that is defined twice, as with an override file, stays unknown.
+        counts = Counter(name for name, _ in definitions)
+
+        root = make_tree_path(self.root)
         return Evaluator(
-            {"path": {"module": module, "root": root, "cwd": root}},
-            root,
-            {name: node for name, node in definitions if counts[name] == 1},
+            names={"path": {"module": make_tree_path(self.directory), "root": root, "cwd": root}},
+            directory=root,
+            local_expressions={name: node for name, node in definitions if counts[name] == 1},
             functions={"dirname": get_parent_directory},
         )
 
-    def _visit(self, scope: Evaluator, node: Node) -> None:
-        """Add the value of an expression. If that's unknown, add the values that it's made of."""
-        text, children = get_text(node), list_children(node)
-        if not self._may_name_path.search(text):
-            return
-        if node.type == "function_call" and _FILE_FUNCTION.match(text) and children[1:]:
-            self._visit_file_function(scope, text, list_children(children[1]))
-        elif node.type == "template_literal":
-            self.search_text(text)
-        elif node.type in ("quoted_template", "heredoc_template"):
-            self._add_text(_render(scope, node))
-            self._visit_unknown_parts(scope, children)
-        elif node.type == "expression" and is_known(value := scope.evaluate(node)):
-            for item in find_strings(value):
-                self._add_text(item)
-        else:
-            for child in children:
-                self._visit(scope, child)
-
-    def _visit_unknown_parts(self, scope: Evaluator, parts: Iterable[Node]) -> None:
-        for part in parts:
-            if part.type != "template_literal" and not is_known(scope.evaluate(part)):
-                self._visit(scope, part)
-
-    def _visit_file_function(self, scope: Evaluator, call: str, arguments: list[Node]) -> None:
-        count = 2 if call.startswith("fileset") else 1
-        path = "/".join(convert_to_text(scope.evaluate(node)) for node in arguments[:count])
-        self.is_computed |= not is_known(path) or call.startswith("templatefile")
-        if path.startswith(UNKNOWN) and path.strip(UNKNOWN) and ".." not in path:
-            path = f"./{path}"
-        paths = set(self._resolve(_VARIABLE_PART.sub(UNKNOWN, path)))
-        self.named |= paths
-        self.read |= paths
-        self._visit_unknown_parts(scope, arguments[:count])
-        for node in arguments[count:]:
-            self._visit(scope, node)
-
-    def _add_text(self, text: str) -> None:
-        if "\n" not in text and ("/" in text or text == ".."):
-            self.named.update(self._resolve(_VARIABLE_PART.sub(UNKNOWN, text)))
-        self.search_text(text)
-
-    def _resolve(self, path: str) -> Iterator[str]:
-        """Yield what a path may mean: it's relative to the module, or to Terraform's directory."""
+    def _resolve(self, path: str) -> list[str]:
+        """Return the paths in the repository that a path in the code may mean."""
         if path.startswith(TREE):
-            yield path.removeprefix(TREE).lstrip("/")
-            return
-        if path.startswith((UNKNOWN, "/")):  # its start counts where that is written
+            return [path.removeprefix(TREE).lstrip("/")]
+
+        # In `${var.directory}/../data`, the start is found where the variable gets its value.
+        # Only the part that leaves that directory is added here.
+        if path.startswith((UNKNOWN, "/")):
             _, dots, end = path.partition("/..")
             path = f"..{end}" if dots else ""
-        if path:
-            yield from (
-                posixpath.join(directory, path) for directory in (self.directory, self.root)
-            )
+        if not path:
+            return []
+        return [posixpath.join(self.directory, path), posixpath.join(self.root, path)]
 
 
-def _render(scope: Evaluator, template: Node) -> str:
-    if template.type == "heredoc_template":
-        return "".join(render_heredoc(scope, template))
-    return convert_to_text(scope.evaluate(template))
+@dataclass(frozen=True, slots=True)
+class _ExpressionSearch:
+    """Adds the paths in expressions to `paths`. Code that doesn't match `path_hint` is skipped."""
+
+    paths: ModulePaths
+    scope: Evaluator
+    path_hint: re.Pattern[str]
+
+    def visit(self, node: Node) -> None:
+        """Add the value of an expression. If that's unknown, add the values that it's made of."""
+        source = get_text(node)
+        if not self.path_hint.search(source):
+            return
+
+        children = list_children(node)
+        if node.type == "function_call" and _FILE_FUNCTION.match(source) and len(children) > 1:
+            self._visit_file_function(source, arguments=list_children(children[1]))
+        elif node.type == "template_literal":
+            self.paths.search_text(source)
+        elif node.type == "quoted_template":
+            self.paths.add_string(convert_to_text(self.scope.evaluate(node)))
+            self._visit_unknown_parts(children)
+        elif node.type == "heredoc_template":
+            self.paths.add_string(self.scope.render_heredoc(node))
+            self._visit_unknown_parts(children)
+        elif node.type == "expression" and is_known(value := self.scope.evaluate(node)):
+            for text in find_strings(value):
+                self.paths.add_string(text)
+        else:
+            for child in children:
+                self.visit(child)
+
+    def _visit_unknown_parts(self, parts: Iterable[Node]) -> None:
+        for part in parts:
+            if part.type != "template_literal" and not is_known(self.scope.evaluate(part)):
+                self.visit(part)
+
+    def _visit_file_function(self, call: str, arguments: Sequence[Node]) -> None:
+        # `fileset(directory, pattern)` has its path in two arguments.
+        count = 2 if call.startswith("fileset") else 1
+        path_arguments = arguments[:count]
+        path = "/".join(convert_to_text(self.scope.evaluate(node)) for node in path_arguments)
+        self.paths.add_read_path(path)
+        if not is_known(path) or call.startswith("templatefile"):
+            self.paths.is_computed = True
+
+        self._visit_unknown_parts(path_arguments)
+        for node in arguments[count:]:
+            self.visit(node)
 
 
-def _is_text(value: object) -> bool:
+def _leads_elsewhere(text: str) -> bool:
+    return "../" in text or TREE in text
+
+
+def _is_known_string(value: object) -> bool:
     return isinstance(value, str) and is_known(value)
