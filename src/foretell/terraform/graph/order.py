@@ -5,8 +5,8 @@ from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 
 from foretell.errors import InvalidRequest
-from foretell.terraform.graph.configuration import StackInterface
 from foretell.terraform.graph.expressions import is_known, may_be_equal
+from foretell.terraform.graph.interface import StackInterface
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,13 +26,9 @@ from foretell.errors import AgentError, AgentRejected, InvalidRequest
 from foretell.model.context import ComparisonMode, DispatchContext, Side
 from foretell.model.digest import digest
 from foretell.system.tree import safe_join
-from foretell.terraform.graph.configuration import (
-    StackInputs,
-    have_same_backend,
-    list_encryption_settings,
-    list_guarded,
-)
+from foretell.terraform.graph.configuration import have_same_backend, list_guarded
 from foretell.terraform.graph.expressions import is_known
+from foretell.terraform.graph.interface import StackInputs, list_encryption_settings
 from foretell.terraform.local.commands import PlanCommands, PlanEnvironment
 from foretell.terraform.local.environment import make_environment
 from foretell.terraform.local.planner import StackPlanner, find_state_file

@@ -25,12 +25,9 @@ from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.tree import list_entries
-from foretell.terraform.graph.configuration import (
-    CONFIGURATION_SUFFIXES,
-    StackInputs,
-    StackInterface,
-)
+from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.expressions import UNKNOWN, is_known, may_be_equal
+from foretell.terraform.graph.interface import StackInputs, StackInterface
 from foretell.terraform.graph.order import StackGraph, StackLink, StackNode
 from foretell.terraform.graph.states import TREE
 from foretell.terraform.local.target_stack import (

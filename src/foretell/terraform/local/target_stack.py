@@ -22,15 +22,11 @@ from foretell.system.checkout_provider import CheckoutProvider
 from foretell.terraform.graph.configuration import (
     CONFIGURATION_SUFFIXES,
     VAR_FILE_SUFFIXES,
-    StackInputs,
-    StackInterface,
-    StateRead,
     parse_module,
 )
-from foretell.terraform.graph.configuration import (
-    read_interface as read_module_interface,
-)
 from foretell.terraform.graph.expressions import UNKNOWN, convert_to_text, is_known
+from foretell.terraform.graph.interface import StackInputs, StackInterface, StateRead
+from foretell.terraform.graph.interface import read_interface as read_module_interface
 from foretell.terraform.graph.states import TREE, make_address
 from foretell.terraform.graph.units import Unit
 from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig

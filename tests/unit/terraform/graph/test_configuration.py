@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
-from foretell.terraform.graph.configuration import (
+from foretell.terraform.graph.configuration import have_same_backend
+from foretell.terraform.graph.expressions import UNKNOWN, Evaluator, may_be_equal
+from foretell.terraform.graph.interface import (
     StackInputs,
     StackInterface,
     StateRead,
-    have_same_backend,
     read_interface,
 )
-from foretell.terraform.graph.expressions import UNKNOWN, Evaluator, may_be_equal
 from foretell.terraform.graph.states import TREE, make_address
 from foretell.terraform.graph.syntax import parse_expression
 

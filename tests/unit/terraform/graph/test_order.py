@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from foretell.errors import InvalidRequest
-from foretell.terraform.graph.configuration import StackInterface, StateRead
 from foretell.terraform.graph.expressions import UNKNOWN
+from foretell.terraform.graph.interface import StackInterface, StateRead
 from foretell.terraform.graph.order import StackGraph, StackLink, StackNode
 
 ID = frozenset({"id"})
