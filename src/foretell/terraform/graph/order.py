@@ -1,12 +1,23 @@
-"""Link each stack to its *upstreams*, the stacks whose outputs it reads, and order them."""
+"""Link each stack to its *upstreams*, the stacks whose outputs it reads, and order the stacks.
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+A stack reads another if the address in one of its `terraform_remote_state` blocks is the address of
+the other's state (see `states.py`), or if a dependency is declared. An address that Foretell can't
+fully evaluate gives an *uncertain* link to every stack that fits:
+
+    app reads s3:acme/network       certain link to `network`
+    app reads s3:acme/<unknown>     uncertain links to `network` and `dns`, if they have the output
+
+A cycle of certain links is an error. Uncertain links are guesses, so they never close a cycle.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 
 from foretell.errors import InvalidRequest
 from foretell.terraform.graph.expressions import is_known, may_be_equal
 from foretell.terraform.graph.interface import StackInterface
+from foretell.terraform.graph.states import merge_output_names
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,10 +34,13 @@ class StackLink:
 
 @dataclass(frozen=True, slots=True)
 class StackNode:
-    """A stack. `name` is unique, and shown in messages.
+    """A stack in the graph.
 
-    `declared` has the links that don't come from `terraform_remote_state`. `is_changed` says
-    whether the stack's own files or config differ between the revisions.
+    Attributes:
+        name: Unique, and shown in messages.
+        declared: The links that don't come from `terraform_remote_state`. They are always certain.
+        is_changed: The stack's own files or config differ between base and head.
+        is_removed: The stack only exists at base, and will be destroyed.
     """
 
     name: str
@@ -37,35 +51,57 @@ class StackNode:
 
 
 class StackGraph:
-    """The stacks of a repository, by name.
+    """The stacks of a repository and their links. All mappings are keyed by stack name.
 
-    `links` has one link for each upstream of a stack. An uncertain link that would close a cycle
-    is in `unordered` instead.
+    Attributes:
+        links: One link for each upstream of a stack. These determine the order.
+        unordered: The uncertain links that are left out of `links` because they would close a
+            cycle. A change can still spread along them.
     """
 
     def __init__(self, nodes: Iterable[StackNode]) -> None:
         self.nodes = {node.name: node for node in nodes}
-        candidates = {name: self._find_links(node) for name, node in self.nodes.items()}
-        self.links = {
-            name: [link for link in links if link.is_certain] for name, links in candidates.items()
-        }
+        self.links: dict[str, list[StackLink]] = {}
         self.unordered: dict[str, list[StackLink]] = {name: [] for name in self.nodes}
-        # A stack can't read one that certainly reads it.
-        readers = {name: self._list_ancestors(name) for name in self.nodes}
+
+        candidates = {name: self._find_links(node) for name, node in self.nodes.items()}
+        for name, links in candidates.items():
+            self.links[name] = [link for link in links if link.is_certain]
+
+        # Computed now, while `links` has only the certain links.
+        certain_ancestors = {name: self._list_ancestors(name) for name in self.nodes}
+        self._add_uncertain_links(candidates, certain_ancestors)
+        self._break_unaffected_cycles(certain_ancestors)
+
+    def _add_uncertain_links(
+        self,
+        candidates: Mapping[str, Sequence[StackLink]],
+        certain_ancestors: Mapping[str, Collection[str]],
+    ) -> None:
+        # Drop a guess that contradicts the certain links: if B reads A, then A can't read B.
         uncertain = [
-            (name, link)
-            for name, links in candidates.items()
+            (reader, link)
+            for reader, links in candidates.items()
             for link in links
-            if not link.is_certain and name not in readers[link.upstream]
+            if not link.is_certain and reader not in certain_ancestors[link.upstream]
         ]
+
+        # If two stacks may read each other, the link that is added first sets their order. Start
+        # with the links to changed stacks, so that the changed one is planned first.
         uncertain.sort(key=lambda pair: not self.nodes[pair[1].upstream].is_changed)
-        for name, link in uncertain:
-            closes_cycle = name in self._list_ancestors(link.upstream)
-            (self.unordered if closes_cycle else self.links)[name].append(link)
-        # A cycle that the change can't reach needs no order.
-        for name in [name for name in self.nodes if not self.may_change(name)]:
-            links = self.links[name]
-            self.links[name] = [link for link in links if name not in readers[link.upstream]]
+        for reader, link in uncertain:
+            if reader in self._list_ancestors(link.upstream):
+                self.unordered[reader].append(link)
+            else:
+                self.links[reader].append(link)
+
+    def _break_unaffected_cycles(self, certain_ancestors: Mapping[str, Collection[str]]) -> None:
+        """Remove the cycles that the change can't reach. They need no order, and are no error."""
+        unaffected = [name for name in self.nodes if not self.may_change(name)]
+        for name in unaffected:
+            self.links[name] = [
+                link for link in self.links[name] if name not in certain_ancestors[link.upstream]
+            ]
 
     def list_predecessors(self) -> dict[str, list[str]]:
         """Return the stacks to apply before each stack, in an order in which all can be applied.
@@ -87,64 +123,84 @@ class StackGraph:
 
     def check_for_cycle(self, name: str) -> None:
         """Raise InvalidRequest if the stack is in a cycle, or reads a stack that is."""
-        _sort({item: self._list_upstreams(item) for item in self._list_ancestors(name)})
+        _sort({stack: self._list_upstreams(stack) for stack in self._list_ancestors(name)})
 
-    def may_change(self, name: str, without: str = "") -> bool:
-        """Return whether the stack or any that it may read is changed, apart from `without`."""
+    def may_change(self, name: str, without: str | None = None) -> bool:
+        """Return whether the stack is changed, or may read a changed stack, even indirectly.
 
-        def list_next(item: str) -> Iterator[str]:
-            links = self.list_all_links(item)
+        Links to the stack `without` aren't followed.
+        """
+
+        def list_next(stack: str) -> Iterator[str]:
+            links = self.list_all_links(stack)
             return (link.upstream for link in links if link.upstream != without)
 
-        return any(self.nodes[item].is_changed for item in _walk(name, list_next))
+        return any(self.nodes[stack].is_changed for stack in _walk(name, list_next))
 
-    def find_owners(self, address: str) -> list[StackNode]:
-        """Return the stacks that may have their state at an address."""
+    def find_stacks_at(self, address: str) -> list[StackNode]:
+        """Return the stacks whose state is at an address, or else those whose state may be."""
         nodes = self.nodes.values()
-        owners = [node for node in nodes if may_be_equal(node.interface.address, address)]
-        exact = [node for node in owners if is_known(address) and node.interface.address == address]
-        # A stack that moves to another directory is removed and added, with the same state.
-        return [node for node in exact if not node.is_removed] or exact or owners
+        possible = [node for node in nodes if may_be_equal(node.interface.address, address)]
+        if not is_known(address):
+            return possible
 
-    def _find_links(self, node: StackNode) -> list[StackLink]:
+        exact = [node for node in possible if node.interface.address == address]
+        # A stack that moves to another directory is removed and added, with the same state.
+        remaining = [node for node in exact if not node.is_removed]
+        return remaining or exact or possible
+
+    def _find_links(self, reader: StackNode) -> list[StackLink]:
+        """Return one link for each stack that `reader` may read."""
         links: dict[str, StackLink] = {}
-        for read in node.interface.reads:
-            for owner in self.find_owners(read.address):
-                is_certain = read.is_certain and is_known(owner.interface.address)
-                if owner is not node and (is_certain or _may_have(owner, read.outputs)):
-                    link = StackLink(owner.name, read.outputs, is_certain)
-                    links[owner.name] = _merge(link, links.get(owner.name, link))
-        for link in node.declared:
-            known = links.get(link.upstream, link)
-            merged = known if link.outputs is None else _merge(link, known)
-            links[link.upstream] = replace(merged, is_certain=True)
+        for link in self._find_state_links(reader):
+            links[link.upstream] = _merge(link, links.get(link.upstream, link))
+
+        for declared in reader.declared:
+            link = links.get(declared.upstream, declared)
+            # A declaration without outputs only confirms a link, and keeps that link's outputs.
+            if declared.outputs is not None:
+                link = _merge(declared, link)
+            links[declared.upstream] = replace(link, is_certain=True)
         return list(links.values())
+
+    def _find_state_links(self, reader: StackNode) -> Iterator[StackLink]:
+        for read in reader.interface.reads:
+            for upstream in self.find_stacks_at(read.address):
+                if upstream is reader:
+                    continue
+                is_certain = read.is_certain and is_known(upstream.interface.address)
+                if is_certain or _may_have_any_output(upstream, read.outputs):
+                    yield StackLink(upstream.name, read.outputs, is_certain)
 
     def _list_upstreams(self, name: str) -> list[str]:
         return [link.upstream for link in self.links[name]]
 
-    def _list_ancestors(self, name: str) -> Mapping[str, None]:
+    def _list_ancestors(self, name: str) -> Collection[str]:
+        """Return the stack itself, and its direct and indirect upstreams in `links`."""
         return _walk(name, self._list_upstreams)
 
 
-def _may_have(node: StackNode, outputs: frozenset[str] | None) -> bool:
-    declared = node.interface.outputs
-    return declared is None or bool(declared if outputs is None else declared & outputs)
+def _may_have_any_output(node: StackNode, wanted: frozenset[str] | None) -> bool:
+    """Return whether a stack may have one of the `wanted` outputs. None accepts any output."""
+    available = node.interface.outputs
+    if available is None:
+        return True
+    return bool(available if wanted is None else available & wanted)
 
 
 def _merge(first: StackLink, second: StackLink) -> StackLink:
-    is_any = first.outputs is None or second.outputs is None
-    outputs = None if is_any else frozenset((*(first.outputs or ()), *(second.outputs or ())))
+    outputs = merge_output_names(first.outputs, second.outputs)
     return StackLink(first.upstream, outputs, first.is_certain or second.is_certain)
 
 
-def _walk(start: str, list_next: Callable[[str], Iterable[str]]) -> dict[str, None]:
-    """Return `start` and all that it leads to."""
-    seen, pending = {start: None}, [start]
+def _walk(start: str, list_next: Callable[[str], Iterable[str]]) -> Collection[str]:
+    """Return `start` and all names that are reachable from it, in a stable order."""
+    seen = {start: None}  # an ordered set
+    pending = [start]
     while pending:
-        new = [name for name in list_next(pending.pop()) if name not in seen]
-        seen |= dict.fromkeys(new)
-        pending += new
+        new_names = [name for name in list_next(pending.pop()) if name not in seen]
+        seen |= dict.fromkeys(new_names)
+        pending += new_names
     return seen
 
 
