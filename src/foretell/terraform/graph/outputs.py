@@ -1,4 +1,14 @@
-"""Hand the outputs that an upstream will have after its apply to the stacks that read them."""
+"""Pass the planned outputs of a stack to the stacks that read them.
+
+An *upstream* is a stack whose outputs another stack reads. Its real state has the old outputs until
+it's applied, so a reader that is planned against that state would miss the change:
+
+1. `read_planned_outputs` builds a state file with the new outputs from the upstream's plan.
+2. `assess_upstreams` decides whether a reader is affected, and can be planned with that file.
+
+Outputs lose their `sensitive` mark in the stack that reads them. The last part of this module
+lists the outputs that a stack has read, and finds the secrets among them for masking.
+"""
 
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -18,16 +28,22 @@ from foretell.text.exact_json import dumps
 from foretell.text.nested import find_strings, get_map, get_maps
 from foretell.text.wording import join_names
 
-_MAX_NAMES: Final = 3
+_MAX_NAMES_IN_MESSAGE: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
 class PlannedOutputs:
-    """The outputs of a stack after its apply. The default stands for a stack that isn't applied.
+    """The outputs of a stack after its apply. `PlannedOutputs()` means that none of them change.
 
-    `state` is a state file with the known outputs, which replaces the state at `address`.
-    `changed` names those that are added, modified or removed, including the `unknown` ones.
-    A reader has to mask `secrets`. If the stack has no plan, `problem` completes "NAME …".
+    Attributes:
+        address: The address of the real state (see `states.py`).
+        state: The text of a state file with the known outputs, to be read in place of `address`.
+        changed: The outputs that are added, modified or removed, including the `unknown` ones.
+        unknown: The outputs that are known only after the apply.
+        secrets: The secret values in the outputs, which a reader has to mask.
+        problem: Why the stack has no plan, such as "failed to plan", or "" if there is no problem.
+            It's shown as "depends on NAME, which PROBLEM".
+        directory: The stack's directory, by which Terragrunt units refer to it.
     """
 
     address: str = field(default="", repr=False)
@@ -41,10 +57,13 @@ class PlannedOutputs:
 
 @dataclass(frozen=True, slots=True)
 class UpstreamEffect:
-    """What its upstreams mean for a stack.
+    """The effect of all of a stack's upstreams on it.
 
-    `reasons` say why it's affected, and `problems` why it can't be planned. `changed` has the
-    upstreams whose outputs it has to be planned with, by name.
+    Attributes:
+        reasons: Messages on why the stack is affected.
+        problems: Messages on why it can't be planned.
+        changed: The planned outputs that it has to be planned with, by the upstream's name.
+        secrets: The values to mask in its plan.
     """
 
     reasons: tuple[str, ...] = ()
@@ -55,41 +74,129 @@ class UpstreamEffect:
 
 def read_planned_outputs(plan: ParsedPlan, address: str, rules: MaskingRules) -> PlannedOutputs:
     """Return the outputs of an unredacted plan. One with an unknown part is unknown as a whole."""
-    unknown = frozenset(item.name for item in plan.outputs if normalize_flags(item.after_unknown))
-    changed = frozenset(item.name for item in plan.outputs if not item.is_no_op)
-    planned = get_map(plan.document, "planned_values", "outputs")
-    outputs = {
-        item.name: {
-            "value": item.after,
-            "type": get_map(planned, item.name).get("type") or _infer_type(item.after),
-            "sensitive": bool(get_map(planned, item.name).get("sensitive")),
+    outputs = plan.outputs
+    unknown = frozenset(output.name for output in outputs if normalize_flags(output.after_unknown))
+    changed = frozenset(output.name for output in outputs if not output.is_no_op)
+    return PlannedOutputs(
+        address=address,
+        state=_format_state(plan, unknown),
+        changed=changed | unknown,
+        unknown=unknown,
+        secrets=_find_secrets_in_outputs(plan, rules),
+    )
+
+
+def _format_state(plan: ParsedPlan, unknown: Collection[str]) -> str:
+    planned_values = get_map(plan.document, "planned_values", "outputs")
+    outputs = {}
+    for output in plan.outputs:
+        if output.name in unknown or output.after is None:  # a state omits null outputs
+            continue
+        planned = get_map(planned_values, output.name)
+        outputs[output.name] = {
+            "value": output.after,
+            "type": planned.get("type") or _infer_type(output.after),
+            "sensitive": bool(planned.get("sensitive")),
         }
-        for item in plan.outputs
-        if item.name not in unknown and item.after is not None  # a state omits null outputs
-    }
-    state = dumps({"version": 4, "serial": 1, "lineage": "planned", "outputs": outputs})
-    # Terraform doesn't mark an output as sensitive in the stack that reads it.
-    texts = list(find_strings([[item.before, item.after] for item in plan.outputs]))
+
+    # Keep `outputs` last: `terragrunt/copy.py` cuts it out of this text.
+    return dumps({"version": 4, "serial": 1, "lineage": "planned", "outputs": outputs})
+
+
+def _infer_type(value: Any) -> Any:
+    """Return a value's type as state files write it. Plans before Terraform 1.2 lack it."""
+    match value:
+        case dict():
+            return ["object", {key: _infer_type(child) for key, child in value.items()}]
+        case list():
+            return ["tuple", [_infer_type(child) for child in value]]
+        case bool():
+            return "bool"
+        case str() | None:
+            return "string"
+        case _:
+            return "number"
+
+
+def _find_secrets_in_outputs(plan: ParsedPlan, rules: MaskingRules) -> frozenset[str]:
+    """Return the secrets of a plan that occur in the old or new value of an output."""
+    values = [(output.before, output.after) for output in plan.outputs]
+    texts = list(find_strings(values))
     secrets = collect_secrets(plan, rules=rules).list_values()
-    passed_on = frozenset(secret for secret in secrets if any(secret in text for text in texts))
-    return PlannedOutputs(address, state, changed | unknown, unknown, passed_on)
+    return frozenset(secret for secret in secrets if any(secret in text for text in texts))
+
+
+def assess_upstreams(upstreams: Sequence[tuple[StackLink, PlannedOutputs]]) -> UpstreamEffect:
+    """Return the effect of the upstreams' planned outputs on the stack that has these links."""
+    reasons = []
+    problems = []
+    changed = {}
+    for link, outputs in upstreams:
+        if problem := _find_problem(link, outputs):
+            problems.append(problem)
+        if names := _select_read(link, outputs.changed):
+            reasons.append(f"{_describe_read(link, names)}, which will change")
+            changed[link.upstream] = outputs
+
+    secrets = frozenset(secret for _, outputs in upstreams for secret in outputs.secrets)
+    return UpstreamEffect(tuple(reasons), tuple(problems), changed, secrets)
+
+
+def _find_problem(link: StackLink, outputs: PlannedOutputs) -> str | None:
+    """Return why an upstream keeps its reader from being planned, if it does."""
+    may_read_outputs = link.outputs is None or bool(link.outputs)
+    if outputs.problem and may_read_outputs:
+        verb = "depends on" if link.is_certain else "may depend on"
+        return f"{verb} {link.upstream}, which {outputs.problem}"
+
+    if unknown := _select_read(link, outputs.unknown):
+        return f"{_describe_read(link, unknown)}, known only after that stack is applied"
+
+    # Without the address, the reader can't be redirected to the planned state.
+    changed = _select_read(link, outputs.changed)
+    if changed and not is_known(outputs.address):
+        read = _describe_read(link, changed)
+        return f"{read}, which will change. Foretell doesn't know its backend"
+    return None
+
+
+def _select_read(link: StackLink, names: frozenset[str]) -> list[str]:
+    """Return those of the outputs `names` that the link may read."""
+    return sorted(names if link.outputs is None else names & link.outputs)
+
+
+def _describe_read(link: StackLink, names: Sequence[str]) -> str:
+    verb = "reads" if link.is_certain and link.outputs is not None else "may read"
+    noun = "output" if len(names) == 1 else "outputs"
+    quoted = join_names([f"`{name}`" for name in names], _MAX_NAMES_IN_MESSAGE)
+    return f"{verb} the {noun} {quoted} of {link.upstream}"
 
 
 def list_read_states(plan: ParsedPlan, module: str) -> list[str]:
-    """Return the addresses of the states that the plan of a root module has read."""
-    return [
-        make_address(read.get("backend"), read.get("config"), read.get("workspace"), module)
-        for read in (get_map(item, "values") for item in _list_reads(plan))
-    ]
+    """Return the addresses of the states that the plan of the root module `module` has read."""
+    addresses = []
+    for data_source in _list_remote_states(plan):
+        values = get_map(data_source, "values")
+        addresses.append(
+            make_address(
+                values.get("backend"), values.get("config"), values.get("workspace"), module
+            )
+        )
+    return addresses
 
 
 def list_read_outputs(plan: ParsedPlan) -> list[ReadOutput]:
     """Return the outputs of other states that a plan has read."""
     return [
-        ReadOutput(str(read.get("name")), name, value)
-        for read in _list_reads(plan)
-        for name, value in get_map(read, "values", "outputs").items()
+        ReadOutput(str(data_source.get("name")), name, value)
+        for data_source in _list_remote_states(plan)
+        for name, value in get_map(data_source, "values", "outputs").items()
     ]
+
+
+def _list_remote_states(plan: ParsedPlan) -> Iterator[Mapping[str, Any]]:
+    resources = list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
+    return (resource for resource in resources if resource.get("type") == REMOTE_STATE)
 
 
 def list_saved_outputs(state: bytes) -> tuple[ReadOutput, ...]:
@@ -98,101 +205,53 @@ def list_saved_outputs(state: bytes) -> tuple[ReadOutput, ...]:
         resources = get_maps(json.loads(state), "resources")
     except (ValueError, RecursionError):
         return ()
-    return tuple(
-        ReadOutput(str(resource.get("name")), name, value)
-        for resource in resources
-        if resource.get("type") == REMOTE_STATE
-        for instance in get_maps(resource, "instances")
-        for name, value in get_map(instance, "attributes", "outputs", "value").items()
-    )
+
+    outputs = []
+    for resource in resources:
+        if resource.get("type") != REMOTE_STATE:
+            continue
+        for instance in get_maps(resource, "instances"):
+            for name, value in get_map(instance, "attributes", "outputs", "value").items():
+                outputs.append(ReadOutput(str(resource.get("name")), name, value))
+    return tuple(outputs)
 
 
 def find_read_secrets(
     plan: ParsedPlan, names: Collection[str], previous: Sequence[ReadOutput] = ()
 ) -> frozenset[str]:
-    """Return the values of other states' outputs `names`, which lose their sensitivity there.
+    """Return the secret values that a stack has read from other states.
 
-    `previous` are the outputs that the last apply has read, which resources may still have. If the
-    plan no longer reads one, nothing says whether it's sensitive, so it counts as a secret.
+    Args:
+        names: The outputs that are sensitive in the stacks that define them.
+        previous: The outputs that the last apply has read, which resources may still contain. If
+            the plan no longer reads one, its sensitivity is unknown, so it counts as a secret.
     """
     current = list_read_outputs(plan)
-    still_read = {(item.source, item.name) for item in current}
+    still_read = {(output.source, output.name) for output in current}
     secrets = Secrets()
-    for item in (*current, *previous):
-        if item.name in names or (item.source, item.name) not in still_read:
-            secrets.collect([item.value], True)
-    if values := secrets.list_values():
-        # After an upstream has rotated a secret, only the reader's state has the old one.
-        for entry in plan.document.get("resource_changes") or ():
-            change = get_map(entry, "change")
-            secrets.collect(
-                [*_find_replaced(change.get("before"), change.get("after"), values)], True
-            )
+    for output in (*current, *previous):
+        if output.name in names or (output.source, output.name) not in still_read:
+            secrets.collect([output.value], True)
+
+    # After an upstream has rotated a secret, the old value is only in the reader's resources.
+    if read_secrets := secrets.list_values():
+        for resource_change in plan.document.get("resource_changes") or ():
+            change = get_map(resource_change, "change")
+            old_secrets = _find_rotated(change.get("before"), change.get("after"), read_secrets)
+            secrets.collect(list(old_secrets), True)
     return secrets.list_values()
 
 
-def _find_replaced(before: Any, after: Any, secrets: frozenset[str]) -> Iterator[str]:
-    """Yield the texts of `before` in whose place `after` has a text with one of `secrets`."""
+def _find_rotated(before: Any, after: Any, secrets: frozenset[str]) -> Iterator[str]:
+    """Yield each string in `before` that `after` replaces with a string containing a secret."""
     if isinstance(before, dict) and isinstance(after, dict):
         for key in before.keys() & after.keys():
-            yield from _find_replaced(before[key], after[key], secrets)
+            yield from _find_rotated(before[key], after[key], secrets)
     elif isinstance(before, list) and isinstance(after, list):
         for old, new in zip(before, after, strict=False):
-            yield from _find_replaced(old, new, secrets)
+            yield from _find_rotated(old, new, secrets)
     elif isinstance(before, str) and isinstance(after, str):
         is_rotated = any(secret in after and secret not in before for secret in secrets)
-        if is_rotated and not looks_non_secret(before):  # masking a name would blind the rules
+        # An old value such as a plain name stays visible, because rules need to match it.
+        if is_rotated and not looks_non_secret(before):
             yield before
-
-
-def _list_reads(plan: ParsedPlan) -> Iterator[Mapping[str, Any]]:
-    resources = list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
-    return (item for item in resources if item.get("type") == REMOTE_STATE)
-
-
-def assess_upstreams(upstreams: Sequence[tuple[StackLink, PlannedOutputs]]) -> UpstreamEffect:
-    """Return the effect of the upstreams' planned outputs on the stack that has these links."""
-    reasons, problems, changed = [], list[str](), {}
-    for link, outputs in upstreams:
-        problems += _list_problems(link, outputs)
-        if names := _select(link, outputs.changed):
-            reasons.append(f"{_describe(link, names)}, which will change")
-            changed[link.upstream] = outputs
-    secrets = frozenset(secret for _, outputs in upstreams for secret in outputs.secrets)
-    return UpstreamEffect(tuple(reasons), tuple(problems), changed, secrets)
-
-
-def _list_problems(link: StackLink, outputs: PlannedOutputs) -> Iterator[str]:
-    if outputs.problem and link.outputs != frozenset():
-        verb = "depends on" if link.is_certain else "may depend on"
-        yield f"{verb} {link.upstream}, which {outputs.problem}"
-    elif names := _select(link, outputs.unknown):
-        yield f"{_describe(link, names)}, known only after that stack is applied"
-    elif (names := _select(link, outputs.changed)) and not is_known(outputs.address):
-        yield f"{_describe(link, names)}, which will change. Foretell doesn't know its backend"
-
-
-def _select(link: StackLink, names: frozenset[str]) -> list[str]:
-    return sorted(names if link.outputs is None else names & link.outputs)
-
-
-def _describe(link: StackLink, names: Sequence[str]) -> str:
-    verb = "reads" if link.is_certain and link.outputs is not None else "may read"
-    noun = "output" if len(names) == 1 else "outputs"
-    quoted = join_names([f"`{name}`" for name in names], _MAX_NAMES)
-    return f"{verb} the {noun} {quoted} of {link.upstream}"
-
-
-def _infer_type(value: Any) -> Any:
-    """Return a value's type in cty's JSON. Plans before Terraform 1.2 don't have it."""
-    match value:
-        case dict():
-            return ["object", {key: _infer_type(item) for key, item in value.items()}]
-        case list():
-            return ["tuple", [_infer_type(item) for item in value]]
-        case bool():
-            return "bool"
-        case str() | None:
-            return "string"
-        case _:
-            return "number"
