@@ -1,81 +1,87 @@
-"""Read from a unit's configuration which files and outputs it uses, without running Terragrunt.
+"""Find the files, outputs and variables that a Terragrunt unit uses, without running Terragrunt.
 
-Terragrunt can't answer that, because it runs the configuration's programs. Paths in values start
-with TREE. Source: Terragrunt's reference, "Blocks" and "Functions".
+A *unit* is a directory with a `terragrunt.hcl`, and Foretell treats it as one stack. Terragrunt
+can't list a unit's reads safely, because even parsing runs the configuration's commands (ADR 36).
+So `unit_configs.py` evaluates the files, and this module collects the results in a `Unit`:
+
+    include { path = find_in_parent_folders("root.hcl") }     includes: live/root.hcl
+    terraform { source = "../../modules//app" }               sources: modules/app
+    dependency "vpc" { config_path = "../vpc" }
+    inputs = { id = dependency.vpc.outputs.id }               dependencies: live/vpc, output `id`
+
+A missed path hides a change, so an unknown value stands for all of its candidates.
+Source: Terragrunt's reference, "Blocks" and "Functions".
 """
 
-import json
 import posixpath
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache, partial
-from typing import Any, Final, Protocol
+from functools import lru_cache
+from typing import Any, Final
 
 from tree_sitter import Node
 
-from foretell.errors import InvalidRequest
-from foretell.terraform.graph.expressions import (
-    UNKNOWN,
-    Evaluator,
-    convert_to_text,
-    is_known,
-    may_be_equal,
-)
-from foretell.terraform.graph.states import TREE
+from foretell.terraform.graph.expressions import UNKNOWN, is_known
+from foretell.terraform.graph.states import TREE, merge_output_names
 from foretell.terraform.graph.syntax import (
     HclBlock,
     get_text,
     list_attributes,
     list_children,
-    parse_file,
+    remove_comment_lines,
 )
+from foretell.terraform.graph.unit_configs import (
+    CONFIG_FILE,
+    MAX_CONFIGS,
+    WHOLE_REPOSITORY,
+    UnitConfig,
+    UnitConfigLoader,
+)
+from foretell.terraform.graph.unit_paths import TextTree, UnitPathResolver, find_paths_in_text
 from foretell.text.nested import find_strings
 from foretell.text.paths import join, list_parents
-from foretell.text.yaml.reading import load_documents
 
-UNIT_FILE: Final = "terragrunt.hcl"
-UNSUPPORTED_FILES: Final = ("terragrunt.stack.hcl", "terragrunt.hcl.json")
-UNIT_FILES: Final = (UNIT_FILE, *UNSUPPORTED_FILES)
-HOOKS: Final = ("before_hook", "after_hook", "error_hook")
-_VALUES_FILE: Final = "terragrunt.values.hcl"
+UNIT_FILE: Final = CONFIG_FILE
+UNIT_FILES: Final = (UNIT_FILE, "terragrunt.stack.hcl", "terragrunt.hcl.json")
+"""The files that make a directory a unit. Foretell can only plan a unit with just the first."""
+_HOOKS: Final = ("before_hook", "after_hook", "error_hook")
 _PLAN_COMMANDS: Final = {"terragrunt-read-config", "init-from-module", "init", "plan"}
-_FILE_FUNCTION: Final = re.compile(
-    r"file\w*|templatefile|sops_decrypt_file|read_tfvars_file|mark_(?:glob_)?as_read"
-)
-_USES_UP_PATH: Final = re.compile(rf"basename|{_FILE_FUNCTION.pattern}")
+"""The `commands` of the hooks that run during a plan."""
 _REMOTE_SOURCE: Final = re.compile(r"\w[\w+]*+:|[\w.-]++@|\w[\w-]*+\.[\w.-]++/")
-_PATH_IN_TEXT: Final = re.compile(rf"(?:{TREE}|(?<![\w.@+/\0-])[./]*?\.\.(?=/))[\w.@+/*\0-]*+")
-DECLARED_PATH: Final = re.compile(r"# reads (\S+)")
+"""The start of a source like `git::https://…`, `git@host:…` or `github.com/…`."""
 _SECRET_SOURCES: Final = ("sops_decrypt_file", "--terragrunt-quiet")
-_DEPENDENCY: Final = re.compile(
-    r"\bdependency\b(?![ \t]++[\w\"])(?>\.([\w-]++)(?>\.outputs\.([\w-]++))?+)?+"
+"""The second is the option that keeps the output of `run_cmd` out of Terragrunt's log."""
+_DEPENDENCY_USE: Final = re.compile(
+    r"\bdependency\b(?![ \t]++[\w\"])"  # not a block's header, and not prose
+    r"(?>\.([\w-]++)(?>\.outputs\.([\w-]++))?+)?+"  # as much of `.NAME.outputs.OUTPUT` as follows
 )
-_COMMENT_LINE: Final = re.compile(r"(?m)^[ \t]*+(?:#|//)(?!.*\$\{).*")
-_SHELL_VARIABLE: Final = re.compile(r"\$(?>\$\{)?+([A-Z_][A-Z0-9_]*+)")
-_MAX_CONFIGS: Final = 200
-
-
-class TextTree(Protocol):
-    """The files of one revision."""
-
-    def read_text(self, path: str) -> str | None:
-        """Return the text of a file, or None if it isn't one."""
-
-    def list_files(self, directory: str) -> Iterable[str]:
-        """Return the files below a directory, at any depth."""
+_NOT_SPELLED_OUT: Final = ""
+"""The name or the output in a `_DEPENDENCY_USE` that lacks it, and so may mean any."""
 
 
 @dataclass(slots=True)
 class Unit:
-    """What the unit in `directory` may use. Where a value is unknown, all candidates are listed.
+    """Everything that the unit in `directory` may use. Paths start at the repository's top.
 
-    `configs` are its Terragrunt files, `paths` the other files and directories that it reads, and
-    `markers` directories that only have to exist. `sources` are its local root modules, and
-    `states` its local states. `dependencies` has the outputs that it reads of each upstream's
-    directory, or None for all. With `has_secret_inputs`, an input that isn't among the
-    `public_inputs` may be decrypted, or come from a quiet command. If Foretell can't plan the unit,
-    `problem` says why.
+    Attributes:
+        configs: Its Terragrunt files: its own, included ones, and those that it reads as config.
+        includes: The files of its `include` blocks. For a stack file, also its templates.
+        paths: The other files and directories that it reads. "" is the whole repository.
+        markers: Directories that only have to exist, for `find_in_parent_folders`.
+        sources: The local root modules that `terraform.source` may name.
+        states: Its local state files.
+        dependencies: The outputs that it reads, by the other unit's directory. None means any.
+        generated_files: The paths of the files that Terragrunt generates, as configured.
+        has_secret_inputs: An input may be decrypted, or come from a quiet `run_cmd`.
+        public_inputs: The inputs that aren't secret, even with `has_secret_inputs`.
+        variables: The environment variables that it or its commands read. A name can have unknown
+            parts.
+        executable: Its `terraform_binary`, or "" if it has none.
+        plan_programs: The hooks that run during a plan, and `run_cmd` if it's used.
+        apply_hooks: The hooks that run during an apply.
+        is_template: It reads `values`, which only a `terragrunt.stack.hcl` provides.
+        problem: Why Foretell can't plan it, or "" if it can.
     """
 
     directory: str
@@ -93,13 +99,11 @@ class Unit:
     has_secret_inputs: bool = False
     public_inputs: set[str] = field(default_factory=set)
     variables: set[str] = field(default_factory=set)
-    """The environment variables that it or its commands read. A name can have unknown parts."""
     has_exclude: bool = False
     executable: str = ""
     plan_programs: set[str] = field(default_factory=set)
     apply_hooks: set[str] = field(default_factory=set)
     is_template: bool = False
-    """Whether it reads `values`, which only a stack file provides."""
     problem: str = ""
 
 
@@ -113,423 +117,266 @@ def read_unit(
     names = [name for name in UNIT_FILES if tree.read_text(join(directory, name)) is not None]
     if not names:
         return None
-    reader = _UnitReader(tree, Unit(directory), environment or {})
-    file = join(directory, names[-1])
+
+    name = names[-1]  # an unsupported file takes precedence, so that it gets reported
+    file = join(directory, name)
+    resolver = UnitPathResolver(tree)
+    loader = UnitConfigLoader(tree, resolver, directory, environment or {})
     try:
-        reader.read(file)
+        unit = _UnitReader(loader, resolver, Unit(directory)).read(file)
     except RecursionError:  # from a chain of locals or includes, or from a decoded file
         problem = f"{file} has values or includes that are nested too deeply: flatten them"
-        return Unit(directory, configs={file}, paths={""}, problem=problem)
-    if names[-1] != UNIT_FILE:
-        reader.unit.problem = f"Foretell doesn't plan {names[-1]}"
-    return reader.unit
+        return Unit(directory, configs={file}, paths={WHOLE_REPOSITORY}, problem=problem)
+
+    if name != UNIT_FILE:
+        unit.problem = f"Foretell doesn't plan {name}"
+    return unit
 
 
 def find_read_outputs(texts: Iterable[str], name: str) -> frozenset[str] | None:
-    """Return the outputs of a dependency that the texts read, or None if they may read any."""
-    uses = (use for text in texts for use in _list_dependency_uses(text))
-    outputs = frozenset(output for used, output in uses if used in (name, ""))
-    return None if "" in outputs else outputs
+    """Return the outputs of a dependency that the texts read, or None if they may read any.
+
+    >>> find_read_outputs(["id = dependency.vpc.outputs.id"], "vpc")
+    frozenset({'id'})
+    >>> find_read_outputs(['dependency "vpc" {}', "id = dependency.dns.outputs.id"], "vpc")
+    frozenset()
+    >>> find_read_outputs(["inputs = dependency.vpc.outputs"], "vpc") is None
+    True
+    >>> find_read_outputs(["id = dependency[local.name].outputs.id"], "vpc") is None
+    True
+    """
+    outputs = frozenset(
+        output
+        for text in texts
+        for dependency, output in _list_dependency_uses(text)
+        if dependency in (name, _NOT_SPELLED_OUT)
+    )
+    return None if _NOT_SPELLED_OUT in outputs else outputs
 
 
-def get_parent_directory(path: str) -> str:
-    """Evaluate `dirname` for a path that may have unknown parts."""
-    return posixpath.dirname(path) or ("." if is_known(path) else UNKNOWN)
-
-
-_parse: Final = lru_cache(maxsize=_MAX_CONFIGS)(parse_file)
-
-
-@lru_cache(maxsize=_MAX_CONFIGS)
+@lru_cache(maxsize=MAX_CONFIGS)
 def _list_dependency_uses(text: str) -> set[tuple[str, str]]:
-    """Return the names of dependencies and their outputs. A name is "" if it isn't spelled out."""
-    return set(_DEPENDENCY.findall(_COMMENT_LINE.sub("", text)))
-
-
-@dataclass(frozen=True, slots=True)
-class _Config:
-    """A file as Terragrunt evaluates it. `directory` is its `get_terragrunt_dir()`."""
-
-    path: str
-    directory: str
-    body: HclBlock
-    scope: Evaluator
-
-    def select(self, *types: str) -> list[HclBlock]:
-        return [block for block in self.body.blocks if block.type in types]
-
-    def list_texts(self, node: Node | None) -> list[str]:
-        return list(find_strings(list(_list_values(self.scope, node))))
+    """Return the dependency's name and the output of each use."""
+    return set(_DEPENDENCY_USE.findall(remove_comment_lines(text)))
 
 
 @dataclass(slots=True)
 class _UnitReader:
-    tree: TextTree
-    unit: Unit
-    environment: Mapping[str, str]
-    loaded: dict[tuple[str, str], _Config | None] = field(default_factory=dict)
-    matches: dict[str, list[str]] = field(default_factory=dict)
+    """Fills in `unit` from the blocks and attributes of its files."""
 
-    def read(self, file: str) -> None:
-        main = self._load(file, self.unit.directory)
-        configs = [self.loaded[path, self.unit.directory] for path in sorted(self.unit.includes)]
-        for config in filter(None, (*configs, main)):
+    loader: UnitConfigLoader
+    resolver: UnitPathResolver
+    unit: Unit
+
+    def read(self, file: str) -> Unit:
+        loader = self.loader
+        directory = self.unit.directory
+        main = loader.load(file, directory)
+        included = [loader.loaded[path, directory] for path in sorted(loader.reads.includes)]
+        # The unit's own file comes last, so that its settings override the included ones.
+        merged_configs = [config for config in (*included, main) if config]
+
+        for config in merged_configs:
             self._read_settings(config)
             self._read_terraform_block(config)
-        texts = [self.tree.read_text(path) or "" for path in sorted(self.unit.configs)]
-        self._find_secret_inputs([config for config in (*configs, main) if config])
-        for config in filter(None, list(self.loaded.values())):
+        texts = [loader.tree.read_text(path) or "" for path in sorted(loader.reads.configs)]
+        self._find_secret_inputs(merged_configs)  # needs `unit.inputs`
+
+        # Files from `read_terragrunt_config` aren't merged, but can have dependencies too.
+        for config in loader.list_loaded():
             self._read_dependencies(config, texts)
-        for config in filter(None, (*configs, main)):
-            self._read_named_paths(config)
-        if file.endswith(UNSUPPORTED_FILES):
+        for config in merged_configs:
+            self._read_named_paths(config)  # needs `unit.sources`
+        if posixpath.basename(file) != UNIT_FILE:
             self._read_templates(main)
 
-    def _load(self, path: str, directory: str, included_from: str | None = None) -> _Config | None:
-        """Evaluate a file once, and record the files that its functions read."""
-        if (path, directory) in self.loaded or len(self.loaded) > _MAX_CONFIGS:
-            return self.loaded.get((path, directory))
-        self.loaded[path, directory] = None  # ends a cycle
-        self.unit.configs.add(path)
-        if (text := self.tree.read_text(path)) is None:
-            return None
-        if (body := _parse(text)) is None:  # Terragrunt says what is wrong
-            self.unit.paths.add("")
-            return None
-        blocks = [block for block in body.blocks if block.type == "locals"]
-        local_nodes = {name: node for block in blocks for name, node in block.attributes.items()}
-        parents = {} if included_from is None else {"": posixpath.dirname(path)}
-        names: dict[str, Any] = {"include": {}, "values": self._read_values(directory)}
-        functions = self._make_functions(posixpath.dirname(path), directory, parents)
-        scope = Evaluator(names, _make_absolute(directory), local_nodes, functions=functions)
-        config = self.loaded[path, directory] = _Config(path, directory, body, scope)
-        for block in config.select("include"):
-            label = "".join(block.labels)
-            for file in self._find_files(
-                directory, config.list_texts(block.attributes.get("path"))
-            ):
-                self.unit.includes |= {file} if directory == self.unit.directory else set()
-                parents[label] = posixpath.dirname(file)
-                exposed = _expose(self._load(file, directory, path))
-                names["include"] |= {label: exposed} if label else exposed
-        self._read_calls(config, text)
-        self._read_variables(config, text)
-        if path == join(self.unit.directory, UNIT_FILE) and names["values"] == UNKNOWN:
-            nodes = _list_nodes(text, "variable_expr") if "values." in text else ()
-            self.unit.is_template = "values" in map(get_text, nodes)
-        return config
+        self._add_recorded_reads()  # last, because each step above can record more
+        return self.unit
 
-    def _read_values(self, directory: str) -> Any:
-        body = _parse(self.tree.read_text(join(directory, _VALUES_FILE)) or "!")
-        if body is None:
-            return UNKNOWN
-        return {name: Evaluator().evaluate(node) for name, node in body.attributes.items()}
+    def _read_settings(self, config: UnitConfig) -> None:
+        unit = self.unit
+        attributes = config.body.attributes
+        scope = config.scope
 
-    def _make_functions(
-        self, file_directory: str, directory: str, parents: Mapping[str, str]
-    ) -> dict[str, Callable[..., Any]]:
-        """Return the functions for a file. `parents` gets its includes' directories, by label."""
-
-        def get_parent(label: str = "") -> str:
-            return _make_absolute(parents.get(label, next(iter(parents.values()), directory)))
-
-        here = _make_absolute(directory)
-        return {
-            "get_env": lambda name, *_: self.environment.get(name) or UNKNOWN,
-            "get_repo_root": lambda: TREE,
-            "get_terragrunt_dir": lambda: here,
-            "get_original_terragrunt_dir": lambda: _make_absolute(self.unit.directory),
-            "get_parent_terragrunt_dir": get_parent,
-            "get_path_from_repo_root": lambda: posixpath.relpath(here, TREE),
-            "get_path_to_repo_root": lambda: posixpath.relpath(TREE, here),
-            "path_relative_to_include": lambda *label: posixpath.relpath(here, get_parent(*label)),
-            "path_relative_from_include": lambda *label: posixpath.relpath(
-                get_parent(*label), here
-            ),
-            "find_in_parent_folders": partial(self._find_in_parents, directory),
-            "read_terragrunt_config": partial(self._read_config, directory),
-            "file": partial(self._read_file, file_directory),
-            "dirname": get_parent_directory,
-            "basename": lambda path: UNKNOWN if path == TREE else posixpath.basename(path),
-            "jsondecode": lambda text: json.loads(text) if is_known(text) else UNKNOWN,
-            "yamldecode": _decode_yaml,
-        }
-
-    def _find_in_parents(
-        self, directory: str, name: str = UNIT_FILE, fallback: str = UNKNOWN
-    ) -> str:
-        if not is_known(name):
-            found = {up: set(self._find_files(up, [name])) for up in list_parents(directory)}
-            self.unit.paths.update(*found.values())
-            parents = [parent for parent, paths in found.items() if paths]
-            start = parents[0] if len(parents) == 1 else UNKNOWN
-            return _make_absolute(join(start, name))
-        for path in (join(parent, name) for parent in list_parents(directory)):
-            if self.tree.read_text(path) is not None:
-                self.unit.paths.add(path)
-                return _make_absolute(path)
-            if path == ".git" or any(self.tree.list_files(path)):
-                self.unit.markers |= {path} - {".git"}
-                return _make_absolute(path)
-        return fallback
-
-    def _read_config(self, directory: str, name: str, default: Any = UNKNOWN) -> Any:
-        paths = [
-            join(path, UNIT_FILE) if any(self.tree.list_files(path)) else path
-            for path in self._find_files(directory, [name])
-        ]
-        configs = [self._load(path, posixpath.dirname(path)) for path in paths]
-        if not (is_known(name) and paths):
-            return UNKNOWN
-        return default if self.tree.read_text(paths[0]) is None else _expose(configs[0])
-
-    def _read_file(self, directory: str, name: str) -> str:
-        (path,) = self._find_files(directory, [name] if is_known(name) else [])
-        self.unit.paths.add(path)
-        text = self.tree.read_text(path)
-        return UNKNOWN if text is None else text
-
-    def _find_files(self, directory: str, names: Iterable[str]) -> Iterator[str]:
-        """Yield the paths that names lead to. One with unknown parts leads to each match."""
-        for name in names:
-            pattern = posixpath.normpath(posixpath.join(_make_absolute(directory), name))
-            if name.startswith(UNKNOWN):
-                pattern = f"{TREE}/{UNKNOWN}{name.rpartition('./')[2].lstrip(UNKNOWN + '/')}"
-            if not f"{pattern}/".startswith(f"{TREE}/"):
-                continue
-            pattern = pattern.removeprefix(TREE).lstrip("/")
-            yield from [pattern] if is_known(pattern) else self._list_matches(pattern)
-
-    def _list_matches(self, pattern: str) -> list[str]:
-        if pattern not in self.matches:
-            start, *_, end = pattern.split(UNKNOWN)
-            files = self.tree.list_files(posixpath.dirname(start))
-            self.matches[pattern] = [
-                file
-                for file in files
-                if end in file
-                if may_be_equal(pattern, file) or may_be_equal(f"{pattern}/{UNKNOWN}", file)
-            ]
-        return self.matches[pattern]
-
-    def _read_calls(self, config: _Config, text: str) -> None:
-        """Record what functions read, also in branches and loops that can't be evaluated."""
-        directories = {config.directory, posixpath.dirname(config.path)}
-        names = DECLARED_PATH.findall(text)
-        for call in _list_nodes(text, "function_call"):
-            function, groups = get_text(list_children(call)[0]), list_children(call)[1:]
-            if not (arguments := [item for group in groups for item in list_children(group)]):
-                continue
-            if function == "run_cmd":
-                self.unit.plan_programs.add("run_cmd")
-                texts = [text for argument in arguments for text in config.list_texts(argument)]
-                names += (path for text in texts for path in _PATH_IN_TEXT.findall(text))
-            elif function == "fileset":
-                starts, globs = (config.list_texts(item) for item in (arguments[0], arguments[-1]))
-                names += (f"{start}/{glob}" for start in starts for glob in globs)
-            elif _FILE_FUNCTION.fullmatch(function):
-                names += config.list_texts(arguments[0])
-            elif function in ("read_terragrunt_config", "find_in_parent_folders"):
-                for name in config.list_texts(arguments[0]):
-                    config.scope.functions[function](name)
-        patterns = [re.sub(r"[*?\[{].*", UNKNOWN, name) for name in names]
-        self.unit.paths.update(
-            path for top in directories for path in self._find_files(top, patterns)
-        )
-
-    def _read_variables(self, config: _Config, text: str) -> None:
-        for call in _list_nodes(text, "function_call"):
-            function, *groups = list_children(call)
-            if get_text(function) == "get_env" and groups:
-                name = next(iter(list_children(groups[0])), None)
-                self.unit.variables.update(config.list_texts(name))
-            elif get_text(function) == "run_cmd":
-                self.unit.variables.update(_SHELL_VARIABLE.findall(get_text(call)))
-
-    def _read_settings(self, config: _Config) -> None:
-        unit, attributes, scope = self.unit, config.body.attributes, config.scope
         unit.has_exclude |= bool(config.select("exclude"))
-        unit.executable = str(scope.evaluate(attributes.get("terraform_binary"), unit.executable))
-        for value in _list_values(scope, attributes.get("inputs")):
-            unit.inputs |= value if isinstance(value, dict) else {}
+        if binary := attributes.get("terraform_binary"):
+            unit.executable = str(scope.evaluate(binary))
+        for value in config.list_values(attributes.get("inputs")):
+            if isinstance(value, dict):
+                unit.inputs |= value
         for block in config.select("generate"):
-            unit.generated_files.update(config.list_texts(block.attributes.get("path")))
-        states = [scope.evaluate(attributes.get("remote_state"))]
-        states += (_evaluate_body(block, scope) for block in config.select("remote_state"))
-        for state in (state for state in states if isinstance(state, dict)):
-            unit.remote_state = state
-            unit.generated_files.update(find_strings(state.get("generate")))
+            unit.generated_files.update(config.list_strings(block.attributes.get("path")))
 
-    def _find_secret_inputs(self, configs: Sequence[_Config]) -> None:
-        """Follow secrets through locals. It's enough that a local has the same name as one."""
-        loaded = [config for config in self.loaded.values() if config]
-        expressions = [
-            (name, get_text(node))
-            for config in loaded
-            for name, node in (
-                *config.scope.local_expressions.items(),
-                *config.body.attributes.items(),
-            )
-        ]
-        words = set(_SECRET_SOURCES)
-        while new := {name for name, text in expressions if _names_any(text, words)} - words:
-            words |= new
-        self.unit.has_secret_inputs = "inputs" in words
-        public = {name for name, value in self.unit.inputs.items() if is_known(value)}
-        for config in configs:
-            for key, value in _list_elements(config.body.attributes.get("inputs")):
-                public = public - {key} if _names_any(get_text(value), words) else public | {key}
-        self.unit.public_inputs = public
+        # `remote_state` can be an attribute or a block.
+        remote_states = [scope.evaluate(attributes.get("remote_state"))]
+        remote_states += map(scope.evaluate_attributes, config.select("remote_state"))
+        for remote_state in remote_states:
+            if isinstance(remote_state, dict):
+                unit.remote_state = remote_state
+                unit.generated_files.update(find_strings(remote_state.get("generate")))
 
-    def _read_terraform_block(self, config: _Config) -> None:
+    def _read_terraform_block(self, config: UnitConfig) -> None:
         unit = self.unit
         for block in config.select("terraform"):
-            if sources := config.list_texts(block.attributes.get("source")):
-                local = [source for source in sources if not _REMOTE_SOURCE.match(source)]
-                unit.has_remote_source = local != sources or not is_known(sources)
-                directories = (source.partition("?")[0] for source in local)
-                unit.sources = set(self._find_files(unit.directory, directories))
-            for hook in (hook for hook in block.blocks if hook.type in HOOKS):
-                commands = config.scope.evaluate(hook.attributes.get("commands"), [])
-                names = set(find_strings(commands))
-                name = " ".join((hook.type, *hook.labels))
-                if names & _PLAN_COMMANDS or not is_known(commands):
-                    unit.plan_programs.add(name)
-                if "apply" in names or not is_known(commands):
-                    unit.apply_hooks.add(name)
+            if sources := config.list_strings(block.attributes.get("source")):
+                local_sources = _select_local(sources)
+                unit.has_remote_source = local_sources != sources or not is_known(sources)
+                without_query = (source.partition("?")[0] for source in local_sources)
+                unit.sources = set(self.resolver.resolve(unit.directory, without_query))
 
-    def _read_dependencies(self, config: _Config, texts: list[str]) -> None:
+            for child in block.blocks:
+                if child.type in _HOOKS:
+                    self._read_hook(config, child)
+
+    def _read_hook(self, config: UnitConfig, hook: HclBlock) -> None:
+        name = " ".join((hook.type, *hook.labels))
+        value = config.scope.evaluate(hook.attributes.get("commands"), default=[])
+        commands = set(find_strings(value))
+        if commands & _PLAN_COMMANDS or not is_known(value):
+            self.unit.plan_programs.add(name)
+        if "apply" in commands or not is_known(value):
+            self.unit.apply_hooks.add(name)
+
+    def _find_secret_inputs(self, merged_configs: Sequence[UnitConfig]) -> None:
+        secret_words = _find_secret_words(self.loader.list_loaded())
+        self.unit.has_secret_inputs = "inputs" in secret_words
+
+        # Foretell can't evaluate a secret source, so a known value doesn't come from one.
+        public = {name for name, value in self.unit.inputs.items() if is_known(value)}
+        for config in merged_configs:
+            for name, node in _list_elements(config.body.attributes.get("inputs")):
+                if _mentions_any(get_text(node), secret_words):
+                    public.discard(name)
+                else:
+                    public.add(name)
+        self.unit.public_inputs = public
+
+    def _read_dependencies(self, config: UnitConfig, texts: Sequence[str]) -> None:
+        """Record the dependencies in one file. Their outputs may be used in any of `texts`."""
+        dependencies = self.unit.dependencies
         for block in config.select("dependency", "dependencies"):
             if config.scope.evaluate(block.attributes.get("enabled")) is False:
                 continue
+
+            # A `dependencies` block has no label. It sets an order, but provides no outputs.
             outputs = find_read_outputs(texts, block.labels[0]) if block.labels else frozenset()
             node = block.attributes.get("config_path") or block.attributes.get("paths")
-            names = [
+            unit_files = [
                 name if name.endswith(UNIT_FILE) else f"{name}/{UNIT_FILE}"
-                for name in config.list_texts(node)
+                for name in config.list_strings(node)
             ]
-            for directory in map(posixpath.dirname, self._find_files(config.directory, names)):
-                known = self.unit.dependencies.get(directory, frozenset())
+            for unit_file in self.resolver.resolve(config.directory, unit_files):
+                directory = posixpath.dirname(unit_file)
                 if directory != self.unit.directory:
-                    is_any = outputs is None or known is None
-                    merged = frozenset((*(outputs or ()), *(known or ())))
-                    self.unit.dependencies[directory] = None if is_any else merged
+                    earlier = dependencies.get(directory, frozenset())
+                    dependencies[directory] = merge_output_names(outputs, earlier)
 
-    def _read_named_paths(self, config: _Config) -> None:
+    def _read_named_paths(self, config: UnitConfig) -> None:
         """Record the paths in inputs, hooks, arguments and generated files."""
-        unit, skipped = self.unit, ("locals", "include", "dependency", "dependencies")
-        blocks = [block for block in config.body.blocks if block.type not in skipped]
-        nodes = [node for name, node in list_attributes(blocks) if name != "source"]
-        nodes += (node for name, node in config.body.attributes.items() if name != "download_dir")
-        texts = [text for node in nodes for text in config.list_texts(node)]
-        texts = [text for text in texts if TREE in text or ".." in text]
-        names = {
-            name.replace("*", UNKNOWN) for text in texts for name in _PATH_IN_TEXT.findall(text)
-        }
+        names: set[str] = set()
+        for node in _list_path_expressions(config.body):
+            for text in config.list_strings(node):
+                if TREE in text or ".." in text:
+                    names.update(name.replace("*", UNKNOWN) for name in find_paths_in_text(text))
+
+        # A state with a relative path would be in Terragrunt's cache, not in the repository.
         states = {name for name in names if name.endswith(".tfstate")}
-        unit.states.update(self._find_files("", (name for name in states if name.startswith(TREE))))
-        for directory in (unit.directory, *unit.sources):
-            unit.paths.update(self._find_files(directory, names - states))
+        absolute_states = (name for name in states if name.startswith(TREE))
+        self.unit.states.update(self.resolver.resolve("", absolute_states))
 
-    def _read_templates(self, config: _Config | None) -> None:
-        """Record what the units of a stack file may read, so that a change to it is reported."""
+        for directory in (self.unit.directory, *self.unit.sources):
+            self.unit.paths.update(self.resolver.resolve(directory, names - states))
+
+    def _read_templates(self, stack_config: UnitConfig | None) -> None:
+        """Record what the units of a stack file may read, so that a change to it is reported.
+
+        A `terragrunt.stack.hcl` generates units from *templates*, the directories in the `source`
+        of its `unit` and `stack` blocks. Those units may include any `.hcl` file of a parent.
+        """
+        for parent in list_parents(self.unit.directory):
+            files = self.resolver.resolve(parent, [f"./{UNKNOWN}.hcl"])
+            self.unit.paths.update(file for file in files if posixpath.dirname(file) == parent)
+        if stack_config is None:
+            return
+
+        visited = self.loader.reads.includes
+        for block in stack_config.select("unit", "stack"):
+            sources = _select_local(stack_config.list_strings(block.attributes.get("source")))
+            for directory in set(self.resolver.resolve(stack_config.directory, sources)) - visited:
+                visited.add(directory)
+                self._read_template(directory)
+
+    def _read_template(self, directory: str) -> None:
+        for name in UNIT_FILES:
+            template = self.loader.load(join(directory, name), directory)
+            if template is None:
+                continue
+
+            # `_read_terraform_block` replaces the sources, but those of all templates count.
+            earlier_sources = set(self.unit.sources)
+            self._read_terraform_block(template)
+            self.unit.sources |= earlier_sources | {directory}
+            self._read_templates(template)
+
+    def _add_recorded_reads(self) -> None:
         unit = self.unit
-        for parent in list_parents(unit.directory):
-            files = self._find_files(parent, [f"./{UNKNOWN}.hcl"])
-            unit.paths.update(file for file in files if posixpath.dirname(file) == parent)
-        blocks = config.select("unit", "stack") if config else []
-        for block in blocks:
-            assert config, "it has blocks"
-            sources = config.list_texts(block.attributes.get("source"))
-            local = (source for source in sources if not _REMOTE_SOURCE.match(source))
-            for directory in set(self._find_files(config.directory, local)) - unit.includes:
-                unit.includes.add(directory)
-                for file in (join(directory, name) for name in UNIT_FILES):
-                    if template := self._load(file, directory):
-                        known, unit.sources = unit.sources, set()
-                        self._read_terraform_block(template)
-                        unit.sources |= known | {directory}
-                        self._read_templates(template)
+        reads = self.loader.reads
+        unit.configs = reads.configs
+        unit.includes = reads.includes
+        unit.paths |= reads.paths
+        unit.markers = reads.markers
+        unit.variables = reads.variables
+        unit.is_template = reads.is_template
+        if reads.has_run_cmd:
+            unit.plan_programs.add("run_cmd")
 
 
-def _make_absolute(path: str) -> str:
-    return f"{TREE}/{path}".rstrip("/")
+def _select_local(sources: Iterable[str]) -> list[str]:
+    return [source for source in sources if not _REMOTE_SOURCE.match(source)]
 
 
-def _decode_yaml(text: str) -> Any:
-    try:
-        return load_documents(text, source="")[0].value if is_known(text) else UNKNOWN
-    except InvalidRequest:
-        return UNKNOWN
+def _list_path_expressions(body: HclBlock) -> list[Node]:
+    """Return the expressions whose strings may be paths that the unit reads.
+
+    Locals count where they're used. Includes, dependencies and sources are read separately.
+    """
+    skipped = ("locals", "include", "dependency", "dependencies")
+    blocks = [block for block in body.blocks if block.type not in skipped]
+    in_blocks = [node for name, node in list_attributes(blocks) if name != "source"]
+    at_top = [node for name, node in body.attributes.items() if name != "download_dir"]
+    return in_blocks + at_top
 
 
-def _evaluate_body(block: HclBlock, scope: Evaluator) -> dict[str, Any]:
-    return {name: scope.evaluate(node) for name, node in block.attributes.items()}
+def _find_secret_words(configs: Iterable[UnitConfig]) -> set[str]:
+    """Return the _SECRET_SOURCES, and the locals and attributes that may be derived from them.
+
+    With `vault = sops_decrypt_file(…)` and `inputs = { a = local.vault }`, that adds `vault` and
+    `inputs`. Only names are compared, across all files, so the result may have too many.
+    """
+    definitions = []
+    for config in configs:
+        nodes = (*config.scope.local_expressions.items(), *config.body.attributes.items())
+        definitions += [(name, get_text(node)) for name, node in nodes]
+
+    words = set(_SECRET_SOURCES)
+    while True:
+        derived = {name for name, source in definitions if _mentions_any(source, words)}
+        if derived <= words:
+            return words
+        words |= derived
 
 
-def _expose(config: _Config | None) -> dict[str, Any]:
-    """Return a file as an `include` with `expose`, or `read_terragrunt_config`, has it."""
-    if config is None:
-        return {}
-    scope = config.scope
-    exposed = {"locals": {name: scope.evaluate_local(name) for name in scope.local_expressions}}
-    blocks = config.select("terraform", "remote_state")
-    others = {block.type: _evaluate_body(block, scope) for block in blocks}
-    return {**_evaluate_body(config.body, scope), **exposed, **others}
-
-
-def _names_any(text: str, words: set[str]) -> bool:
-    return not words.isdisjoint(re.findall(r"[\w-]+", text))
+def _mentions_any(source: str, words: set[str]) -> bool:
+    return not words.isdisjoint(re.findall(r"[\w-]+", source))
 
 
 def _list_elements(node: Node | None) -> Iterator[tuple[str, Node]]:
     """Yield the keys and values of the outermost objects in an expression."""
-    for child in list_children(node) if node else ():
+    if node is None:
+        return
+    for child in list_children(node):
         if child.type == "object_elem":
             key, value = list_children(child)
             yield get_text(key).strip('"'), value
         else:
             yield from _list_elements(child)
-
-
-@lru_cache(maxsize=_MAX_CONFIGS)
-def _list_nodes(text: str, node_type: str) -> list[Node]:
-    nodes = [node for _, node in list_attributes(filter(None, [_parse(text)]))]
-    for node in nodes:
-        nodes += node.named_children
-    return [node for node in nodes if node.type == node_type]
-
-
-def _list_values(scope: Evaluator, node: Node | None, depth: int = 0) -> Iterator[Any]:
-    """Yield the value of an expression. If it's unknown, yield the values that it's made of."""
-    if node is None or depth > _MAX_CONFIGS:
-        return
-    value, text, parts = scope.evaluate(node), get_text(node).strip(), list_children(node)
-    if node.type == "heredoc_template":
-        yield "".join(render_heredoc(scope, node))
-    elif is_known(value) or (isinstance(value, str) and value != UNKNOWN):
-        yield value
-    elif (name := text.removeprefix("local.")) in scope.local_expressions and name != text:
-        yield from _list_values(scope, scope.local_expressions[name], depth + 50)
-    elif node.type == "function_call" and _USES_UP_PATH.fullmatch(get_text(parts[0])):
-        return  # `_read_calls` finds what it reads
-    elif parts and parts[0].type == "variable_expr":
-        # The variable of a loop gets its values from an expression that is listed too.
-        yield from [value] if get_text(parts[0]) in ("local", *scope.names) else []
-    else:
-        yield from [value] if isinstance(value, dict) else []
-        for part in parts[1:] if node.type == "conditional" else parts:
-            yield from _list_values(scope, part, depth + 1)
-
-
-def render_heredoc(scope: Evaluator, node: Node) -> Iterator[str]:
-    """Yield the parts of a heredoc, with the values of its interpolations."""
-    source, position = node.text or b"", 0
-    for part in list_children(node):
-        if part.type == "template_interpolation":
-            end = part.end_byte - node.start_byte
-            start = end - len((part.text or b"").lstrip())
-            yield source[position:start].decode(errors="replace")
-            yield convert_to_text(scope.evaluate(part))
-            position = end
-    yield source[position:].decode(errors="replace")
