@@ -1,6 +1,9 @@
-"""Run Terraform for a Terragrunt unit. `graph/units.py` finds what a unit reads.
+"""Run a Terragrunt unit as if it were a Terraform root module (ADR 36).
 
-A unit is prepared so that the rest of Foretell can treat it as a root module (ADR 36). Start
-reading at `copy.py`. It edits a private copy with `rewrite.py`, and runs `wrapper.py` in place of
-Terraform.
+`copy.py` prepares a private copy of the unit's files. It turns off mock outputs with `rewrite.py`,
+and installs `wrapper.py`, which translates between Terraform's command line and Terragrunt.
+`graph/units.py` finds the files that a unit reads.
+
+Terragrunt runs a pull request's hooks and `run_cmd` calls. Start reading at `copy.py`, which states
+the rules that follow from that.
 """

@@ -1,6 +1,22 @@
-"""Set up the copy of a unit so that the driver can run it like a root module.
+"""Set up a private copy of a Terragrunt unit, so that the driver can run it like a root module.
 
-See docs/adr/0036-a-unit-is-a-stack.md.
+`prepare_unit` creates this in the working directory of a plan or an apply (ADR 36):
+
+    work/tree              a link to the copy
+    work/copy/NAME/        the copy of the unit's files, named like the user's checkout
+    work/terragrunt/       `wrapper.py` as the scripts `unit` and `terraform`, and their files
+
+Every Terragrunt command, even `render`, runs the pull request's code, which can write to all of
+these. The isolation contains that code, not this module. The rules here are:
+
+- `prepare_unit` and `use_planned_outputs` write to these directories, so they must be called before
+  the first command. The other methods write nothing themselves.
+- Paths from the repository go through `safe_join` before a write, so links can't lead outside.
+- What a command leaves behind is untrusted. In isolation, links that leave `work` are disabled
+  after each command (`system/isolation/links.py`). Call `check_module` after `init`, and before
+  `complete_setup`, which reads the directory that `module` points to.
+- Terragrunt uses no mock outputs (`rewrite.py`), and inherited `TG_…` variables can't select other
+  units or bypass the wrapper.
 """
 
 import json
@@ -31,7 +47,7 @@ from foretell.terraform.terragrunt.rewrite import rewrite_config
 from foretell.text.nested import find_strings, get_map
 from foretell.text.wording import join_names
 
-_VARIABLES: Final = {
+_FORCED_VARIABLES: Final = {
     "TG_NON_INTERACTIVE": "true",
     "TG_BACKEND_BOOTSTRAP": "false",
     "TG_NO_AUTO_RETRY": "true",
@@ -49,7 +65,10 @@ _REMOVED_OPTIONS: Final = frozenset(
 )
 """As `TG_…` or `TERRAGRUNT_…`, these would select other units, or bypass the wrapper."""
 _PLANNED_UPSTREAM: Final = 'remote_state {\n  backend = "local"\n  config = {}\n}\n'
-"""With this, Terragrunt asks for outputs at once, without the upstream's source and hooks."""
+"""Replaces an upstream's file, so that Terragrunt runs `output` without its source and hooks."""
+_RENDERED_FILE: Final = "rendered.json"
+_DOWNLOAD_DEPTH: Final = 2
+"""Terragrunt downloads a source to `.terragrunt-cache/HASH/HASH`."""
 _EXCLUDING_ACTIONS: Final = frozenset({"plan", "apply", "all", "all_except_output"})
 _MAX_NAMES: Final = 3
 EXCLUDED: Final = "excluded"
@@ -60,7 +79,13 @@ UNSUPPORTED: Final = "unsupported"
 
 @dataclass(frozen=True, slots=True)
 class UnitTools:
-    """The executables for a unit. `checkout` is the user's work tree, or else only its name."""
+    """The executables for a unit, and the circumstances in which they run.
+
+    Attributes:
+        checkout: The absolute path of the user's work tree. If there is none, a relative path that
+            only provides the directory's name.
+        is_confined: The commands run in isolation.
+    """
 
     terragrunt: TerraformCli
     terraform: Path
@@ -70,9 +95,13 @@ class UnitTools:
 
 @dataclass(frozen=True, slots=True)
 class UnitCopy:
-    """A unit in `tree`, the copy of its files. `home` has the wrapper and its records.
+    """A unit that `prepare_unit` has set up.
 
-    Terragrunt sees the copy at `root`. In isolation, that's the path of the user's checkout.
+    Attributes:
+        home: The directory with the wrapper's scripts and files.
+        tree: The copy of the repository's files.
+        root: The path at which Terragrunt sees `tree`. That's the user's checkout if the isolation
+            mounts the copy over it, and otherwise `tree` itself.
     """
 
     unit: Unit
@@ -82,8 +111,8 @@ class UnitCopy:
 
     @property
     def executable(self) -> Path:
-        """What takes Terraform's arguments."""
-        return self.home / "unit"
+        """The script to run in place of Terraform."""
+        return self.home / wrapper.UNIT_SCRIPT
 
     @property
     def module(self) -> Path:
@@ -91,73 +120,91 @@ class UnitCopy:
         return self.home / wrapper.MODULE_LINK
 
     def adapt_environment(self, variables: Mapping[str, str]) -> dict[str, str]:
-        """Return the variables with Terragrunt's options."""
-        kept = {
-            name: value
-            for name, value in variables.items()
-            if not name.startswith(("TG_", "TERRAGRUNT_"))
-            or name.partition("_")[2] not in _REMOVED_OPTIONS
-        }
-        return {**kept, **_VARIABLES, "TG_TF_PATH": str(self.home / "terraform")}
+        """Return the environment with Foretell's options for Terragrunt, which take precedence."""
+        kept = {name: value for name, value in variables.items() if not _is_removed_option(name)}
+        terraform_script = self.home / wrapper.TERRAFORM_SCRIPT
+        return {**kept, **_FORCED_VARIABLES, "TG_TF_PATH": str(terraform_script)}
 
     def adapt_confinement(self, confinement: Confinement) -> Confinement:
-        """Return the confinement that shows the copy at `root`."""
+        """Return a confinement that mounts the copy at `root`."""
         if self.root == self.tree:
             return confinement
 
-        def omit_covered(paths: Sequence[Path]) -> tuple[Path, ...]:
-            """The copy's own directories stay in view."""
-            below = (path for path in paths if path.is_relative_to(self.root))
-            covered = {path for path in below if (self.tree / path.relative_to(self.root)).is_dir()}
-            return tuple(path for path in paths if path not in covered)
-
         return replace(
             confinement,
-            read_only=omit_covered(confinement.read_only),
+            read_only=self._omit_copied_directories(confinement.read_only),
             # As a mount point, the copy can't be exchanged for another directory.
-            writable=(*omit_covered(confinement.writable), self.tree),
-            visible=omit_covered(confinement.visible),
+            writable=(*self._omit_copied_directories(confinement.writable), self.tree),
+            visible=self._omit_copied_directories(confinement.visible),
             replaced=(*confinement.replaced, (self.root, self.tree)),
         )
 
+    def _omit_copied_directories(self, paths: Sequence[Path]) -> tuple[Path, ...]:
+        """Drop the checkout's directories that the copy also has. Their mounts would cover it."""
+
+        def is_copied(path: Path) -> bool:
+            if not path.is_relative_to(self.root):
+                return False
+            return (self.tree / path.relative_to(self.root)).is_dir()
+
+        return tuple(path for path in paths if not is_copied(path))
+
     def use_planned_outputs(self, upstreams: Sequence[PlannedOutputs]) -> None:
         """Make each `dependency` on these upstreams read their planned outputs."""
-        for planned in (item for item in upstreams if item.directory in self.unit.dependencies):
-            file = self.home / wrapper.OUTPUTS_DIRECTORY / wrapper.name_outputs(planned.directory)
-            # Not parsed, because a float would round a number.
-            outputs = planned.state.partition('"outputs":')[2].strip().removesuffix("}")
-            file.write_text(outputs, encoding="utf-8")
-            path = posixpath.join(planned.directory, UNIT_FILE)
-            config = safe_join(self.tree, planned.directory) / UNIT_FILE
-            if path not in self.unit.configs | self.unit.paths and config.exists():
-                config.unlink()  # other units may link to the same file
-                config.write_text(_PLANNED_UPSTREAM)
+        for upstream in upstreams:
+            if upstream.directory in self.unit.dependencies:
+                self._store_outputs(upstream)
+                self._replace_upstream_config(upstream.directory)
+
+    def _store_outputs(self, upstream: PlannedOutputs) -> None:
+        # The state is `{…, "outputs": OUTPUTS}`. Cut it as text: parsing would round long numbers.
+        outputs = upstream.state.partition('"outputs":')[2].strip().removesuffix("}")
+        file = self.home / wrapper.OUTPUTS_DIRECTORY / wrapper.name_outputs(upstream.directory)
+        file.write_text(outputs, encoding="utf-8")
+
+    def _replace_upstream_config(self, directory: str) -> None:
+        """Replace an upstream's `terragrunt.hcl` with a stub, unless this unit reads that file."""
+        config = safe_join(self.tree, directory) / UNIT_FILE
+        is_read = posixpath.join(directory, UNIT_FILE) in self.unit.configs | self.unit.paths
+        if not is_read and config.exists():
+            config.unlink()  # don't write through a link to a file that other units share
+            config.write_text(_PLANNED_UPSTREAM)
 
     async def evaluate(self, terraform: Terraform) -> None:
-        """Render the configuration if that matters. Raises AgentRejected if it is EXCLUDED."""
+        """Run `terragrunt render` if the unit has an `exclude` block or secret inputs.
+
+        Raises AgentRejected with the reason EXCLUDED if the block excludes the unit.
+        """
         if self.unit.has_exclude or self.unit.has_secret_inputs:
-            await terraform.render(self.home / "rendered.json")
-        exclude = get_map(_read_json(self.home / "rendered.json"), "exclude")
+            await terraform.render(self.home / _RENDERED_FILE)
+
+        exclude = get_map(_read_json(self.home / _RENDERED_FILE), "exclude")
         if exclude.get("if") and not _EXCLUDING_ACTIONS.isdisjoint(exclude.get("actions") or ()):
             message = "the unit's `exclude` block keeps it from being deployed"
             raise AgentRejected(message, reason=EXCLUDED)
 
     def read_secrets(self) -> frozenset[str]:
-        """Return the secrets that Terragrunt passes on as plain values, as far as it has run."""
-        files = (self.home / wrapper.OUTPUTS_DIRECTORY).glob("*")
-        outputs = [get_map(read, name) for read in map(_read_json, files) for name in read]
-        secrets = set(
-            find_strings([item.get("value") for item in outputs if item.get("sensitive")])
-        )
-        inputs = get_map(_read_json(self.home / "rendered.json"), "inputs")
+        """Return the secrets that Terragrunt passes to Terraform without a `sensitive` mark.
+
+        These are the sensitive outputs of the upstreams that it has read so far, and the secret
+        inputs. The inputs are only available after `evaluate`.
+        """
+        secrets: set[str] = set()
+        for file in (self.home / wrapper.OUTPUTS_DIRECTORY).glob("*"):
+            outputs = _read_json(file)
+            for name in outputs:
+                output = get_map(outputs, name)
+                if output.get("sensitive"):
+                    secrets.update(find_strings([output.get("value")]))
+
+        inputs = get_map(_read_json(self.home / _RENDERED_FILE), "inputs")
         if self.unit.has_secret_inputs:
-            secrets.update(
-                find_strings([inputs[n] for n in inputs.keys() - self.unit.public_inputs])
-            )
+            secret_names = inputs.keys() - self.unit.public_inputs
+            secrets.update(find_strings([inputs[name] for name in secret_names]))
         return frozenset(secrets - {""})
 
     def locate_backend(self, backend: StateBackend) -> StateBackend:
-        """Return the backend with the path of a state in the checkout relative to the unit."""
+        """If the state is a file below `root`, make its path relative to the unit's directory."""
         path = Path(os.path.normpath(str(backend.settings.get("path", ""))))
         if backend.type != LOCAL_BACKEND or not path.is_relative_to(self.root):
             return backend
@@ -172,19 +219,14 @@ class UnitCopy:
             raise AgentRejected("Terragrunt didn't run `init`: check the unit's `exclude` block")
 
     def complete_setup(self, setup: StackSetup) -> StackSetup:
-        """Add what Terragrunt has set up. Raises AgentRejected for a state that would be lost."""
-        unit, backend = self.unit, self.locate_backend(setup.backend)
-        state = posixpath.normpath(posixpath.join(unit.directory, backend.relative_state_path))
-        if backend.type and setup.backend.relative_state_path:
-            raise AgentRejected(
-                f"the local state is in {wrapper.CACHE_DIRECTORY}, which is temporary: use an "
-                "absolute path, such as ${get_terragrunt_dir()}/terraform.tfstate"
-            )
-        if backend.type and backend.relative_state_path and state not in unit.states:
-            raise AgentRejected(
-                f"cannot tell from the configuration that the state is {state}: start its path "
-                "with get_repo_root() or get_terragrunt_dir(), and end it with .tfstate"
-            )
+        """Add the unit's backend, downloaded source and hooks to the setup that `init` has made.
+
+        Raises AgentRejected for a local state that would be lost.
+        """
+        unit = self.unit
+        backend = self.locate_backend(setup.backend)
+        self._check_local_state(configured=setup.backend, located=backend)
+
         source = {"terraform.source": self._digest_source()} if unit.has_remote_source else {}
         return replace(
             setup,
@@ -194,27 +236,50 @@ class UnitCopy:
             apply_hooks=tuple(sorted(unit.apply_hooks)),
         )
 
+    def _check_local_state(self, *, configured: StateBackend, located: StateBackend) -> None:
+        """Check a backend, given before and after `locate_backend`."""
+        if not located.type:
+            return
+        if configured.relative_state_path:
+            raise AgentRejected(
+                f"the local state is in {wrapper.CACHE_DIRECTORY}, which is temporary: use an "
+                "absolute path, such as ${get_terragrunt_dir()}/terraform.tfstate"
+            )
+
+        # `prepare_unit` has only provided for the states that `read_unit` has found.
+        state = posixpath.normpath(posixpath.join(self.unit.directory, located.relative_state_path))
+        if located.relative_state_path and state not in self.unit.states:
+            raise AgentRejected(
+                f"cannot tell from the configuration that the state is {state}: start its path "
+                "with get_repo_root() or get_terragrunt_dir(), and end it with .tfstate"
+            )
+
     def _digest_source(self) -> str:
-        """Return a digest of the download, whose `ref` may be a branch."""
-        module = self.module.resolve()
-        download = Path(*module.parts[: module.parts.index(wrapper.CACHE_DIRECTORY) + 3])
+        """Return a digest of the downloaded source, which can change if its `ref` is a branch."""
+        parts = self.module.resolve().parts
+        cache_end = parts.index(wrapper.CACHE_DIRECTORY) + 1
+        download = Path(*parts[: cache_end + _DOWNLOAD_DEPTH])
+
         # Generated files often name a role, which differs between a plan and an apply.
         skipped = {DATA_DIR, LOCK_FILE, *map(posixpath.basename, self.unit.generated_files)}
-        files = digest_directory(
+        digests = digest_directory(
             download, lambda name: name in skipped or name.startswith(".terragr")
         )
-        return digest("module1", {p: v for p, v in files.items() if not p.endswith(".hcl")})
+        without_hcl = {path: value for path, value in digests.items() if not path.endswith(".hcl")}
+        return digest("module1", without_hcl)
 
     def check_paths(self, document: bytes) -> None:
-        """Raise AgentRejected if a plan's changes have the copy's path, which is temporary."""
+        """Raise AgentRejected if a JSON plan's new values contain the copy's temporary path."""
         path = str(self.tree)
         if path.encode() not in document:
             return
+
         with suppress(InvalidRequest):
             plan = parse(document)
             values = {change.address: change.after for change in plan.changes}
             values |= {f"output.{output.name}": output.after for output in plan.outputs}
-            if names := [name for name in values if path in "".join(find_strings(values[name]))]:
+            names = [name for name, value in values.items() if path in "".join(find_strings(value))]
+            if names:
                 raise AgentRejected(
                     f"the absolute path of the checkout is in {join_names(names, _MAX_NAMES)}, but "
                     "this plan runs in a temporary copy. Use a relative path"
@@ -222,46 +287,77 @@ class UnitCopy:
 
 
 def prepare_unit(stack: Stack, work: Path, tmp: Path, unit_tools: UnitTools) -> UnitCopy:
-    """Set up the copy in `work/tree`, of a stack that is a unit. Raises AgentRejected."""
-    unit, checkout = stack.unit, unit_tools.checkout
+    """Set up a stack that is a unit, and whose files are already copied to `work/tree`.
+
+    Raises:
+        AgentRejected: The unit is UNSUPPORTED, its mocks can't be turned off, or one of its paths
+            leads outside of the repository.
+    """
+    unit = stack.unit
     assert unit is not None, "the stack is a unit"
     if unit.problem:
         raise AgentRejected(unit.problem, reason=UNSUPPORTED)
-    # State keys often have `basename(get_repo_root())`.
-    home, tree = work.resolve() / "terragrunt", work.resolve() / "copy" / (checkout.name or "tree")
-    for directory in (home / wrapper.OUTPUTS_DIRECTORY, tree.parent):
-        directory.mkdir(parents=True)
-    (work / "tree").rename(tree)
-    (work / "tree").symlink_to(tree)
-    for name in ("objects", "refs"):  # `get_repo_root()` asks git
-        (tree / ".git" / name).mkdir(parents=True)
-    (tree / ".git" / "HEAD").write_text("ref: refs/heads/main\n")
+
+    checkout = unit_tools.checkout
+    home = work.resolve() / "terragrunt"
+    (home / wrapper.OUTPUTS_DIRECTORY).mkdir(parents=True)
+    # The copy is named like the checkout, because state keys often use `basename(get_repo_root())`.
+    tree = _move_copy(work, name=checkout.name or "tree")
+    _create_empty_git_repository(tree)
     _rewrite_configs(stack, tree, unit_tools.terragrunt)
-    # An apply has to reach a state in the checkout, so the copy can't cover that.
-    covers_checkout = unit_tools.is_confined and checkout.is_absolute() and not unit.states
-    if checkout.is_absolute():
+
+    has_checkout = checkout.is_absolute()
+    if has_checkout:
         _copy_ignored_states(unit, checkout, tree)
-    copy = UnitCopy(unit, home, tree, checkout if covers_checkout else tree)
+
+    # An apply has to reach a local state in the checkout, so then the copy can't be mounted there.
+    is_mounted_over_checkout = unit_tools.is_confined and has_checkout and not unit.states
+    copy = UnitCopy(unit, home, tree, root=checkout if is_mounted_over_checkout else tree)
     _install_wrapper(copy, tmp, unit_tools)
     return copy
 
 
+def _move_copy(work: Path, name: str) -> Path:
+    """Move `work/tree` to `work/copy/NAME`, leave a link in its place, and return the new path."""
+    tree = work.resolve() / "copy" / name
+    tree.parent.mkdir(parents=True)
+    (work / "tree").rename(tree)
+    (work / "tree").symlink_to(tree)
+    return tree
+
+
+def _create_empty_git_repository(tree: Path) -> None:
+    """Make `tree` the result of `get_repo_root()`, for which Terragrunt runs git."""
+    for name in ("objects", "refs"):
+        (tree / ".git" / name).mkdir(parents=True)
+    (tree / ".git" / "HEAD").write_text("ref: refs/heads/main\n")
+
+
 def _rewrite_configs(stack: Stack, tree: Path, terragrunt: TerraformCli) -> None:
+    """Apply `rewrite_config` to the Terragrunt files of the unit and of its upstreams."""
     assert stack.unit is not None, "the stack is a unit"
     names = (name for name in stack.files if name.endswith(".hcl") or name in stack.unit.configs)
     files = {safe_join(tree, name) for name in names if not name.endswith(LOCK_FILE)}
     texts = {file: file.read_text("utf-8", "replace") for file in files if file.is_file()}
-    readers = [text for text in texts.values() if "dependency" in text]
-    unset = ["download_dir", *(() if terragrunt.version else ["terragrunt_version_constraint"])]
+    texts_with_dependencies = [text for text in texts.values() if "dependency" in text]
+
+    # The wrapper and `check_module` expect Terragrunt's cache in its default place.
+    unset = ["download_dir"]
+    if not terragrunt.version:
+        unset.append("terragrunt_version_constraint")
+
     for file, text in texts.items():
         if any(word in text for word in ("dependency", *unset)):
             path = str(file.relative_to(tree))
-            file.write_text(rewrite_config(path, text, readers, unset), "utf-8")
+            file.write_text(rewrite_config(path, text, texts_with_dependencies, unset), "utf-8")
 
 
 def _copy_ignored_states(unit: Unit, checkout: Path, tree: Path) -> None:
+    """Add the local states that the checkout has but the copy lacks, because git ignores them."""
     for name in unit.states:
-        state, copy = safe_join(checkout, name), safe_join(tree, name)
+        state = safe_join(checkout, name)
+        copy = safe_join(tree, name)
+        # The suffix is that of the real path, so a link can't pass another file off as a state.
         if state.suffix == ".tfstate" and state.is_file() and not copy.exists():
             copy.parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(state, copy)
@@ -270,9 +366,12 @@ def _copy_ignored_states(unit: Unit, checkout: Path, tree: Path) -> None:
 def _install_wrapper(copy: UnitCopy, tmp: Path, unit_tools: UnitTools) -> None:
     python = tmp / "python"  # the interpreter's own path may be too long for `#!`, or have spaces
     python.symlink_to(os.path.realpath(sys.executable))
-    for script in (copy.executable, copy.home / "terraform"):
-        script.write_text(f"#!{python} -IS\n{Path(wrapper.__file__).read_text('utf-8')}", "utf-8")
+    script_text = f"#!{python} -IS\n{Path(wrapper.__file__).read_text('utf-8')}"
+    for name in (wrapper.UNIT_SCRIPT, wrapper.TERRAFORM_SCRIPT):
+        script = copy.home / name
+        script.write_text(script_text, "utf-8")
         script.chmod(0o700)
+
     copy.module.symlink_to(copy.tree / copy.unit.directory)
     config = {
         "terragrunt": str(unit_tools.terragrunt.path),
@@ -285,8 +384,18 @@ def _install_wrapper(copy: UnitCopy, tmp: Path, unit_tools: UnitTools) -> None:
     (copy.home / wrapper.CONFIG_FILE).write_text(json.dumps(config))
 
 
+def _is_removed_option(variable: str) -> bool:
+    """Return whether an environment variable sets one of the _REMOVED_OPTIONS.
+
+    >>> [_is_removed_option(name) for name in ("TG_SOURCE", "TERRAGRUNT_ALL", "TF_SOURCE")]
+    [True, True, False]
+    """
+    prefix, _, option = variable.partition("_")
+    return prefix in ("TG", "TERRAGRUNT") and option in _REMOVED_OPTIONS
+
+
 def _read_json(file: Path) -> Mapping[str, Any]:
-    """Return the object in a file, or else nothing."""
+    """Return the JSON object in a file, or an empty one if the file is missing or invalid."""
     with suppress(OSError, ValueError, RecursionError):
         return get_map(json.loads(file.read_bytes()))
     return {}
