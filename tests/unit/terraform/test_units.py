@@ -8,6 +8,7 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.terraform.graph.expressions import Evaluator
 from foretell.terraform.graph.syntax import parse_file
+from foretell.terraform.graph.unit_configs import MAX_CONFIGS
 from foretell.terraform.graph.units import Unit
 from foretell.terraform.stack import Stack, read_stack
 from foretell.terraform.terragrunt.rewrite import rewrite_config
@@ -156,6 +157,22 @@ inputs = merge(local.vault, { url = local.login, size = get_env("SIZE") })
 
     assert (unit.has_secret_inputs, unit.public_inputs) == (True, {"size"})
     assert not get_unit(read(config.replace("sops_decrypt_file", "file"))).has_secret_inputs
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        'locals {\n  a = read_terragrunt_config("../../../many/${get_env("E")}.hcl")\n}\n',
+        'include {\n  path = "../../../many/${get_env("E")}.hcl"\n}\n',
+    ],
+)
+def test_a_unit_with_too_many_files_depends_on_everything(read: Read, config: str) -> None:
+    files = {f"many/{number}.hcl": "" for number in range(MAX_CONFIGS + 50)}
+
+    stack = read(config, files)
+
+    assert stack.files.keys() >= files.keys()
+    assert f"may load more than {MAX_CONFIGS} Terragrunt files" in get_unit(stack).problem
 
 
 def test_a_stack_file_has_the_files_of_its_units(read: Read) -> None:

@@ -112,6 +112,7 @@ class UnitConfigLoader:
     Attributes:
         environment: The environment variables whose values are known.
         loaded: The files by path and `UnitConfig.directory`. None is a missing or invalid file.
+        has_skipped_files: MAX_CONFIGS was exceeded, so `reads` is incomplete.
     """
 
     tree: TextTree
@@ -120,6 +121,7 @@ class UnitConfigLoader:
     environment: Mapping[str, str]
     reads: UnitReads = field(default_factory=UnitReads)
     loaded: dict[tuple[str, str], UnitConfig | None] = field(default_factory=dict)
+    has_skipped_files: bool = False
 
     def load(self, path: str, directory: str, *, is_included: bool = False) -> UnitConfig | None:
         """Load a file and the files that it refers to, once for each `directory`.
@@ -127,8 +129,11 @@ class UnitConfigLoader:
         Returns None if the file is missing or invalid, or if too many files are loaded already.
         """
         key = (path, directory)
-        if key in self.loaded or len(self.loaded) > MAX_CONFIGS:
-            return self.loaded.get(key)
+        if key in self.loaded:
+            return self.loaded[key]
+        if len(self.loaded) > MAX_CONFIGS:
+            self.has_skipped_files = True
+            return None
         self.loaded[key] = None
         self.reads.configs.add(path)
 

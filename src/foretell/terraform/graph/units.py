@@ -128,6 +128,12 @@ def read_unit(
         problem = f"{file} has values or includes that are nested too deeply: flatten them"
         return Unit(directory, configs={file}, paths={WHOLE_REPOSITORY}, problem=problem)
 
+    if loader.has_skipped_files:  # they may read anything, and may allow mock outputs
+        unit.paths.add(WHOLE_REPOSITORY)
+        unit.problem = (
+            f"{file} may load more than {MAX_CONFIGS} Terragrunt files: "
+            "use fewer, or give `include` and `read_terragrunt_config` fixed paths"
+        )
     if name != UNIT_FILE:
         unit.problem = f"Foretell doesn't plan {name}"
     return unit
@@ -172,7 +178,7 @@ class _UnitReader:
         loader = self.loader
         directory = self.unit.directory
         main = loader.load(file, directory)
-        included = [loader.loaded[path, directory] for path in sorted(loader.reads.includes)]
+        included = [loader.loaded.get((path, directory)) for path in sorted(loader.reads.includes)]
         # The unit's own file comes last, so that its settings override the included ones.
         merged_configs = [config for config in (*included, main) if config]
 
