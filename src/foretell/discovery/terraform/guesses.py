@@ -138,7 +138,7 @@ class VariantGuesser:
         # Only the code has names. The keys of `local.sizes[terraform.workspace]` are all possible
         # workspaces, whereas `terraform.workspace == "prod"` leaves the others open.
         by_workspace = _group_by_workspace(sorted(names_in_code), files)
-        if old_use.are_all:
+        if old_use.is_exhaustive:
             return by_workspace
         non_default = [variant for variant in by_workspace if variant.name != _NO_ENVIRONMENT]
         return non_default + _flag_unknown_workspaces(variants, names_in_code)

@@ -30,10 +30,10 @@ _QUOTED_NAME: Final = f'"({_NAME})"'
 
 @dataclass(frozen=True, slots=True)
 class WorkspaceUse:
-    """The workspaces that the code names. With `are_all`, it would fail in any other."""
+    """The workspaces that the code names. With `is_exhaustive`, it would fail in any other."""
 
     names: frozenset[str] = frozenset()
-    are_all: bool = False
+    is_exhaustive: bool = False
 
 
 def find_workspace_use(files: Mapping[str, str]) -> WorkspaceUse | None:
@@ -63,7 +63,7 @@ def find_workspace_use(files: Mapping[str, str]) -> WorkspaceUse | None:
             optional_names |= _list_keys(_evaluate(module, variables, namespace, name))
 
     if required_names:
-        return WorkspaceUse(frozenset(required_names), are_all=True)
+        return WorkspaceUse(frozenset(required_names), is_exhaustive=True)
     return WorkspaceUse(frozenset(optional_names))
 
 
