@@ -150,8 +150,8 @@ def _apply_mounts(mounts: list[_Mount]) -> None:
                 raise
         os.close(tree_fd)
 
-    # A write to a hidden path must fail, instead of being lost silently. This step comes last,
-    # because `_attach` creates mount points in hidden directories.
+    # A write to a hidden directory must fail, instead of being lost silently. (A hidden file is
+    # /dev/null, which stays writable.) This comes last, because `_attach` creates mount points.
     for mount, _ in clones:
         if mount.access == b"hidden" and os.path.exists(mount.path):
             _make_read_only(mount.path, recursive=False)
