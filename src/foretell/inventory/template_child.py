@@ -12,6 +12,7 @@ The `find_*` functions check a template without variables, and run in the caller
 
 import json
 import os
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import lru_cache
 from itertools import islice
@@ -40,6 +41,10 @@ _OPERANDS: Final = frozenset(("name", "string", "integer", "float", "rparen", "r
 
 # The filters and tests that accept an undefined value. `d` is short for `default`.
 _UNDEFINED_HANDLERS: Final = ("default", "d", "defined", "undefined")
+
+_QUOTED_NAME: Final = re.compile(
+    r"""(?:No filter named|No test named|keyword argument) ['"](?P<name>.*)['"]""", re.DOTALL
+)
 
 _SYNTAX_HINT: Final = (
     "use Jinja syntax. The only supported Go template syntax is a variable such as "
@@ -135,8 +140,8 @@ def _explain_error(error: Exception) -> str:
             return f"line {error.lineno}: {error.message} ({_SYNTAX_HINT})"
         case SecurityError():
             return f"not allowed in a template: {error}"
-        case TemplateRuntimeError() if _has_computed_name(str(error)):
-            return "uses a filter or a test that doesn't exist"
+        case TemplateRuntimeError() | TypeError() if _has_computed_name(str(error)):
+            return "uses a filter, a test or an argument that doesn't exist"
         case UndefinedError() | TemplateRuntimeError() | TypeError() | OverflowError():
             return str(error)
         case MemoryError():
@@ -146,12 +151,9 @@ def _explain_error(error: Exception) -> str:
 
 
 def _has_computed_name(message: str) -> bool:
-    """Return whether Jinja's error quotes a filter or test from a value, as in `map(name)`."""
-    for prefix in ("No filter named ", "No test named "):
-        if message.startswith(prefix):
-            name = message.removeprefix(prefix).removesuffix(".").removesuffix(" found").strip("'")
-            return name not in _Undefined.template_text
-    return False
+    """Return whether an error quotes a name that came from a value, as in `map(name)`."""
+    match = _QUOTED_NAME.search(message)
+    return match is not None and match["name"] not in _Undefined.template_text
 
 
 def find_syntax_or_name_error(text: str, variable_names: frozenset[str]) -> str | None:

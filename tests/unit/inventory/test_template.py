@@ -149,6 +149,7 @@ async def test_errors_contain_names_and_no_values(templates: Templates) -> None:
         "{{ '%d' % port }}", "{{ 'x'[port] }}", "{{ port | attr(1) }}", "{{ '{x}'.format(port) }}",
         "{% for a, b in [port] %}{% endfor %}", "{{ port | sort(0, 0, 9) }}",
         "{{ [1] | map(port) | list }}", "{{ [1] | select(port) | list }}",
+        "{{ range(**{port: 1}) }}", "{{ 'a' | upper(**{port: 1}) }}",
     ):  # fmt: skip
         with pytest.raises(AgentRejected) as caught:
             await templates.render(template, secret)
