@@ -27,13 +27,15 @@ def merge_files(paths: Sequence[Path], inventory: Inventory) -> str:
 
 
 def _merge_documents(paths: Sequence[Path]) -> dict[str, Any]:
-    """Concatenate the top-level lists of all documents. For other keys, the last value wins."""
+    """Merge the documents as the loader does: join their top-level lists, and merge their maps."""
     merged: dict[str, Any] = {}
     for file in find_inventory_files(paths):
         for document in load_documents(file.read_text(encoding="utf-8"), source=str(file)):
             for key, value in document.value.items():
                 if isinstance(value, list):
                     merged[key] = [*merged.get(key, []), *value]
+                elif isinstance(value, dict):
+                    merged[key] = (merged.get(key) or {}) | value
                 else:
                     merged[key] = value
     return merged

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import yaml
+
 from foretell.inventory.bundle import merge_files
 from foretell.inventory.load import load_inventory, parse_inventory
 
@@ -24,3 +26,12 @@ def test_files_and_rule_files_become_one_text_with_the_same_inventory(tmp_path: 
     sent = parse_inventory({"foretell.yaml": merge_files([tmp_path], loaded.inventory)})
     assert sent.workspace == "acme"
     assert sent.inventory == loaded.inventory
+
+
+def test_maps_of_several_files_are_merged(tmp_path: Path) -> None:
+    (tmp_path / "a.yaml").write_text("checks: {render-error: breaks}\n")
+    (tmp_path / "b.yaml").write_text("checks: {refused: breaks}\n")
+
+    bundle = merge_files([tmp_path], load_inventory([tmp_path]).inventory)
+
+    assert yaml.safe_load(bundle) == {"checks": {"render-error": "breaks", "refused": "breaks"}}
