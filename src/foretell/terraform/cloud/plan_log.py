@@ -10,7 +10,7 @@ A log is either plain text, or has one JSON event per line (shortened here):
     {"type": "diagnostic", "diagnostic": {"severity": "error", "summary": "Invalid reference"}}
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
@@ -34,7 +34,6 @@ _CHUNK_BYTES: Final = 65536
 _MAX_LOG_BYTES: Final = 4 * 1024**2
 _LOG_START_MARKER: Final = b"\x02"
 _LOG_END_MARKER: Final = b"\x03"
-
 """The server appends this byte when the log is complete."""
 
 _MAX_MESSAGE_LENGTH: Final = 2000
@@ -71,17 +70,21 @@ class LoggedChange:
 
 @dataclass(frozen=True, slots=True)
 class PlanLog:
-    """A parsed log. For a plain-text log, only `excerpt` is set."""
+    """A parsed log. For a plain-text log, only `excerpt` is set.
+
+    `errors` and `excerpt` aren't masked, so they stay much longer than a message: after a cut
+    through a secret, its remaining half wouldn't be recognized.
+    """
 
     changes: tuple[LoggedChange, ...] = ()
     changed_outputs: int = 0
     errors: tuple[str, ...] = ()
     excerpt: str = ""
 
-    def describe_failure(self, names: SecretNames) -> str:
-        """Return why the plan failed, or ""."""
-        errors = "; ".join(self.errors[:_MAX_ERRORS])
-        return read_diagnostics(errors or self.excerpt, secret_names=names)
+    def describe_failure(self, names: SecretNames, mask: Callable[[str], str] = str) -> str:
+        """Return why the plan failed, or "". `mask` masks the known secrets in a text."""
+        text = "; ".join(self.errors[:_MAX_ERRORS]) or _extract_error(mask(self.excerpt))
+        return read_diagnostics(text, mask=mask, secret_names=names)
 
 
 async def read_plan_log(client: CloudClient, plan: RunPlan | None) -> PlanLog:
@@ -107,7 +110,7 @@ def parse_plan_log(content: bytes) -> PlanLog:
     text = content.replace(_LOG_START_MARKER, b"").replace(_LOG_END_MARKER, b"")
     events = list(_read_events(text))
     if not events:
-        return PlanLog(excerpt=_extract_error(text.decode("utf-8", "replace")))
+        return PlanLog(excerpt=text.decode("utf-8", "replace")[-_MAX_EXCERPT_CHARS:])
     return PlanLog(
         changes=tuple(_read_changes(events)),
         changed_outputs=sum(map(_count_changed_outputs, events)),
@@ -117,7 +120,7 @@ def parse_plan_log(content: bytes) -> PlanLog:
 
 def _extract_error(text: str) -> str:
     """Return the text from the first error on, or the last lines."""
-    _, prefix, reason = text[-_MAX_EXCERPT_CHARS:].partition("Error: ")
+    _, prefix, reason = text.partition("Error: ")
     return prefix + reason if prefix else tail(text, _MAX_MESSAGE_LENGTH)
 
 
@@ -166,7 +169,7 @@ def _read_errors(events: list[Mapping[str, Any]]) -> Iterator[str]:
         diagnostic = event.get("diagnostic")
         if isinstance(diagnostic, Mapping) and diagnostic.get("severity") == "error":
             parts = (diagnostic.get("address"), diagnostic.get("summary"), diagnostic.get("detail"))
-            yield tail(": ".join(str(part) for part in parts if part), _MAX_MESSAGE_LENGTH)
+            yield ": ".join(str(part) for part in parts if part)[:_MAX_EXCERPT_CHARS]
 
 
 def make_log_result(log: PlanLog, plan: RunPlan, secrets: InvocationSecrets) -> PlanResult:

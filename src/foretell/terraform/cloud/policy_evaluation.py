@@ -9,6 +9,7 @@ These notes don't decide whether the target fails: the run's status does. So a c
 fetched is reported as "unreadable" instead of raising an error.
 """
 
+import textwrap
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -167,7 +168,10 @@ def _read_task_stage(stage: ApiResource, document: ApiDocument) -> Iterator[Eval
 
 def _read_task(result: ApiFields, stage: str) -> Evaluation:
     enforcement_level = result.get_string("workspace-task-enforcement-level")
-    message = result.get_string("message")[:_MAX_MESSAGE_LENGTH]
+    # Cut between words: the text is masked later, when half of a secret wouldn't be recognized.
+    message = textwrap.shorten(
+        result.get_string("message"), _MAX_MESSAGE_LENGTH, placeholder=" …", break_on_hyphens=False
+    )
     name = f"{stage} task {result.get_string('task-name')}".strip()
     return Evaluation(name, _get_status(result), _join_details(enforcement_level, message))
 

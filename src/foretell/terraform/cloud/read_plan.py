@@ -18,10 +18,10 @@ from foretell.model.digest import Key
 from foretell.model.evidence import Phase
 from foretell.model.result import Done, Outcome
 from foretell.reasons import Reason
-from foretell.secrets.names import SecretNames, get_name_patterns
+from foretell.secrets.names import get_name_patterns
 from foretell.terraform.cloud.invocation import CloudInvocation
 from foretell.terraform.cloud.plan_json import PlanJson, read_plan_json
-from foretell.terraform.cloud.plan_log import make_log_result, read_plan_log
+from foretell.terraform.cloud.plan_log import PlanLog, make_log_result, read_plan_log
 from foretell.terraform.cloud.policy_evaluation import read_evaluations
 from foretell.terraform.cloud.progress import Progress, compute_time_since
 from foretell.terraform.cloud.run import Run, RunPlan, Stage
@@ -180,18 +180,22 @@ def _make_phases(invocation: CloudInvocation, progress: Progress) -> tuple[Phase
 
 async def _read_failure_reason(invocation: CloudInvocation, plan: RunPlan | None) -> str:
     """Return why the plan failed, with secrets masked, or "" if the log has no reason."""
-    names = get_name_patterns(invocation.context.compare)
+    if plan is None:
+        return ""
+
     log = await read_plan_log(invocation.client, plan)
-    reason = invocation.secrets.mask(log.describe_failure(names))
-    if plan is None or not reason:
-        return reason
+    rules = MaskingRules(get_name_patterns(invocation.context.compare), invocation.secrets.values)
+    reason = log.describe_failure(rules.names, invocation.secrets.mask)
+    if not reason:
+        return ""
 
     # The error may quote sensitive values. If the failed run left a partial plan, it has them too.
     plan_json = await read_plan_json(invocation, plan.id, wait=False)
     if plan_json is None or plan_json.document is None:
         return reason
-    return await invocation.isolation.run(_mask_secrets, reason, plan_json.document, names)
+    return await invocation.isolation.run(_describe_with_plan, log, plan_json.document, rules)
 
 
-def _mask_secrets(text: str, document: bytes, names: SecretNames) -> str:
-    return collect_secrets(parse(document), rules=MaskingRules(names)).mask_text(text)
+def _describe_with_plan(log: PlanLog, document: bytes, rules: MaskingRules) -> str:
+    secrets = collect_secrets(parse(document), rules=rules)
+    return log.describe_failure(rules.names, secrets.mask_text)

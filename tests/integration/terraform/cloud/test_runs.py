@@ -589,6 +589,31 @@ async def test_the_error_of_a_failed_plan_has_no_sensitive_value(
     assert "M4rked" not in message
 
 
+@pytest.mark.parametrize("secret", ["S3cr3t-Value-42", "M4rked-Value-42"])
+@pytest.mark.parametrize("template", ["{padding}{secret} and more", "{secret} {padding}{rest}"])
+async def test_a_long_error_is_masked_before_it_is_cut(
+    harness: TerraformCloudHarness, secret: str, template: str
+) -> None:
+    change = make_change("x.a", "update", {"v": "M4rked-Value-42"}, {"v": "new"})
+    change["change"]["before_sensitive"] = {"v": True}
+    # The first template crosses the limit of 1,500 characters from the start, and the second that
+    # of 2,000 from the end.
+    summary = template.format(secret=secret, padding="x " * 744, rest="y" * 500)
+    diagnostic = {"severity": "error", "summary": summary}
+    harness.update_script(
+        statuses=("planning", "errored"),
+        plan=make_plan_json(change, errored=True),
+        log=json.dumps({"type": "diagnostic", "diagnostic": diagnostic}).encode(),
+    )
+    variables = {"password": {"env": "DB_PW"}}
+
+    error = await get_plan_error(
+        harness, template={"workspace": "web-production", "variables": variables}
+    )
+
+    assert "-Value" not in error.message
+
+
 async def test_a_mandatory_policy_failure_is_an_error_with_the_plan(
     harness: TerraformCloudHarness,
 ) -> None:
