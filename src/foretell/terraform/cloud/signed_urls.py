@@ -8,6 +8,7 @@ which may point to another host, such as an object store. Two rules follow:
   Errors start with `operation` instead, a description such as "uploading the configuration".
 """
 
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -22,6 +23,7 @@ from foretell.text.urls import parse_url
 REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
 _MAX_REDIRECTS: Final = 3
 _MAX_HOSTS: Final = 16
+_URL: Final = re.compile(r"https?://\S*[^\s:]")
 
 
 class SignedUrlClient:
@@ -76,6 +78,9 @@ class SignedUrlClient:
         except Unavailable as error:
             # Don't reuse the error's message: it has the URL's path, which may be secret.
             raise AgentUnavailable(f"{operation}: {origin} did not respond") from error
+        except InvalidRequest as error:  # about TLS, or the response's size or encoding
+            reason = _URL.sub(lambda _: origin, error.message)
+            raise AgentRejected(f"{operation}: {reason}") from None
 
 
 def _split_url(url: str, operation: str, require_https: bool) -> tuple[str, str]:
