@@ -58,7 +58,8 @@ class StackInputs:
 
     Attributes:
         module: The root module's directory.
-        variables: The values of `TF_VAR_…`, without that prefix, and of `-var`.
+        variables: The values of `TF_VAR_…`, without that prefix. Variables files override them.
+        overrides: The values of `-var`, which override the files.
     """
 
     module: str
@@ -66,6 +67,7 @@ class StackInputs:
     workspace: str = DEFAULT_WORKSPACE
     backend_config: Mapping[str, Any] = field(default_factory=dict, repr=False)
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
+    overrides: Mapping[str, str] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,11 +188,7 @@ class _StackReader:
     def _read_root_variables(self) -> dict[str, Any]:
         """Return the root module's inputs (Terraform, "Variable Definition Precedence")."""
         root_directory = self.inputs.module
-        # Terraform parses a value like `[…]` as HCL, but only if the variable has a complex type.
-        values: dict[str, Any] = {
-            name: UNKNOWN if value.lstrip().startswith(("[", "{")) else value
-            for name, value in self.inputs.variables.items()
-        }
+        values = _parse_text_values(self.inputs.variables)
 
         # Later files win: `terraform.tfvars`, then `*.auto.tfvars`, then `-var-file`.
         auto_names = filter(AUTO_VAR_FILE.search, self.read_directory(root_directory))
@@ -203,7 +201,7 @@ class _StackReader:
             if file_values is None:  # a missing or invalid file may set any variable
                 file_values = dict.fromkeys(self.load(root_directory).select("variable"), UNKNOWN)
             values |= file_values
-        return values
+        return values | _parse_text_values(self.inputs.overrides)
 
     def _make_scope(self, directory: str, arguments: Mapping[str, Any]) -> Evaluator:
         module = self.load(directory)
@@ -281,6 +279,14 @@ class _StackReader:
                 child_scope = self._make_scope(child, evaluate_body(call, instance.scope))
                 is_child_certain = is_certain and instance.is_certain
                 yield from self._find_reads(child, child_scope, is_certain=is_child_certain)
+
+
+def _parse_text_values(texts: Mapping[str, str]) -> dict[str, Any]:
+    # Terraform parses a value like `[…]` as HCL, but only if the variable has a complex type.
+    return {
+        name: UNKNOWN if text.lstrip().startswith(("[", "{")) else text
+        for name, text in texts.items()
+    }
 
 
 def _read_backend(root: ParsedModule, scope: Evaluator) -> tuple[str, dict[str, Any]]:

@@ -200,7 +200,8 @@ async def _read_side(context: DispatchContext, side: Side, tools: AgentTools) ->
         var_files=stack.var_files,
         workspace=config.workspace or DEFAULT_WORKSPACE,
         backend_config={**stack.backend_config, **(config.backend_config or unknown_backend)},
-        variables=variables_from_env | config.vars,
+        variables=variables_from_env,
+        overrides=config.vars,
     )
     return _SideStack(stack, inputs, config)
 

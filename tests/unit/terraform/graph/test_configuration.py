@@ -111,14 +111,19 @@ def test_a_partial_backend_is_completed_by_the_config() -> None:
 
 def test_variables_follow_the_precedence_of_terraform() -> None:
     files = {
-        "app/main.tf": remote_state('"${var.a}${var.b}${var.c}${var.d}${var.e}"')
-        + "".join(f'variable "{name}" {{ default = 1 }}\n' for name in "abcde"),
+        "app/main.tf": remote_state('"${var.a}${var.b}${var.c}${var.d}${var.e}${var.f}"')
+        + "".join(f'variable "{name}" {{ default = 1 }}\n' for name in "abcdef"),
         "app/terraform.tfvars": "c = 3\nd = 3\ne = 3",
         "app/a.auto.tfvars.json": '{"d": 4, "e": 4}',
-        "env/dev.tfvars": "e = 5",
+        "env/dev.tfvars": "e = 5\nf = 5",
     }
-    stack = read(files, var_files=["env/dev.tfvars"], variables=dict.fromkeys("bcde", "2"))
-    assert [item.address for item in stack.reads] == ["s3:b/12345"]
+    stack = read(
+        files,
+        var_files=["env/dev.tfvars"],
+        variables=dict.fromkeys("bcdef", "2"),
+        overrides={"f": "6"},
+    )
+    assert [item.address for item in stack.reads] == ["s3:b/123456"]
 
 
 def test_instances_in_child_modules_get_their_arguments() -> None:
