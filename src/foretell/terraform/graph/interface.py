@@ -49,6 +49,7 @@ _INSTANCE_KEY: Final = r"(?:\[[^\[\]\n]{1,200}+\]|\.\*|\.\d++)?"
 _UNUSUAL_REFERENCE: Final = re.compile(rf'\b{REMOTE_STATE}(?!"|\.[\w-]|[ \t]++["\w`])')
 """A use such as `terraform_remote_state["vpc"]`, but not `….vpc`, a block's header, or prose."""
 _HCP_OUTPUTS: Final = "tfe_outputs"
+_LOCAL_SOURCE: Final = re.compile(r'\bsource *+= *+"(\.\.?/[^"\n]*+)"')
 _MAX_MODULE_CALLS: Final = 2000
 
 
@@ -235,8 +236,11 @@ class _StackReader:
         """Yield the reads of a module's instance. `is_certain` is False if it may not exist."""
         module = self.load(directory)
         self.calls_left -= 1
-        if self.calls_left < 0 or (not module.is_valid and REMOTE_STATE in module.text):
+        if self.calls_left < 0 or (not module.is_valid and _mentions_states(module)):
             yield _ANY_STATE
+            return
+        if not module.is_valid:
+            yield from self._follow_unparsed_calls(directory, module)
             return
 
         for name, block in module.select("data", REMOTE_STATE).items():
@@ -274,11 +278,25 @@ class _StackReader:
 
         child = resolve_source(directory, source)
         module = self.load(child)
-        if REMOTE_STATE in module.text or _HCP_OUTPUTS in module.text or module.select("module"):
+        if _mentions_states(module) or module.select("module") or not module.is_valid:
             for instance in _list_instances(call, scope):
                 child_scope = self._make_scope(child, evaluate_body(call, instance.scope))
                 is_child_certain = is_certain and instance.is_certain
                 yield from self._find_reads(child, child_scope, is_certain=is_child_certain)
+
+    def _follow_unparsed_calls(self, directory: str, module: ParsedModule) -> Iterator[StateRead]:
+        """Follow the local sources in a module's text, with any arguments.
+
+        The grammar rejects some valid code, such as `1e3`, so Terraform may still plan the module.
+        """
+        for source in dict.fromkeys(_LOCAL_SOURCE.findall(module.text)):
+            child = resolve_source(directory, source)
+            arguments = dict.fromkeys(self.load(child).select("variable"), UNKNOWN)
+            yield from self._find_reads(child, self._make_scope(child, arguments), is_certain=False)
+
+
+def _mentions_states(module: ParsedModule) -> bool:
+    return REMOTE_STATE in module.text or _HCP_OUTPUTS in module.text
 
 
 def _parse_text_values(texts: Mapping[str, str]) -> dict[str, Any]:

@@ -181,6 +181,21 @@ def test_what_cannot_be_evaluated_is_uncertain(text: str) -> None:
     assert may_be_equal(state.address, "s3:b/k")
 
 
+@pytest.mark.parametrize("unparsed", ["app", "middle"])
+def test_the_calls_of_a_module_that_does_not_parse_are_followed(unparsed: str) -> None:
+    files = {
+        "app/main.tf": 'module "a" { source = "../middle" }',
+        "middle/main.tf": 'module "b" {\n  source = "../child"\n  key = "k"\n}',
+        "child/main.tf": remote_state("var.key") + 'variable "key" { default = "other" }',
+    }
+    files[f"{unparsed}/main.tf"] += "\nlocals { valid_but_not_in_the_grammar = 1e3 }"
+
+    (state,) = read(files).reads
+
+    assert not state.is_certain
+    assert may_be_equal(state.address, "s3:b/k")
+
+
 def test_only_literal_and_equal_backends_are_the_same() -> None:
     def files(key: str, name: str = "main.tf") -> dict[str, str]:
         return {name: f'terraform {{\nbackend "s3" {{ key = {key} }}\n}}'}
