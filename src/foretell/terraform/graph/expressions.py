@@ -2,7 +2,7 @@
 
 Foretell needs values such as state keys and file paths before it runs any code of a pull request.
 This evaluator supports the syntax and the functions that are common in such values. Every result
-is either right or marked as unknown.
+is either right or marked as unknown, except that the branches of a conditional keep their types.
 
 The marker, UNKNOWN, is a character, so that a template keeps its known parts. That is often enough
 to rule out a match:
@@ -299,6 +299,11 @@ def list_items(collection: Any, *, list_key: str | None = None) -> Iterator[tupl
     return ((list_key or value, value) for value in collection)
 
 
+def get_base_name(path: str) -> str:
+    """Evaluate `basename`, which ignores trailing slashes."""
+    return posixpath.basename(path.rstrip("/")) or UNKNOWN
+
+
 def get_parent_directory(path: str) -> str:
     """Evaluate `dirname` for a path that may have unknown parts."""
     return posixpath.dirname(path) or ("." if is_known(path) else UNKNOWN)
@@ -398,7 +403,7 @@ _PARTIAL_FUNCTIONS: Final[Mapping[str, Callable[..., Any]]] = {
 }
 """Functions whose arguments may have unknown parts."""
 _FUNCTIONS: Final[Mapping[str, Callable[..., Any]]] = {
-    "basename": posixpath.basename,
+    "basename": get_base_name,
     "coalesce": _coalesce,
     "concat": lambda *lists: [item for items in lists for item in items],
     "keys": sorted,

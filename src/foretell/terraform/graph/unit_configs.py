@@ -22,7 +22,13 @@ from typing import Any, Final
 from tree_sitter import Node
 
 from foretell.errors import InvalidRequest
-from foretell.terraform.graph.expressions import UNKNOWN, Evaluator, get_parent_directory, is_known
+from foretell.terraform.graph.expressions import (
+    UNKNOWN,
+    Evaluator,
+    get_base_name,
+    get_parent_directory,
+    is_known,
+)
 from foretell.terraform.graph.paths import DECLARED_PATH
 from foretell.terraform.graph.states import TREE, make_tree_path
 from foretell.terraform.graph.syntax import (
@@ -230,7 +236,7 @@ class UnitConfigLoader:
             "read_terragrunt_config": partial(self._read_config, directory),
             "file": partial(self._read_file, posixpath.dirname(path)),
             "dirname": get_parent_directory,
-            "basename": lambda name: UNKNOWN if name == TREE else posixpath.basename(name),
+            "basename": lambda name: UNKNOWN if name == TREE else get_base_name(name),
             "jsondecode": lambda text: json.loads(text) if is_known(text) else UNKNOWN,
             "yamldecode": _decode_yaml,
         }

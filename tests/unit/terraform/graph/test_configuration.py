@@ -45,6 +45,7 @@ def remote_state(key: str, more: str = "") -> str:
         ('!var.on ? "a" : "b"', "b"),
         ('var.n == "2"', UNKNOWN),
         ("-1", UNKNOWN),
+        ('basename("envs/prod/")', "prod"),
         ('format("%s/%s", var.env, uuid())', f"dev/{UNKNOWN}"),
         ('format("%02d", 1)', UNKNOWN),
         ('join("-", [upper(var.env), var.list.1, var.list[0]])', "DEV-b-a"),
