@@ -97,6 +97,11 @@ def source(expression: str) -> str:
             APP,
         ),
         ('dependency "vpc" { config_path = "../vpc" }', set()),
+        (
+            "locals {\n a = local.b\n b = local.c\n c = local.d\n d = local.e\n"
+            ' e = get_env("X") == "1" ? local.a : "../../../modules/app"\n}\n' + source("local.a"),
+            APP,
+        ),
     ],
 )
 def test_a_unit_has_the_files_that_it_reads(read: Read, config: str, expected: set[str]) -> None:

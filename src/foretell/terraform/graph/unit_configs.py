@@ -58,9 +58,6 @@ _CONSUMES_PATH: Final = re.compile(rf"basename|{_FILE_FUNCTION.pattern}")
 _GLOB_TO_END: Final = re.compile(r"[*?\[{].*")
 _SHELL_VARIABLE: Final = re.compile(r"\$(?>\$\{)?+([A-Z_][A-Z0-9_]*+)")
 """`$NAME`, or `$${NAME`, which is how HCL escapes the shell's `${NAME}`."""
-_MAX_DEPTH: Final = 200
-_DEPTH_PER_LOCAL: Final = 50
-"""Following a local counts as this many levels, so that a cycle of locals ends quickly."""
 
 _parse: Final = lru_cache(maxsize=MAX_CONFIGS)(parse_file)
 
@@ -88,7 +85,7 @@ class UnitConfig:
 
         For `get_env("CI") == "" ? "../a" : "../b"`, these are `../a` and `../b`.
         """
-        return list(_list_values(self.scope, node, depth=0))
+        return list(_list_values(self.scope, node, visited=set()))
 
     def list_strings(self, node: Node | None) -> list[str]:
         """Return the strings in `list_values`, at any depth."""
@@ -382,8 +379,9 @@ def _list_nodes(text: str, node_type: str) -> list[Node]:
     return [node for node in nodes if node.type == node_type]
 
 
-def _list_values(scope: Evaluator, node: Node | None, depth: int) -> Iterator[Any]:
-    if node is None or depth > _MAX_DEPTH:
+def _list_values(scope: Evaluator, node: Node | None, visited: set[str]) -> Iterator[Any]:
+    """See `UnitConfig.list_values`. `visited` collects the locals, so that a cycle ends."""
+    if node is None:
         return
 
     value = scope.evaluate(node)
@@ -396,8 +394,9 @@ def _list_values(scope: Evaluator, node: Node | None, depth: int) -> Iterator[An
     elif is_known(value) or (isinstance(value, str) and value != UNKNOWN):
         yield value  # known, or a string with known parts
     elif source.startswith("local.") and local_name in scope.local_expressions:
-        definition = scope.local_expressions[local_name]
-        yield from _list_values(scope, definition, depth + _DEPTH_PER_LOCAL)
+        if local_name not in visited:
+            visited.add(local_name)
+            yield from _list_values(scope, scope.local_expressions[local_name], visited)
     elif node.type == "function_call" and _CONSUMES_PATH.fullmatch(get_text(parts[0])):
         return  # `_record_calls` finds the files that it reads
     elif parts and parts[0].type == "variable_expr":
@@ -410,4 +409,4 @@ def _list_values(scope: Evaluator, node: Node | None, depth: int) -> Iterator[An
         if node.type == "conditional":
             parts = parts[1:]  # the condition isn't a part of the result
         for part in parts:
-            yield from _list_values(scope, part, depth + 1)
+            yield from _list_values(scope, part, visited)
