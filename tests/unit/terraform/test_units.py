@@ -102,6 +102,10 @@ def source(expression: str) -> str:
             ' e = get_env("X") == "1" ? local.a : "../../../modules/app"\n}\n' + source("local.a"),
             APP,
         ),
+        (
+            'locals { a = [for name in ["../../../data/dev.yaml"] : templatefile(name, {})] }',
+            {"data/dev.yaml"},
+        ),
     ],
 )
 def test_a_unit_has_the_files_that_it_reads(read: Read, config: str, expected: set[str]) -> None:

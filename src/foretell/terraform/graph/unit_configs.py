@@ -291,7 +291,7 @@ class UnitConfigLoader:
     def _record_calls(self, config: UnitConfig, text: str) -> None:
         """Record the paths that functions may read, also in code that can't be evaluated."""
         names = DECLARED_PATH.findall(text)
-        for function, arguments, _ in _list_calls(text):
+        for function, arguments, call in _list_calls(text):
             if not arguments:
                 continue
             if function == "run_cmd":
@@ -304,7 +304,7 @@ class UnitConfigLoader:
                 globs = config.list_strings(arguments[-1])
                 names += [f"{start}/{glob}" for start in starts for glob in globs]
             elif _FILE_FUNCTION.fullmatch(function):
-                names += config.list_strings(arguments[0])
+                names += config.list_strings(arguments[0]) or _list_loop_strings(config, call)
             elif function in ("read_terragrunt_config", "find_in_parent_folders"):
                 for name in config.list_strings(arguments[0]):
                     config.scope.functions[function](name)  # records its own reads
@@ -359,6 +359,18 @@ def _decode_yaml(text: str) -> Any:
 
 def _uses_values(text: str) -> bool:
     return "values." in text and "values" in map(get_text, _list_nodes(text, "variable_expr"))
+
+
+def _list_loop_strings(config: UnitConfig, node: Node) -> list[str]:
+    """Return the strings that the `for` expressions around a node iterate over."""
+    strings = []
+    ancestor = node.parent
+    while ancestor is not None:
+        if ancestor.type in ("for_tuple_expr", "for_object_expr"):
+            *_, collection = list_children(list_children(ancestor)[0])
+            strings += config.list_strings(collection)
+        ancestor = ancestor.parent
+    return strings
 
 
 def _list_calls(text: str) -> Iterator[tuple[str, list[Node], Node]]:
