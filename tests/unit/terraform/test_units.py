@@ -1,5 +1,6 @@
 """What a Terragrunt unit reads, found without running Terragrunt."""
 
+import json
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
@@ -11,6 +12,7 @@ from foretell.terraform.graph.syntax import parse_file
 from foretell.terraform.graph.unit_configs import MAX_CONFIGS
 from foretell.terraform.graph.units import Unit
 from foretell.terraform.stack import Stack, read_stack
+from foretell.terraform.terragrunt.copy import UnitCopy
 from foretell.terraform.terragrunt.rewrite import rewrite_config
 
 UNIT = "live/dev/app/terragrunt.hcl"
@@ -154,18 +156,46 @@ def test_a_dependency_has_the_outputs_that_are_read(
     assert get_unit(stack).dependencies == expected
 
 
-def test_only_inputs_that_come_from_a_secret_are_secret(read: Read) -> None:
-    config = """\
+SECRET_LOCALS = """\
 locals {
-  vault = yamldecode(sops_decrypt_file("secrets.yaml"))
-  login = "admin:${local.vault.phrase}"
+  vault  = yamldecode(sops_decrypt_file("secrets.yaml"))
+  login  = "admin:${local.vault.phrase}"
+  region = "eu-west-1"
 }
-inputs = merge(local.vault, { url = local.login, size = get_env("SIZE") })
 """
-    unit = get_unit(read(config))
+READ_ENV = 'locals { env = read_terragrunt_config("../env.hcl") }\n'
 
-    assert (unit.has_secret_inputs, unit.public_inputs) == (True, {"size"})
-    assert not get_unit(read(config.replace("sops_decrypt_file", "file"))).has_secret_inputs
+
+@pytest.mark.parametrize(
+    ("locals_block", "inputs", "expected"),
+    [
+        (
+            SECRET_LOCALS,
+            'merge(local.vault, { login = local.login, size = get_env("S") })',
+            {"S3cr3t"},
+        ),
+        (SECRET_LOCALS, 'merge({ login = "", size = "large" }, local.vault)', {"S3cr3t"}),
+        (
+            SECRET_LOCALS,
+            'get_env("X") == "" ? { login = local.login } : { login = "", size = "large" }',
+            {"S3cr3t"},
+        ),
+        (READ_ENV, 'merge(local.env.locals, { size = get_env("S") })', {"S3cr3t"}),
+        (SECRET_LOCALS, '{ login = get_env("L"), size = get_env("S") }', set()),
+    ],
+)
+def test_only_inputs_that_may_come_from_a_secret_are_masked(
+    read: Read, tmp_path: Path, locals_block: str, inputs: str, expected: set[str]
+) -> None:
+    stack = read(f"{locals_block}inputs = {inputs}\n", {"live/dev/env.hcl": SECRET_LOCALS})
+    rendered = {"login": "S3cr3t", "size": "large"}
+    if locals_block == READ_ENV:
+        rendered["region"] = "eu-west-1"
+    (tmp_path / "rendered.json").write_text(json.dumps({"inputs": rendered}))
+
+    copy = UnitCopy(get_unit(stack), home=tmp_path, tree=tmp_path, root=tmp_path)
+
+    assert copy.read_secrets() == expected
 
 
 @pytest.mark.parametrize(

@@ -74,7 +74,7 @@ class Unit:
         dependencies: The outputs that it reads, by the other unit's directory. None means any.
         generated_files: The paths of the files that Terragrunt generates, as configured.
         has_secret_inputs: An input may be decrypted, or come from a quiet `run_cmd`.
-        public_inputs: The inputs that aren't secret, even with `has_secret_inputs`.
+        public_inputs: The inputs whose expression is free of secrets, and isn't overridden by one.
         variables: The environment variables that it or its commands read. A name can have unknown
             parts.
         executable: Its `terraform_binary`, or "" if it has none.
@@ -247,15 +247,19 @@ class _UnitReader:
         secret_words = _find_secret_words(self.loader.list_loaded())
         self.unit.has_secret_inputs = "inputs" in secret_words
 
-        # Foretell can't evaluate a secret source, so a known value doesn't come from one.
-        public = {name for name, value in self.unit.inputs.items() if is_known(value)}
+        public: set[str] = set()
+        secret: set[str] = set()
         for config in merged_configs:
-            for name, node in _list_elements(config.body.attributes.get("inputs")):
-                if _mentions_any(get_text(node), secret_words):
-                    public.discard(name)
+            for name, node in _list_input_parts(config.body.attributes.get("inputs")):
+                is_secret = _mentions_any(get_text(node), secret_words)
+                if name is None:
+                    if is_secret:  # a whole map, which may override any earlier input
+                        public.clear()
+                elif is_secret:
+                    secret.add(name)
                 else:
                     public.add(name)
-        self.unit.public_inputs = public
+        self.unit.public_inputs = public - secret
 
     def _read_dependencies(self, config: UnitConfig, texts: Sequence[str]) -> None:
         """Record the dependencies in one file. Their outputs may be used in any of `texts`."""
@@ -363,6 +367,8 @@ def _find_secret_words(configs: Iterable[UnitConfig]) -> set[str]:
     for config in configs:
         nodes = (*config.scope.local_expressions.items(), *config.body.attributes.items())
         definitions += [(name, get_text(node)) for name, node in nodes]
+        # Other files can use all locals of this one at once, as in `merge(local.env.locals)`.
+        definitions += [("locals", name) for name in config.scope.local_expressions]
 
     words = set(_SECRET_SOURCES)
     while True:
@@ -376,13 +382,21 @@ def _mentions_any(source: str, words: set[str]) -> bool:
     return not words.isdisjoint(re.findall(r"[\w-]+", source))
 
 
-def _list_elements(node: Node | None) -> Iterator[tuple[str, Node]]:
-    """Yield the keys and values of the outermost objects in an expression."""
+def _list_input_parts(node: Node | None) -> Iterator[tuple[str | None, Node]]:
+    """Split an expression into its outermost object elements and the tokens between them.
+
+    `merge(local.a, { b = 1 })` yields the tokens `merge`, `local` and `a` without a key, and then
+    `1` with the key `b`.
+    """
     if node is None:
         return
-    for child in list_children(node):
-        if child.type == "object_elem":
-            key, value = list_children(child)
-            yield get_text(key).strip('"'), value
-        else:
-            yield from _list_elements(child)
+
+    children = list_children(node)
+    if node.type == "object_elem":
+        key, value = children
+        yield get_text(key).strip('"'), value
+    elif not children:
+        yield None, node
+    else:
+        for child in children:
+            yield from _list_input_parts(child)

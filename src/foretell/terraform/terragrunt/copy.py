@@ -199,8 +199,11 @@ class UnitCopy:
 
         inputs = get_map(_read_json(self.home / _RENDERED_FILE), "inputs")
         if self.unit.has_secret_inputs:
-            secret_names = inputs.keys() - self.unit.public_inputs
-            secrets.update(find_strings([inputs[name] for name in secret_names]))
+            for name, value in inputs.items():
+                # Foretell can't evaluate a secret source, so a value that it predicted isn't one.
+                is_predicted = value == self.unit.inputs.get(name)
+                if name not in self.unit.public_inputs and not is_predicted:
+                    secrets.update(find_strings([value]))
         return frozenset(secrets - {""})
 
     def locate_backend(self, backend: StateBackend) -> StateBackend:
