@@ -1,7 +1,8 @@
 """Read the author, contributors and comments of an open pull request, for the plan job.
 
 The plan job uses this to decide who may override a block, and to warn about reviews that won't
-count. The apply job doesn't rely on it: it checks approvals itself, in `decisions`.
+count. The apply job checks approvals itself, in `decisions`, but it trusts the overrides that the
+plan job has signed. So `explain_why_no_vote` is the only check of who may lift a denial.
 """
 
 from collections.abc import Sequence

@@ -129,7 +129,7 @@ class Publisher:
         passed: bool,
         attach_record: AttachRecord | None = None,
     ) -> bool:
-        """Write the summary, comment, check and outputs. Return whether the comment was written."""
+        """Write the summary, comment, check and outputs. Return whether the forge got its part."""
         job = self.client.job
         summary = format_commit_comment(report, next_steps=steps)
         _append_to_job_file("GITHUB_STEP_SUMMARY", f"{summary}\n")

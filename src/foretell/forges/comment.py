@@ -6,7 +6,7 @@ Foretell recognizes its comment by the author and by a *marker*, a hidden first 
 
 An ordinary comment is edited in place. A *signed* comment contains plans that people approve, and
 any edit voids it: otherwise someone could show reviewers a decoy and then restore the real text
-(ADR 37). So a signed comment is never edited, only deleted and posted again.
+(ADR 37). So new plans are never edited into a comment: it's deleted and posted again.
 """
 
 import hashlib

@@ -10,6 +10,9 @@ these steps, and a failure in any of them makes its verdict `errored`:
 2. `inspection.py` rejects mistakes that would make it pass silently, and reads of other packages.
 3. Only then does it run on the input, under the limits in `runtime.py`.
 
+Conftest policies keep Conftest's semantics: a failing built-in function only makes its expression
+undefined, and without documents, nothing is evaluated.
+
 Native rules are evaluated in one OPA process, a *batch*, each in a package of its own. If the batch
 fails, for example because one rule takes too long, each is evaluated alone, so that an error in one
 rule doesn't affect the others.
@@ -92,7 +95,7 @@ class Opa:
             return Inspection(None, [RegoError(0, describe_failure(error))])
 
     async def _inspect(self, rego: str) -> Inspection:
-        # Only a newly inspected rule can grow the set, so this keeps its size bounded.
+        # Only inspected rules are added to the set, so clearing it here keeps it bounded.
         if len(self._failed_sources) >= _MAX_CACHED_RULES:
             self._failed_sources.clear()
 

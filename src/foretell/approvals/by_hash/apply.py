@@ -3,8 +3,9 @@
 `terraform/execution/approved.py` enforces the invariant that only the approved plan is applied.
 This module assembles its input, and has to guarantee two things:
 
-- Terraform's environment has neither the plan key nor a token for the forge. Terraform runs the
-  repository's code, which could forge approvals with the key.
+- Terraform's environment has no copy of the plan key. Terraform runs the repository's code, which
+  could forge approvals with it. The forge's token variables are removed only by name, so that a
+  job can still pass a token on deliberately, for example as `TF_HTTP_PASSWORD`.
 - The masker has the values of all input files before Terraform prints anything.
 """
 

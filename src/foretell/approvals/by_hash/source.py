@@ -6,8 +6,8 @@ The apply has to see the same files as the approved plan, and there are two kind
     foretell plan           a clean copy of the work tree, without the files that git ignores
     foretell tfplan hash    the directory itself, for example with an ignored `secret.auto.tfvars`
 
-The two only differ if git ignores a file in the directory. In that case, the directory itself is
-used, unless there is a sign that Foretell plans it: the inventory lists it, the hash is known to
+The clean copy is the default. If git ignores a file directly in the directory, the directory itself
+is used, unless there is a sign that Foretell plans it: the inventory lists it, the hash is known to
 come from `foretell plan`, or it's a Terragrunt unit.
 """
 

@@ -232,7 +232,8 @@ def _decide_automatic_apply(snapshot: Snapshot, apply_reason: str) -> Decision:
         if retry_in > timedelta(0):
             return Decision("DestructivePlanBlocked", requeue_after=retry_in)
 
-    # This apply has no approval. `job_spec.py` adds the flag that blocks its deletions.
+    # This apply has no approval. For a cluster, and for a pool whose exports may have changed,
+    # `job_spec.py` adds the flag that blocks its deletions.
     return Decision(apply_reason, JobOperation.APPLY)
 
 

@@ -4,8 +4,8 @@ Routes raise errors, and the handlers here choose the status. For example, `NotF
 
     {"type": "urn:foretell:problem:not-found", "title": "Not Found", "status": 404, "detail": "…"}
 
-Responses never contain details of the database or of unexpected errors. Those are logged under the
-request's id. `middleware.py` responds to any exception that isn't handled here.
+Responses never contain details of a database failure or of an unexpected error. Those are logged
+under the request's id. `middleware.py` responds to any exception that isn't handled here.
 """
 
 from collections.abc import Mapping, Sequence

@@ -48,7 +48,7 @@ _ATTEMPT_SECRET_BYTES = 32
 _MAX_COOKIE_PATH_LENGTH = 3000
 """A longer next path is left out of the cookie, because browsers drop cookies above 4 KB."""
 _LOCAL_PATH = re.compile(r"/[a-z][!-~]*")
-"""A slash, a letter, and then printable ASCII characters other than the space."""
+"""A slash, a lowercase letter, and then printable ASCII characters other than the space."""
 _log = structlog.get_logger()
 
 

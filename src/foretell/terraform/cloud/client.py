@@ -98,7 +98,7 @@ def make_http_client(
 
 
 class CloudClient:
-    """The API of one server, with one token. Raises only AgentErrors.
+    """The API of one server, with one token.
 
     Attributes:
         name: Unique for the host and token. It doesn't reveal the token.

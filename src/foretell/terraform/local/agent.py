@@ -264,7 +264,8 @@ class TerraformAgent(Agent):
         stack = await self._check_out_without_secrets(context)
         outcome = await asyncio.to_thread(transfer.load, context, stack)
 
-        # The other job ran the pull request's code, so its claim of "unaffected" is verified.
+        # The other job ran the pull request's code, so its claim of "unaffected" is verified. An
+        # outcome with a note, as for an excluded unit, is shown as affected, with that note.
         target = await read_target_stack(context, self._tools)
         claims_unaffected = outcome == StackOutcome()
         if claims_unaffected and target.is_changed:

@@ -3,7 +3,7 @@
 Invariants:
 
 - No command locks or writes a real state. That is why a missing workspace isn't created.
-- The config's `env` can't set the variables that control how Terraform runs.
+- The config's `env` can't set the variables that Foretell relies on (`is_reserved_variable`).
 - An error is masked before it is raised, because Terraform's output can quote secrets.
 
 To plan a stack with the future outputs of an *upstream* (a stack whose outputs it reads), those

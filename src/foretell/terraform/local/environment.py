@@ -5,7 +5,8 @@ request may also edit the agent's config. This module enforces two invariants:
 
 - `bin` can't name an arbitrary executable on a server, or a relative path in a CI job.
 - If the machine supports isolation, Terraform can't read Foretell's private files, the files of
-  secret references, or the git directories, in which a checkout leaves the forge's token.
+  secret references outside of `backendConfig`, or the git directories, in which a checkout leaves
+  the forge's token.
 
 Without isolation, the environment has no confinement. The caller decides whether that is
 acceptable; see `TerraformAgent._require_isolation`. The design is in ADR 39.

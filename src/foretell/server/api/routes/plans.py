@@ -188,8 +188,8 @@ async def _check_agent_config(
 ) -> None:
     """Raise InvalidRequest unless all agents of the deployment accept the request's config.
 
-    The worker that creates the plan's targets repeats this check, because the inventory may have
-    changed by then.
+    The worker that creates the plan's targets checks again which keys the request may set, because
+    the inventory may have changed by then.
     """
     if not request.job_agent_config:
         return
