@@ -32,7 +32,8 @@ def join_lines_within_limit(
     """Join `header` and as many of `lines` as fit in `budget`. Return "" if no line fits.
 
     >>> lines = {2: "- deleted", 0: "- added", 1: "- only its labels change"}
-    >>> print(join_lines_within_limit("Objects", lines, 40, 3, "- {} more".format))
+    >>> more = "- {} more".format
+    >>> print(join_lines_within_limit("Objects", lines, 40, total=3, describe_omitted=more))
     Objects
     - added
     - deleted
