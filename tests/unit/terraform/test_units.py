@@ -1,18 +1,20 @@
 """What a Terragrunt unit reads, found without running Terragrunt."""
 
 import json
+import shutil
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import pytest
 
 from foretell.errors import AgentRejected
+from foretell.terraform.cli import TerraformCli
 from foretell.terraform.graph.expressions import Evaluator
 from foretell.terraform.graph.syntax import parse_file
 from foretell.terraform.graph.unit_configs import MAX_CONFIGS
 from foretell.terraform.graph.units import Unit
 from foretell.terraform.stack import Stack, read_stack
-from foretell.terraform.terragrunt.copy import UnitCopy
+from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit
 from foretell.terraform.terragrunt.rewrite import rewrite_config
 
 UNIT = "live/dev/app/terragrunt.hcl"
@@ -252,3 +254,18 @@ def test_the_copy_allows_mocks_for_no_command(body: str) -> None:
 def test_mocks_that_cannot_be_turned_off_are_an_error() -> None:
     with pytest.raises(AgentRejected, match="is not valid HCL"):
         rewrite_config(UNIT, '{"dependency": {"a": {"mock_outputs": {}}}}', [], [])
+
+
+def test_mocks_in_an_upstreams_json_include_are_an_error(read: Read, tmp_path: Path) -> None:
+    files = {
+        "live/dev/vpc/terragrunt.hcl": 'include { path = "../common.hcl.json" }',
+        "live/dev/common.hcl.json": '{"dependency": {"a": {"mock_outputs": {}}}}',
+    }
+    stack = read('dependency "vpc" { config_path = "../vpc" }', files, is_standalone=False)
+    work = tmp_path / "work"
+    shutil.copytree(tmp_path / "live", work / "tree/live")
+    terragrunt = TerraformCli(Path("terragrunt"), "terragrunt", "1.0.0")
+    tools = UnitTools(terragrunt, Path("tofu"), Path("shop"), is_confined=False)
+
+    with pytest.raises(AgentRejected, match=r"common\.hcl\.json is not valid HCL"):
+        prepare_unit(stack, work, work, tools)

@@ -339,7 +339,8 @@ def _create_empty_git_repository(tree: Path) -> None:
 def _rewrite_configs(stack: Stack, tree: Path, terragrunt: TerraformCli) -> None:
     """Apply `rewrite_config` to the Terragrunt files of the unit and of its upstreams."""
     assert stack.unit is not None, "the stack is a unit"
-    names = (name for name in stack.files if name.endswith(".hcl") or name in stack.unit.configs)
+    suffixes = (".hcl", ".hcl.json")
+    names = (name for name in stack.files if name.endswith(suffixes) or name in stack.unit.configs)
     files = {safe_join(tree, name) for name in names if not name.endswith(LOCK_FILE)}
     texts = {file: file.read_text("utf-8", "replace") for file in files if file.is_file()}
     texts_with_dependencies = [text for text in texts.values() if "dependency" in text]
