@@ -111,7 +111,7 @@ class AssumptionKind(StrEnum):
 class Assumption:
     """A guess that `discovery/` or `planning/` makes about a target before it's planned.
 
-    `engine/outcomes/assumptions.py` turns it into a diagnostic of the result.
+    `engine/outcomes/assumptions.py` turns it into a diagnostic or a note of the result.
 
     Attributes:
         is_probably_undeployed: True for targets such as examples. Even their certain render errors

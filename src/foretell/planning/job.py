@@ -3,7 +3,7 @@
 As on a server, the job compares the tip of the target branch with the result of the merge, and
 doesn't trust the pull request's files. A caller plans between the two functions here:
 
-    job_change = await read_job_change(job, inventory, settings, sandbox, ...)
+    job_change = await read_job_change(job, settings, sandbox, inventory=inventory, ...)
     report = await plan_commit(job_change.change, planner)
     report = await complete_job_report(report, job_change, settings)
 """

@@ -40,7 +40,7 @@ _NOT_RENDERED = KindResult(Kind("manifest"), current="", proposed="", has_change
 
 
 def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> Done | FinalStatus:
-    """Return an agent's response with the target's assumption as a diagnostic, if it has one."""
+    """Return an agent's response with the target's assumption as a diagnostic or a note."""
     assumption = context.assumption
     if assumption is None:
         return response
