@@ -1,14 +1,20 @@
-"""Convert dataclasses to JSON text and back, without loss.
+"""Convert dataclasses to JSON text and back.
 
 The dataclasses are the schema, with their field names as keys. A missing key gets the field's
 default, and an unknown key is ignored, so that older and newer versions of Foretell can read each
 other's rows. A renamed field keeps its key: see `stored_names.py`.
 
-PostgreSQL's text can't contain NUL and surrogates, but an agent's message or a file can. Each such
-character is stored as U+E000 and four hexadecimal digits, and so is U+E000 itself. A float that
-JSONB would alter is stored as a string: U+E000, the letter `n`, and the number.
+An agent's message or a file can contain values that PostgreSQL would reject or alter. These are
+*escaped*: a character as U+E000 and four hexadecimal digits, and a float as a string of U+E000, the
+letter `n` and the number. Each type of column has its own function:
 
-Write with `dump`, or `dump_jsonb` for a JSONB column. Read with `decode`, `decode_all` or `load`.
+                         text: `escape_text`    JSONB: `dump_jsonb`    JSON: `dump`
+    surrogates, U+E000   escaped                escaped                escaped
+    NUL                  escaped                escaped                JSON's own escape
+    floats from 1e16                            escaped                preserved
+    NaN, infinity                               escaped                can become null
+
+Read both kinds of JSON with `decode`, `decode_all` or `load`.
 """
 
 import json
@@ -52,23 +58,37 @@ def unescape_text(text: str) -> str:
 
 
 def dump(value: Any) -> bytes:
-    """Serialize a value for a JSON column. Such a column preserves large floats, unlike JSONB.
+    r"""Serialize a value for a JSON column. Raises InvalidRequest for a key that isn't text.
 
-    Falls back to the slower `dump_jsonb` if msgspec fails or the value contains `ESCAPE_CHAR`.
+    >>> load(dump(["a\x00b", 1e22, float("nan")]))
+    ['a\x00b', 1e+22, None]
     """
+    return _dump_if_plain(value) or dump_jsonb(value)
+
+
+def _dump_if_plain(value: Any) -> bytes | None:
+    """Serialize quickly with msgspec. Return None if the value needs escaping, or is invalid."""
     stored = to_stored_names(value)
     try:
-        # This first call only validates. msgspec would silently turn the key 80 into "80", but
-        # raises TypeError if it has to sort such keys. `dump_jsonb` then reports the key.
-        msgspec.json.encode(stored, enc_hook=_json_default, order="deterministic")
+        _require_text_keys(stored)
         dumped = msgspec.json.encode(stored, enc_hook=_json_default)
-    except (TypeError, UnicodeEncodeError):
-        return dump_jsonb(value)
-    return dump_jsonb(value) if _ESCAPE_BYTES in dumped else dumped
+    except (TypeError, UnicodeEncodeError):  # an unsupported key or type, or a surrogate
+        return None
+    return None if _ESCAPE_BYTES in dumped else dumped
+
+
+def _require_text_keys(value: Any) -> None:
+    """Raise TypeError for a key such as 80, which msgspec would silently turn into "80"."""
+    # msgspec only checks keys that it sorts. Discard the sorted text: keys must keep their order.
+    msgspec.json.encode(value, enc_hook=_json_default, order="deterministic")
 
 
 def dump_jsonb(value: Any) -> bytes:
-    """Serialize for a JSONB column. Escape floats such as 1e22, which JSONB turns into integers."""
+    r"""Serialize a value for a JSONB column. Raises InvalidRequest for a key that isn't text.
+
+    >>> load(dump_jsonb(["a\x00b", 1e22, float("nan")]))
+    ['a\x00b', 1e+22, nan]
+    """
     escaped = _escape(to_stored_names(value))
     return json.dumps(escaped, ensure_ascii=False, separators=(",", ":")).encode()
 
@@ -110,7 +130,7 @@ def _json_default(value: Any) -> Any:
 def _escape(value: Any) -> Any:
     """Convert a value to JSON data. Escape the text and floats that PostgreSQL can't preserve."""
     match value:
-        case Enum():
+        case Enum():  # its values are constants in the code, so they need no escaping
             return value.value
         case str():
             return escape_text(value)
