@@ -79,7 +79,7 @@ def test_every_group_of_commands_can_be_called() -> None:
     modules = import_modules(cli)
     apps = {id(v): v for m in modules for v in vars(m).values() if isinstance(v, typer.Typer)}
     groups = {id(g.typer_instance) for parent in apps.values() for g in parent.registered_groups}
-    names = [f"foretell.cli.{name}" for name, _ in COMMANDS.values()]
+    names = [f"foretell.cli.{entry.definition}".partition(":")[0] for entry in COMMANDS.values()]
     registered = {
         id(getattr(module, "app", None)) for module in modules if module.__name__ in names
     }

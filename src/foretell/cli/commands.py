@@ -18,70 +18,86 @@ class CommandEntry(NamedTuple):
     """Where a command is defined, and its line in the help.
 
     Attributes:
-        module: A module in `foretell.cli`. It defines one of these: `register(app)`, which adds the
-            command, a command group called `app`, or a function named after the command.
+        definition: The command's function, or the `typer.Typer` with its subcommands. It's written
+            as `MODULE:NAME`, relative to `foretell.cli`.
+        command_class: A `TyperCommand` that customizes how a function's options are parsed or
+            listed, in the same notation.
     """
 
-    module: str
+    definition: str
     summary: str
+    command_class: str | None = None
 
 
 _COMMANDS_BY_TASK: Final = {
     "Start": {
         "demo": CommandEntry(
-            "demo.command", "Try Foretell on an example repository with nine clusters."
+            "demo.command:demo", "Try Foretell on an example repository with nine clusters."
         ),
         "init": CommandEntry(
-            "init.command",
+            "init.command:init",
             "Write foretell.yaml for this repository, and show the first plan.",
         ),
     },
     "See what changes": {
         "plan": CommandEntry(
-            "plan.command",
+            "plan.command:plan",
             "Show what your branch or pull request changes in each environment.",
+            command_class="plan.modes:PlanCommand",
         ),
-        "diff": CommandEntry("diff", "Compare Kubernetes manifests and show what changes."),
+        "diff": CommandEntry("diff:diff", "Compare Kubernetes manifests and show what changes."),
         "render": CommandEntry(
-            "render", "Print the Kubernetes objects of a cluster or an application."
+            "render:render", "Print the Kubernetes objects of a cluster or an application."
         ),
-        "tfplan": CommandEntry("tfplan", "Show, hash and compare Terraform and OpenTofu plans."),
+        "tfplan": CommandEntry(
+            "tfplan:app", "Show, hash and compare Terraform and OpenTofu plans."
+        ),
         "drift": CommandEntry(
-            "drift", "Find the Terraform stacks that no longer match their files."
+            "drift:drift", "Find the Terraform stacks that no longer match their files."
         ),
     },
     "Apply what was approved": {
         "apply": CommandEntry(
-            "apply.command",
+            "apply.command:apply",
             "Apply exactly the Terraform or OpenTofu plans that were approved.",
         ),
         "approvals": CommandEntry(
-            "approvals", "List, show and approve TerraformPlans in Kubernetes."
+            "approvals:app", "List, show and approve TerraformPlans in Kubernetes."
         ),
     },
     "Configure": {
         "inventory": CommandEntry(
-            "inventory.command",
+            "inventory.command:app",
             "Check foretell.yaml, list what it deploys, or send it to a server.",
         ),
-        "policy": CommandEntry("policy.app", "Check and test policy rules, and override denials."),
+        "policy": CommandEntry(
+            "policy.app:app", "Check and test policy rules, and override denials."
+        ),
         "agents": CommandEntry(
-            "agents", "List the agents: the plug-ins for Helm, Terraform and other tools."
+            "agents:agents", "List the agents: the plug-ins for Helm, Terraform and other tools."
         ),
     },
     "Run and use a server": {
-        "serve": CommandEntry("service", "Run the API, the web UI and a worker in one process."),
-        "worker": CommandEntry("service", "Run an additional worker for a server."),
-        "migrate": CommandEntry("service", "Migrate the database schema."),
-        "token": CommandEntry("token", "Create, list and revoke API tokens."),
-        "show": CommandEntry("show", "Show a plan that is stored on a server."),
+        "serve": CommandEntry(
+            "service:serve", "Run the API, the web UI and a worker in one process."
+        ),
+        "worker": CommandEntry("service:worker", "Run an additional worker for a server."),
+        "migrate": CommandEntry("service:migrate", "Migrate the database schema."),
+        "token": CommandEntry("token:app", "Create, list and revoke API tokens."),
+        "show": CommandEntry("show:show", "Show a plan that is stored on a server."),
     },
     "Run in Kubernetes": {
-        "operator": CommandEntry("operator", "Run the Kubernetes operator for TerraformPlans."),
+        "operator": CommandEntry(
+            "operator:operator", "Run the Kubernetes operator for TerraformPlans."
+        ),
     },
 }
 _INTERNAL_COMMANDS: Final = {
-    "runner": CommandEntry("runner", "Run one Terraform operation in a Kubernetes Job.")
+    "runner": CommandEntry(
+        "runner:runner",
+        "Run one Terraform operation in a Kubernetes Job.",
+        command_class="runner:RunnerCommand",
+    )
 }
 """The help doesn't list these, because only the operator runs them."""
 COMMANDS: Final = {
@@ -132,19 +148,24 @@ class Commands(TyperGroup):
 
 def _load_command(name: str, markup_mode: Any) -> Any:
     """Import a command. typer builds it as part of a temporary parent."""
-    module = import_module(f"foretell.cli.{COMMANDS[name].module}")
+    entry = COMMANDS[name]
+    definition = _import_name(entry.definition)
     parent = typer.Typer(rich_markup_mode=markup_mode)
-    if hasattr(module, "register"):
-        module.register(parent)
-    elif hasattr(module, "app"):
-        parent.add_typer(module.app, name=name)
+    if isinstance(definition, typer.Typer):
+        parent.add_typer(definition, name=name)
     else:
-        parent.command(name)(getattr(module, name))
+        command_class = _import_name(entry.command_class) if entry.command_class else None
+        parent.command(name, cls=command_class)(definition)
 
     command = typer.main.get_group(parent).commands[name]
     command.hidden = name in _INTERNAL_COMMANDS
     _hide_argument_types(command)
     return command
+
+
+def _import_name(reference: str) -> Any:
+    module, _, name = reference.partition(":")
+    return getattr(import_module(f"foretell.cli.{module}"), name)
 
 
 def _hide_argument_types(command: Any) -> None:

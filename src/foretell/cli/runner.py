@@ -40,7 +40,7 @@ _PLAN_KEY_FILE: Final = Path("/captf/plan-key/key")
 _TERMINATION_LOG: Final = Path("/dev/termination-log")
 
 
-class _RunnerCommand(TyperCommand):
+class RunnerCommand(TyperCommand):
     """Writes usage errors to the result file too: the Job's creator reads only that file."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
@@ -95,11 +95,6 @@ def _check_safety_flags(flags: dict[str, Any]) -> None:
         )
     if flags["op"] == Operation.APPLY and expect_plan == "":
         raise typer.BadParameter("--expect-plan is empty. Pass the approved hash, or omit the flag")
-
-
-def register(app: typer.Typer) -> None:
-    """Add the command."""
-    app.command(cls=_RunnerCommand)(runner)
 
 
 def runner(  # noqa: PLR0913 - a command's options are its parameters

@@ -75,9 +75,9 @@ def test_the_help_imports_no_command() -> None:
 def test_the_help_has_the_summary_of_each_command() -> None:
     program = get_command(app)
     assert isinstance(program, Commands)
-    for name, (_, summary) in COMMANDS.items():
+    for name, entry in COMMANDS.items():
         command = program.get_command(None, name)
-        assert command.get_short_help_str(100) == summary
+        assert command.get_short_help_str(100) == entry.summary
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,7 @@ from foretell.cli.options import (
     WorkspaceOption,
     require_options,
 )
-from foretell.cli.plan.modes import PlanCommand, PlanMode, select_mode
+from foretell.cli.plan.modes import PlanMode, select_mode
 from foretell.system.tree import WORKTREE
 
 if TYPE_CHECKING:
@@ -53,11 +53,6 @@ HeadOption = Annotated[
 ]
 
 _LOCAL_HINT = ". To compare two revisions without a server, add --local"
-
-
-def register(app: typer.Typer) -> None:
-    """Add the command."""
-    app.command("plan", cls=PlanCommand)(plan)
 
 
 def plan(  # noqa: PLR0913 - a command's options are its parameters
