@@ -64,8 +64,12 @@ def discover(
     """
     root, locator = locate_inventory(file)
     warn_about_old_name(locator, root)
-    path = locator.find(root) or file
-    settings = load_inventory([path]).discovery if path else DiscoveryModel()
+    if path := locator.find(root):  # `--file` if it was passed, and otherwise the default file
+        settings = load_inventory([path]).discovery
+    elif file:  # it's missing or in another tool's format, which loading reports
+        settings = load_inventory([file]).discovery
+    else:
+        settings = DiscoveryModel()
     repository = asyncio.run(discover_work_tree(root, settings))
 
     if output is DiscoveryOutput.YAML:
