@@ -1,7 +1,9 @@
 """The tests that every agent must pass, and helpers that build an agent's tools and contexts.
 
 An *agent* plans one kind of deployment, such as Terraform. Foretell calls its `plan` until that
-returns `Done`, and passes the `state` of each `Pending` outcome to the next call.
+returns `Done`, and passes the `state` of each `Pending` outcome to the next call. These calls for
+one target are an *invocation*. Two optional methods clean up: `abandon` stops one invocation and
+deletes its temporary objects, and `sweep` deletes those of invocations that no longer run.
 
 To test an agent, subclass `AgentContract` and give it the fixture `case`. Run it with pytest
 and pytest-asyncio in automatic mode:
@@ -152,7 +154,12 @@ class AgentCase:
 
 async def plan_until_done(agent: Agent, context: DispatchContext) -> tuple[Done, list[Pending]]:
     """Call `plan` with no delays until it returns Done. Also return the Pending outcomes."""
-    state: Any = None
+    return await _resume_until_done(agent, context, state=None)
+
+
+async def _resume_until_done(
+    agent: Agent, context: DispatchContext, state: JsonObject | None
+) -> tuple[Done, list[Pending]]:
     pending_outcomes: list[Pending] = []
     for _ in range(MAX_CALLS):
         match await agent.plan(context, state):
@@ -196,14 +203,8 @@ class AgentContract:
     async def test_planning_can_resume_from_any_earlier_state(self, case: AgentCase) -> None:
         done, pending_outcomes = await plan_until_done(case.agent, case.valid)
         for pending in pending_outcomes:
-            state: Any = pending.state
-            for _ in range(MAX_CALLS):
-                outcome = await case.agent.plan(case.valid, state)
-                if not isinstance(outcome, Pending):
-                    break
-                state = outcome.state
-            assert isinstance(outcome, Done)
-            assert _get_results_and_message(outcome) == _get_results_and_message(done)
+            resumed, _ = await _resume_until_done(case.agent, case.valid, pending.state)
+            assert _get_results_and_message(resumed) == _get_results_and_message(done)
 
     async def test_states_are_json_and_delays_are_not_negative(self, case: AgentCase) -> None:
         _, pending_outcomes = await plan_until_done(case.agent, case.valid)
