@@ -86,7 +86,7 @@ class Invocations(Session):
             await self.insert_verdicts(invocation.id, invocation.verdicts, at)
             final_status = FinalStatus(invocation.status, invocation.reason, invocation.message)
             target_name = "/".join(target.target.key)
-            self.after_commit.append(
+            self.call_after_commit(
                 partial(
                     record_invocation, plan_id, target_name, invocation.agent.type, final_status
                 )
@@ -235,7 +235,7 @@ class Invocations(Session):
         if row is None:
             return False
 
-        self.after_commit.append(
+        self.call_after_commit(
             partial(
                 record_invocation, row["plan_id"], row["target"], row["agent_type"], final_status
             )

@@ -16,7 +16,7 @@ class QueuedJobs(Session):
 
     async def enqueue(self, jobs: Sequence[Job]) -> None:
         """Insert the jobs at the end of the transaction, together with its COMMIT."""
-        self.pending_jobs.extend(jobs)
+        self.add_pending_jobs(jobs)
 
     async def enqueue_unsettled_invocations(self, plan_id: PlanId) -> None:
         jobs = await self._fetch_jobs("unsettled_invocation_jobs", {"plan_id": plan_id})

@@ -44,8 +44,6 @@ from foretell.server.store.overrides import Overrides
 from foretell.server.store.rows import decode_plan, decode_report, decode_targets
 from foretell.server.store.session import Row
 
-LARGE_DOCUMENT_BYTES = 1_000_000
-"""After a connection transfers a JSON report above this size, it's closed to free its buffers."""
 HISTORY_RETENTION = timedelta(days=90)
 """How long a pull request's last planned commits and the "Reviewed" marks are kept."""
 
@@ -132,7 +130,7 @@ class Plans(Overrides, QueuedJobs):
     async def complete_plan(
         self, plan: Plan, report_json: bytes, push_changes: PushChanges | None = None
     ) -> bool:
-        self._track_buffer_size(report_json)
+        self.track_buffer_size(report_json)
 
         # Parse only the summary: the parsed targets would need many times the report's memory.
         fields = msgspec.json.decode(report_json, type=dict[str, msgspec.Raw])
@@ -152,11 +150,11 @@ class Plans(Overrides, QueuedJobs):
             },
         )
         if is_saved:
-            self.after_commit.append(partial(record_plan, plan, summary))
+            self.call_after_commit(partial(record_plan, plan, summary))
         return is_saved
 
     async def save_overview(self, plan_id: PlanId, headline: Headline, brief_json: bytes) -> None:
-        self._track_buffer_size(brief_json)
+        self.track_buffer_size(brief_json)
         params = {
             "plan_id": plan_id,
             # A JSON array. The search in `plan_history` reads the text as `headline ->> 0`.
@@ -176,7 +174,7 @@ class Plans(Overrides, QueuedJobs):
         }
         if not await self.returns_row("save_failed_plan", params):
             raise IllegalTransition(f"plan {plan.id} is no longer computing and cannot be stopped")
-        self.after_commit.append(partial(record_plan, plan, summary=None))
+        self.call_after_commit(partial(record_plan, plan, summary=None))
 
         # An invocation of a failed plan runs once more, to stop its agent.
         await self.enqueue_unsettled_invocations(plan.id)
@@ -230,12 +228,8 @@ class Plans(Overrides, QueuedJobs):
         document = await self.fetch_value("document", {"plan_id": plan_id, "is_brief": is_brief})
         if document is None:
             return None
-        self._track_buffer_size(document)
+        self.track_buffer_size(document)
         return bytes(document)
-
-    def _track_buffer_size(self, document: bytes) -> None:
-        """Mark the connection for closing if `document` is large. libpq's buffers never shrink."""
-        self.has_large_buffers |= len(document) > LARGE_DOCUMENT_BYTES
 
     # History
 

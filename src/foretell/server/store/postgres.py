@@ -129,11 +129,6 @@ class PostgresStore:
                 tx = PostgresTx(connection)
                 yield tx
                 await tx.commit()
-
-                for callback in tx.after_commit:
-                    callback()
-                if tx.has_large_buffers:
-                    await connection.close()  # frees the memory; the pool opens a new connection
         except Unavailable:
             self._replace_broken_connections()
             raise

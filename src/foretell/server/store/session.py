@@ -1,12 +1,7 @@
 """Run the named statements of `sql/*.sql` on one pooled connection.
 
-`PostgresStore.begin` creates a `Session` for each transaction, and ends it in this order:
-
-1. `commit` inserts the `pending_jobs` and sends COMMIT.
-2. The `after_commit` callbacks run.
-3. The connection is closed if `has_large_buffers` is set.
-
-If the caller raises, these steps are skipped, and the pool rolls the transaction back.
+`PostgresStore.begin` creates a `Session` for each transaction, and calls `commit` at its end. If
+the caller raises, the pool rolls the transaction back instead.
 """
 
 import asyncio
@@ -24,8 +19,10 @@ from foretell.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
 from foretell.server.store.queue import enqueue
 from foretell.server.store.statements import load_statements
 
-LARGE_JOB_BATCH = 2000
-"""A connection that sends more jobs than this at once (about 100 KB) is closed to free memory."""
+# libpq's buffers grow and never shrink. After a transfer above one of these sizes, the connection
+# is closed to free that memory, and the pool opens a new one.
+LARGE_JOB_BATCH = 2000  # about 100 KB
+LARGE_DOCUMENT_BYTES = 1_000_000
 
 Connection: TypeAlias = psycopg.AsyncConnection[tuple[Any, ...]]
 Pool: TypeAlias = AsyncConnectionPool[Connection]
@@ -38,21 +35,26 @@ class Session:
     BEGIN is only sent when a statement needs a transaction, so that a single SELECT takes one round
     trip instead of three. Earlier reads lose nothing by running outside the transaction: at the
     isolation level READ COMMITTED, each statement gets its own snapshot anyway.
-
-    Attributes:
-        pending_jobs: Jobs that were enqueued, but not yet sent to the database.
-        after_commit: Callbacks for metrics and logs. They only run after a commit, so that a step
-            that fails and is retried counts once.
-        has_large_buffers: Whether a lot of data was transferred. libpq's buffers grow and never
-            shrink, so only closing the connection frees that memory.
     """
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self.in_transaction = False
-        self.pending_jobs: list[Job] = []
-        self.after_commit: list[Callable[[], None]] = []
-        self.has_large_buffers = False
+        self._in_transaction = False
+        self._pending_jobs: list[Job] = []
+        self._commit_callbacks: list[Callable[[], None]] = []
+        self._has_large_buffers = False
+
+    def add_pending_jobs(self, jobs: Iterable[Job]) -> None:
+        """Keep the jobs in memory, until `flush_jobs` or `commit` inserts them."""
+        self._pending_jobs.extend(jobs)
+
+    def call_after_commit(self, callback: Callable[[], None]) -> None:
+        """Defer a metric or a log line, so that a step that fails and is retried counts once."""
+        self._commit_callbacks.append(callback)
+
+    def track_buffer_size(self, document: bytes) -> None:
+        """Have `commit` close the connection if `document`, which it transfers, is large."""
+        self._has_large_buffers |= len(document) > LARGE_DOCUMENT_BYTES
 
     async def execute(self, statement_name: str, params: Mapping[str, Any]) -> AsyncCursor[Row]:
         """Run a statement, after beginning the transaction if the statement needs one."""
@@ -63,28 +65,37 @@ class Session:
 
     async def begin_transaction(self) -> Connection:
         """Begin the transaction if necessary and return the connection."""
-        if not self.in_transaction:
+        if not self._in_transaction:
             await self._connection.execute(b"BEGIN")
-            self.in_transaction = True
+            self._in_transaction = True
         return self._connection
 
     async def flush_jobs(self) -> None:
         """Insert the pending jobs in one statement."""
-        jobs = self.pending_jobs
-        self.pending_jobs = []
-        self.has_large_buffers |= len(jobs) > LARGE_JOB_BATCH
+        jobs = self._pending_jobs
+        self._pending_jobs = []
+        self._has_large_buffers |= len(jobs) > LARGE_JOB_BATCH
         if jobs:
             await enqueue(await self.begin_transaction(), jobs)
 
     async def commit(self) -> None:
+        """Insert the pending jobs, commit, and run the callbacks. The session is then finished.
+
+        Raises OutcomeUnknown if the connection breaks before the database has responded.
+        """
+        await self._send_jobs_and_commit()
+        for callback in self._commit_callbacks:
+            callback()
+        if self._has_large_buffers:
+            await self._connection.close()
+
+    async def _send_jobs_and_commit(self) -> None:
         """Insert the jobs and commit, in one round trip.
 
         All invocations of a plan enqueue the same `settle` job, whose row stays locked until the
         commit. One round trip keeps that lock short.
-
-        Raises OutcomeUnknown if the connection breaks before the database has responded.
         """
-        if not self.pending_jobs and not self.in_transaction:
+        if not self._pending_jobs and not self._in_transaction:
             return
 
         connection = await self.begin_transaction()
