@@ -12,6 +12,7 @@ import asyncio
 import os
 import re
 import tempfile
+from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import quote
 
@@ -35,6 +36,14 @@ TRANSIENT_ERROR = re.compile(r"starting up|shutting down|recovery|terminating co
 _log = structlog.get_logger()
 
 
+@dataclass(frozen=True, slots=True)
+class _Usage:
+    """A started server, and the lock with which this process keeps it running."""
+
+    cluster: Cluster
+    lock: UsageLock
+
+
 class EmbeddedPostgres:
     """A private server in `data_dir`, shared by all processes that use the same directory.
 
@@ -48,14 +57,14 @@ class EmbeddedPostgres:
         self._data_dir = data_dir
         self._ephemeral = ephemeral
         self._postgres_dir = data_dir.absolute() / "postgres"
-        self._usage_lock: UsageLock | None = None
-        self._cluster: Cluster | None = None
-        self._symlink_directory: tempfile.TemporaryDirectory[str] | None = None
+        self._socket = _SocketAddress(self._postgres_dir / "data")
+        self._usage: _Usage | None = None
         self._watchdog: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> str:
-        dsn = await self.start()
-        self._watchdog = asyncio.create_task(self._restart_on_crash())
+        usage = await self._ensure_started()
+        dsn = self._socket.make_dsn()
+        self._watchdog = asyncio.create_task(self._restart_on_crash(usage.cluster))
         return dsn
 
     async def __aexit__(self, *_: object) -> None:
@@ -66,35 +75,36 @@ class EmbeddedPostgres:
 
     async def start(self) -> str:
         """Create, start or reuse the server and return the DSN of its database. Idempotent."""
-        if self._usage_lock is None:
+        await self._ensure_started()
+        return self._socket.make_dsn()
+
+    async def stop(self) -> None:
+        """Release the server. If no other process uses it, stop it and wait. Idempotent."""
+        usage = self._usage
+        if usage is None:
+            return
+
+        try:
+            async with lock_server(self._postgres_dir):
+                if usage.lock.try_make_exclusive():
+                    await usage.cluster.stop()
+                usage.lock.release()
+        finally:
+            self._usage = None
+            self._socket.remove_link()
+
+    async def _ensure_started(self) -> _Usage:
+        if self._usage is None:
             try:
-                await self._start_or_reuse()
+                self._usage = await self._start_or_reuse()
             except OSError as error:
                 raise Unavailable(
                     f"The embedded database in {self._postgres_dir} could not start: {error}\n"
                     f"{suggest_fix(str(error))}"
                 ) from error
-        return self._make_dsn()
+        return self._usage
 
-    async def stop(self) -> None:
-        """Release the server. If no other process uses it, stop it and wait. Idempotent."""
-        usage_lock = self._usage_lock
-        cluster = self._cluster
-        if usage_lock is None or cluster is None:
-            return
-
-        try:
-            async with lock_server(self._postgres_dir):
-                if usage_lock.try_make_exclusive():
-                    await cluster.stop()
-                usage_lock.release()
-        finally:
-            self._usage_lock = None
-            if self._symlink_directory:
-                self._symlink_directory.cleanup()
-                self._symlink_directory = None
-
-    async def _start_or_reuse(self) -> None:
+    async def _start_or_reuse(self) -> _Usage:
         bin_dir = binaries.find_bin_dir()
         _create_directories(self._data_dir, self._postgres_dir)
         account = choose_server_account()
@@ -112,20 +122,19 @@ class EmbeddedPostgres:
             except BaseException:
                 usage_lock.release()
                 raise
-            self._usage_lock = usage_lock
-            self._cluster = cluster
+            return _Usage(cluster, usage_lock)
 
-    async def _restart_on_crash(self) -> None:
+    async def _restart_on_crash(self, cluster: Cluster) -> None:
         """Start the server again if it was killed, for example by the OOM killer."""
-        while self._cluster is not None:
+        while True:
             await asyncio.sleep(WATCHDOG_SECONDS)
-            if self._cluster.read_server_pid() is not None:
+            if cluster.read_server_pid() is not None:
                 continue
 
             _log.warning("database.gone", directory=str(self._postgres_dir))
             try:
                 async with lock_server(self._postgres_dir):
-                    await self._start_and_wait(self._cluster)
+                    await self._start_and_wait(cluster)
             except (Unavailable, OSError) as error:
                 _log.warning("database.not_restarted", error=str(error))
             else:
@@ -146,7 +155,7 @@ class EmbeddedPostgres:
     async def _accepts_connections(self) -> bool:
         """Try to connect. Raises Unavailable if the server refuses and a retry wouldn't help."""
         try:
-            connection = await psycopg.AsyncConnection.connect(self._make_dsn())
+            connection = await psycopg.AsyncConnection.connect(self._socket.make_dsn())
         except psycopg.OperationalError as error:
             if "FATAL" in str(error) and not TRANSIENT_ERROR.search(str(error)):
                 raise Unavailable(
@@ -157,26 +166,36 @@ class EmbeddedPostgres:
         await connection.close()
         return True
 
-    def _make_dsn(self) -> str:
-        directory = quote(str(self._choose_socket_directory()), safe="")
-        return f"postgresql://{ROLE}@/{DATABASE}?host={directory}"
 
-    def _choose_socket_directory(self) -> Path:
-        """Return the directory of the socket: the data directory, or a short link to it.
+class _SocketAddress:
+    """The address of the server's socket: its directory `pgdata`, or a temporary link to that.
 
-        A socket path is limited to about 100 bytes, and libpq would split it at a comma.
-        """
-        pgdata = self._postgres_dir / "data"
-        is_short_enough = len(os.fsencode(pgdata / SOCKET_NAME)) <= SOCKET_PATH_BYTES
-        if is_short_enough and "," not in str(pgdata):
-            return pgdata
+    A socket path is limited to about 100 bytes, and libpq would split it at a comma.
+    """
 
-        if self._symlink_directory is None:
-            self._symlink_directory = tempfile.TemporaryDirectory(
+    def __init__(self, pgdata: Path) -> None:
+        self._pgdata = pgdata
+        self._link_directory: tempfile.TemporaryDirectory[str] | None = None
+
+    def make_dsn(self) -> str:
+        """Return the database's DSN, which is valid until `remove_link`."""
+        is_short_enough = len(os.fsencode(self._pgdata / SOCKET_NAME)) <= SOCKET_PATH_BYTES
+        is_usable = is_short_enough and "," not in str(self._pgdata)
+        directory = self._pgdata if is_usable else self._ensure_link()
+        return f"postgresql://{ROLE}@/{DATABASE}?host={quote(str(directory), safe='')}"
+
+    def remove_link(self) -> None:
+        if self._link_directory:
+            self._link_directory.cleanup()
+            self._link_directory = None
+
+    def _ensure_link(self) -> Path:
+        if self._link_directory is None:
+            self._link_directory = tempfile.TemporaryDirectory(
                 prefix="foretell-", ignore_cleanup_errors=True
             )
-            (Path(self._symlink_directory.name) / "s").symlink_to(pgdata)
-        return Path(self._symlink_directory.name) / "s"
+            Path(self._link_directory.name, "s").symlink_to(self._pgdata)
+        return Path(self._link_directory.name, "s")
 
 
 def _create_directories(data_dir: Path, postgres_dir: Path) -> None:
