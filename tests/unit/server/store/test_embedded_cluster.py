@@ -4,15 +4,17 @@ from pathlib import Path
 
 import pytest
 
-from foretell.server.store.embedded import cluster
+from foretell.server.store.embedded import cluster, pid_file
 
 
 def test_a_starting_server_does_not_inherit_a_stale_status(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    other_lines = [""] * (cluster.PID_FILE_STATUS_LINE - 1)
+    other_lines = [""] * (pid_file.STATUS_LINE - 1)
     versions = iter([["100", *other_lines, "ready"], ["200", *other_lines, "starting"]])
-    monkeypatch.setattr(cluster.Cluster, "_read_pid_file", lambda _: next(versions))
-    monkeypatch.setattr(cluster, "is_server_process", lambda pid, _: pid == 200)
+    monkeypatch.setattr(
+        cluster, "read_pid_file", lambda _: pid_file.PidFile(tmp_path, next(versions))
+    )
+    monkeypatch.setattr(pid_file, "is_server_process", lambda pid, _: pid == 200)
 
     assert not cluster.Cluster(tmp_path, tmp_path, ephemeral=True, account=None)._is_ready()

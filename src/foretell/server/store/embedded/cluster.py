@@ -9,11 +9,7 @@ Several processes share the cluster, so hold `locks.lock_server` when you call `
     ├── pg_hba.conf, pg_ident.conf    who can connect; rewritten at each start
     └── initdb.log, server.log, reaper.log
 
-The server's state is read from `postmaster.pid`. A killed server leaves that file behind, so its
-pid is always checked against the running processes.
-
-Sources: PostgreSQL 18, "Database File Layout", and `src/include/utils/pidfile.h` for the lines of
-`postmaster.pid`.
+Source: PostgreSQL 18, "Database File Layout".
 """
 
 import asyncio
@@ -36,7 +32,7 @@ from foretell.server.store.embedded.accounts import (
 )
 from foretell.server.store.embedded.advice import suggest_fix
 from foretell.server.store.embedded.locks import POLL_SECONDS, open_usage_lock
-from foretell.server.store.embedded.reaper import is_server_process
+from foretell.server.store.embedded.pid_file import read_pid_file
 from foretell.system.isolation.daemon import Account, Daemon, spawn
 
 # Long enough for PostgreSQL to replay its write-ahead log after a crash.
@@ -46,8 +42,6 @@ SHARED_MEMORY_IN_USE = "pre-existing shared memory block"
 """PostgreSQL logs this and exits if processes of a killed server are still running."""
 LOG_LIMIT_BYTES = 10_000_000
 
-PID_FILE_STATUS_LINE = 7
-"""The index of the line that has "starting" or "ready". The pid is at index 0."""
 SERVER_SETTINGS = (
     "listen_addresses=",  # no TCP
     "log_checkpoints=off",
@@ -125,13 +119,7 @@ class Cluster:
 
     def read_server_pid(self) -> int | None:
         """Return the pid of the running server, or None. Ignores a stale pid file."""
-        return self._find_server_pid(self._read_pid_file())
-
-    def _find_server_pid(self, pid_file_lines: list[str]) -> int | None:
-        if not pid_file_lines or not pid_file_lines[0].isdecimal():
-            return None
-        pid = int(pid_file_lines[0])
-        return pid if pid and is_server_process(pid, self.pgdata) else None
+        return read_pid_file(self.pgdata).find_running_pid()
 
     async def _launch(self) -> None:
         """Try to start the server. Returns without an error if an old one is still exiting."""
@@ -197,17 +185,8 @@ class Cluster:
         except OSError as error:
             raise self._make_error("start", str(error)) from error
 
-    def _read_pid_file(self) -> list[str]:
-        try:
-            return (self.pgdata / "postmaster.pid").read_text().split("\n")
-        except FileNotFoundError:
-            return []
-
     def _is_ready(self) -> bool:
-        # Read the file once, or a stale "ready" could be combined with the pid of a new server.
-        lines = self._read_pid_file()
-        status = lines[PID_FILE_STATUS_LINE].strip() if len(lines) > PID_FILE_STATUS_LINE else ""
-        return status == "ready" and self._find_server_pid(lines) is not None
+        return read_pid_file(self.pgdata).is_ready()
 
     def _replace_stale_pid(self) -> None:
         """Replace the pid in a stale pid file with our own.
@@ -216,10 +195,10 @@ class Cluster:
         It accepts our pid, because we are its parent process. Don't delete the file: PostgreSQL
         needs the other lines to detect sessions of a killed server that still use shared memory.
         """
-        lines = self._read_pid_file()
-        if lines:
-            text = "\n".join([str(os.getpid()), *lines[1:]])
-            _write_file(self.pgdata / "postmaster.pid", text, os.O_TRUNC)
+        pid_file = read_pid_file(self.pgdata)
+        if pid_file.lines:
+            text = "\n".join([str(os.getpid()), *pid_file.lines[1:]])
+            _write_file(pid_file.path, text, os.O_TRUNC)
 
     def _write_access_rules(self) -> None:
         """Write `pg_hba.conf` and `pg_ident.conf`.
