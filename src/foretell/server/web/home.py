@@ -1,8 +1,13 @@
-"""The home page: the open pull requests and the workspaces that the user may see."""
+"""The home page: the open pull requests and the workspaces that the user may see.
+
+A pull request has one plan for each deployment that it affects. Its row shows the worst of them,
+with the *conclusion* that the plan gives the pull request's check on GitHub.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from enum import StrEnum
 
 from fastapi import Request, Response
 
@@ -22,32 +27,36 @@ from foretell.server.web.access import authenticate
 from foretell.server.web.base import render_response
 
 _PAGE_SIZE = 25
-_STATUS_LABELS = {
-    Conclusion.FAILURE: "Blocked",
-    Conclusion.ACTION_REQUIRED: "Not planned",
-    Conclusion.CANCELED: "Canceled",
-    None: "Computing",
-    Conclusion.NEUTRAL: "Passed",
-    Conclusion.SKIPPED: "Passed",
-    Conclusion.SUCCESS: "Passed",
-}
-"""The label for each conclusion of a pull request's check, or for None while it has none.
 
-The order matters: `_rank_result` treats earlier labels as worse.
-"""
+
+class _Status(StrEnum):
+    """The text in the status column, from worst to best."""
+
+    EXPIRED = "Expired"
+    BLOCKED = "Blocked"
+    NOT_PLANNED = "Not planned"
+    CANCELED = "Canceled"
+    COMPUTING = "Computing"
+    PASSED = "Passed"
+
+
+_STATUS_BY_CONCLUSION = {
+    Conclusion.FAILURE: _Status.BLOCKED,
+    Conclusion.ACTION_REQUIRED: _Status.NOT_PLANNED,
+    Conclusion.CANCELED: _Status.CANCELED,
+    None: _Status.COMPUTING,  # the check is pending
+    Conclusion.NEUTRAL: _Status.PASSED,
+    Conclusion.SKIPPED: _Status.PASSED,
+    Conclusion.SUCCESS: _Status.PASSED,
+}
 
 
 @dataclass(frozen=True, slots=True)
 class _Result:
-    """The result of a pull request. If it has several plans, the worst of them decides.
-
-    Attributes:
-        status: The text in the status column, such as "Blocked".
-        plan: The plan that the row links to, or None if there is none to show.
-    """
+    """The result of a plan or a pull request. `plan` is the one that the row links to, if any."""
 
     headline: Headline
-    status: str
+    status: _Status
     plan: Plan | None = None
 
 
@@ -94,7 +103,7 @@ async def _load_result(tx: Tx, state: PullRequestState, now: datetime) -> _Resul
     if notice := state.notice:  # the head commit has no plan, only a message
         has_passed = notice.conclusion is Conclusion.SUCCESS
         icon = DisplayStatus.UNCHANGED if has_passed else DisplayStatus.UNKNOWN
-        return _Result(Headline(notice.title, icon), _STATUS_LABELS[notice.conclusion])
+        return _Result(Headline(notice.title, icon), _STATUS_BY_CONCLUSION[notice.conclusion])
 
     plans = await _list_plans_of_head(tx, state)
     # If even one deployment's plan has expired, the others could make a blocked pull request look
@@ -102,7 +111,7 @@ async def _load_result(tx: Tx, state: PullRequestState, now: datetime) -> _Resul
     unexpired_deployments = {plan.deployment_id for plan in plans if not plan.is_expired(now)}
     if not unexpired_deployments or not unexpired_deployments.issuperset(state.planned_deployments):
         text = "Comment `foretell plan` to plan it again"
-        return _Result(Headline(text, DisplayStatus.UNSUPPORTED), "Expired")
+        return _Result(Headline(text, DisplayStatus.UNSUPPORTED), _Status.EXPIRED)
 
     ids = [plan.id for plan in plans]
     summaries = await tx.get_summaries(ids)
@@ -124,14 +133,14 @@ async def _list_plans_of_head(tx: Tx, state: PullRequestState) -> Sequence[Plan]
 def _make_result(plan: Plan, summary: Summary | None, headline: Headline | None) -> _Result:
     headline = headline or summarize_plan(plan.status, plan.reason, summary)
     if plan.status is PlanStatus.COMPUTING:
-        conclusion = None
+        status = _Status.COMPUTING
     elif headline.status is DisplayStatus.BLOCKED:  # the summary doesn't count blocking files
-        conclusion = Conclusion.FAILURE
+        status = _Status.BLOCKED
     else:
-        conclusion = choose_conclusion(plan.status, plan.reason, summary)
-    return _Result(headline, _STATUS_LABELS[conclusion], plan)
+        status = _STATUS_BY_CONCLUSION[choose_conclusion(plan.status, plan.reason, summary)]
+    return _Result(headline, status, plan)
 
 
 def _rank_result(result: _Result) -> tuple[int, int]:
     """Return a sort key that puts the worst result first."""
-    return list(_STATUS_LABELS.values()).index(result.status), result.headline.status.rank
+    return list(_Status).index(result.status), result.headline.status.rank
