@@ -34,30 +34,31 @@ def make_item_document(item: InventoryItem) -> dict[str, Any]:
             fields = _serialize_agent(item)
         case Policy():
             fields = _serialize_policy(item)
+    return {"id": item.id, **fields}
 
-    non_empty = {key: value for key, value in fields.items() if value not in ("", {}, [])}
-    return {"id": item.id, **non_empty}
+
+def _omit_empty(fields: dict[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in fields.items() if value not in ("", {}, [])}
 
 
 def _serialize_environment(environment: Environment) -> dict[str, Any]:
-    return {
+    fields = {
         "name": environment.name,
         "resourceSelector": environment.resource_selector,
         "metadata": dict(environment.metadata),
     }
+    return _omit_empty(fields)
 
 
 def _serialize_agent(agent: AgentSpec) -> dict[str, Any]:
-    fields: dict[str, Any] = {"name": agent.name, "type": agent.type, "config": dict(agent.config)}
-    if agent.request_keys is not None:
-        # An empty `requestKeys` differs from a missing one, so it must stay in the document.
-        # Don't convert the tuple to a list: `make_item_document` drops `[]`, but not `()`.
-        fields["requestKeys"] = agent.request_keys
+    fields = _omit_empty({"name": agent.name, "type": agent.type, "config": dict(agent.config)})
+    if agent.request_keys is not None:  # an empty `requestKeys` differs from a missing one
+        fields["requestKeys"] = list(agent.request_keys)
     return fields
 
 
 def _serialize_resource(resource: Resource) -> dict[str, Any]:
-    return {
+    fields = {
         "identifier": resource.identifier,
         "name": resource.name,
         "kind": resource.kind,
@@ -66,6 +67,7 @@ def _serialize_resource(resource: Resource) -> dict[str, Any]:
         "metadata": dict(resource.metadata),
         "variables": dict(resource.variables),
     }
+    return _omit_empty(fields)
 
 
 def _serialize_deployment(deployment: Deployment) -> dict[str, Any]:
@@ -81,7 +83,7 @@ def _serialize_deployment(deployment: Deployment) -> dict[str, Any]:
     }
     if deployment.repository:
         fields["repository"] = _serialize_repository(deployment.repository)
-    return fields
+    return _omit_empty(fields)
 
 
 def _serialize_plan_settings(deployment: Deployment) -> dict[str, Any]:
@@ -139,7 +141,7 @@ def _serialize_policy(policy: Policy) -> dict[str, Any]:
     if policy.undeployed_paths:
         fields["undeployedPaths"] = list(policy.undeployed_paths)
     fields["rules"] = [{"planValidationOpa": _serialize_rule(rule)} for rule in policy.rules]
-    return fields
+    return _omit_empty(fields)
 
 
 def _serialize_rule(rule: PolicyRule) -> dict[str, Any]:
