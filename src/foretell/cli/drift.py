@@ -98,7 +98,8 @@ async def _check_drift(
 
     change = await read_change(options, settings)
     drift_check = make_drift_check(change, find_installed_agents(settings))
-    result = DriftReport.from_plans(await plan_change(drift_check, options, progress, settings))
+    report = await plan_change(drift_check, options, progress, settings, isolation=None)
+    result = DriftReport.from_plans(report)
     if not result.report.plans:
         raise InvalidRequest(
             "there is nothing to check: Foretell detects drift only for Terraform deployments. To "

@@ -43,7 +43,6 @@ class LocalPlanOptions:
         policy_input_directory: Where to save the input of the rules.
         pull_request: Is passed to the agents, as on a server.
         plans_all: Also render the sources that the change can't affect.
-        only_agent: Run only this type of agent, and no rules. With "", everything runs.
         validates: Validate the changed objects with a local kube-apiserver.
     """
 
@@ -56,7 +55,6 @@ class LocalPlanOptions:
     policy_input_directory: Path | None = None
     pull_request: CommitRef | None = None
     plans_all: bool = False
-    only_agent: str = ""
     validates: bool = True
 
 
@@ -69,7 +67,7 @@ async def plan_locally(
     """
     settings = settings or read_settings()
     change = await read_change(options, settings)
-    return await plan_change(change, options, progress, settings)
+    return await plan_change(change, options, progress, settings, isolation=None)
 
 
 async def read_change(options: LocalPlanOptions, settings: Settings) -> PlannedChange:
@@ -91,30 +89,20 @@ async def plan_change(
     progress: ProgressCallback,
     settings: Settings,
     *,
-    isolation: Isolation | None = None,
+    isolation: Isolation | None,
 ) -> CommitReport:
     """Plan the change with the command's options, and print the problems of the rules.
 
-    Pass `isolation` if the repository's files aren't trusted: they are then parsed in it.
+    Args:
+        isolation: The sandbox that parses the repository's files. None trusts them.
     """
-    if options.policy_input_directory:
-        _create_policy_input_directory(options.policy_input_directory)
-    if not options.validates:
-        settings = settings.model_copy(update={"validate_objects": False})
+    _create_policy_input_directory(options)
+    settings = _override_settings(settings, options)
+    request = _make_request(change, options)
+    policies = change.policies
 
-    policies = () if options.only_agent else change.policies
-    request = PlanRequest(
-        options.tag or change.tag, github=options.pull_request, plans_all=options.plans_all
-    )
-
-    async with open_runner(
-        settings, has_rules=bool(policies), isolation=isolation, only_agent=options.only_agent
-    ) as runner:
+    async with open_runner(settings, has_rules=bool(policies), isolation=isolation) as runner:
         planner = Planner(runner, change.workspace, request, policies=policies, progress=progress)
-        if options.only_agent:  # a later job plans the commit, with this agent's results
-            plans = await planner.plan(*change.select_deployments(options.deployment))
-            return CommitReport(request.tag, tuple(plans))
-
         report = await plan_commit(change, planner, options.deployment)
         if runner.validator:
             await _print_rule_warnings(runner.validator, policies)
@@ -129,8 +117,44 @@ async def plan_change(
     return name_version(replace(report, plans=plans_with_context), version)
 
 
-def _create_policy_input_directory(directory: Path) -> None:
+async def plan_only_terraform(
+    change: PlannedChange,
+    options: LocalPlanOptions,
+    progress: ProgressCallback,
+    settings: Settings,
+    *,
+    isolation: Isolation,
+) -> CommitReport:
+    """Run Terraform, but no other agent and no rules. A later CI job completes the report."""
+    _create_policy_input_directory(options)
+    settings = _override_settings(settings, options)
+    request = _make_request(change, options)
+
+    async with open_runner(
+        settings, has_rules=False, isolation=isolation, only_agent="terraform"
+    ) as runner:
+        planner = Planner(runner, change.workspace, request, policies=(), progress=progress)
+        plans = await planner.plan(*change.select_deployments(options.deployment))
+        return CommitReport(request.tag, tuple(plans))
+
+
+def _override_settings(settings: Settings, options: LocalPlanOptions) -> Settings:
+    if options.validates:
+        return settings
+    return settings.model_copy(update={"validate_objects": False})
+
+
+def _make_request(change: PlannedChange, options: LocalPlanOptions) -> PlanRequest:
+    tag = options.tag or change.tag
+    return PlanRequest(tag, github=options.pull_request, plans_all=options.plans_all)
+
+
+def _create_policy_input_directory(options: LocalPlanOptions) -> None:
     """Create the directory before anything is planned. Raises InvalidRequest if that fails."""
+    directory = options.policy_input_directory
+    if directory is None:
+        return
+
     try:
         directory.mkdir(parents=True, exist_ok=True)
     except OSError as error:

@@ -18,7 +18,7 @@ import typer
 
 from foretell.approvals.publish import Publisher, ShowReport
 from foretell.bugs import BUG_NOTICE, format_stack, name_type, unwrap
-from foretell.cli.local_plan import LocalPlanOptions, plan_change
+from foretell.cli.local_plan import LocalPlanOptions, plan_change, plan_only_terraform
 from foretell.cli.log import print_note, show_warnings
 from foretell.cli.progress import ProgressCallback
 from foretell.cli.repository import describe_scope
@@ -27,7 +27,7 @@ from foretell.forges.pipeline import CiJob
 from foretell.forges.registry import open_pull_request, read_job
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.plan import PlanReason
-from foretell.planning.job import complete_job_report, make_failed_plan, read_job_change
+from foretell.planning.job import JobChange, complete_job_report, make_failed_plan, read_job_change
 from foretell.planning.local import locate_inventory
 from foretell.system.isolation.sandbox import FunctionSandbox, Isolation
 from foretell.system.settings import Settings, make_agent_settings, read_settings
@@ -101,10 +101,12 @@ async def save_terraform_plans(
     except OSError as error:
         raise InvalidRequest(f"cannot write to {directory}: {error.strerror}") from error
 
-    terraform_options = replace(options, only_agent="terraform")
     async with _make_sandbox() as sandbox:
         job = read_job(os.environ)
-        report = await plan_job(job, terraform_options, progress, settings, sandbox=sandbox)
+        job_change, options = await _read_job_change(job, options, settings, sandbox)
+        report = await plan_only_terraform(
+            job_change.change, options, progress, settings, isolation=sandbox
+        )
     return _describe_saved_plans(directory, report)
 
 
@@ -125,6 +127,15 @@ async def plan_job(
     sandbox: Isolation,
 ) -> CommitReport:
     """Plan the job's pull request. Its files are untrusted, and are parsed in `sandbox`."""
+    job_change, options = await _read_job_change(job, options, settings, sandbox)
+    report = await plan_change(job_change.change, options, progress, settings, isolation=sandbox)
+    return await complete_job_report(report, job_change, settings)
+
+
+async def _read_job_change(
+    job: CiJob, options: LocalPlanOptions, settings: Settings, sandbox: Isolation
+) -> tuple[JobChange, LocalPlanOptions]:
+    """Return what to plan, and the options with the job's pull request and version added."""
     job_change = await read_job_change(
         job,
         settings,
@@ -136,11 +147,7 @@ async def plan_job(
     )
 
     tag = options.tag or job_change.revisions.head.revision
-    options = replace(options, pull_request=job.ref, tag=tag)
-    report = await plan_change(job_change.change, options, progress, settings, isolation=sandbox)
-    if options.only_agent:  # a later job publishes the report
-        return report
-    return await complete_job_report(report, job_change, settings)
+    return job_change, replace(options, pull_request=job.ref, tag=tag)
 
 
 def _make_sandbox() -> FunctionSandbox:
