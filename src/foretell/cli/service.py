@@ -12,12 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 import structlog
 import typer
 
-from foretell.cli.demo.server import (
-    create_example,
-    format_next_steps,
-    prepare_demo_settings,
-    start_demo_plan,
-)
+from foretell.cli.demo.server import prepare_demo_settings, start_demo
 from foretell.cli.signals import make_stop_event
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.server.memory import release_memory
@@ -86,18 +81,10 @@ async def _serve(settings: Settings, *, demo: bool, first_token: bool) -> None:
             typer.echo(f"The first admin token, shown only once:\n\n    {token}\n")
         typer.echo(f"Foretell listens on {url}")
         if demo:
-            await _start_demo(backend, url, public_url=settings.public_url or url)
+            typer.echo(await start_demo(backend, url))
 
         await run_service(backend)
         typer.echo("Foretell has stopped")
-
-
-async def _start_demo(backend: "Backend", url: str, *, public_url: str) -> None:
-    """Create the example workspace, submit its plan, and print how to see it."""
-    inventory = await create_example(backend)
-    access = await start_demo_plan(backend)
-    link = public_url + access.login_path
-    typer.echo(format_next_steps(url, link, access.token, inventory))
 
 
 def worker() -> None:

@@ -1,11 +1,6 @@
 """Set up the example on a server: its inventory, and a release that is already deployed.
 
-`foretell serve --demo` calls these functions, in this order:
-
-1. `prepare_demo_settings`, before it opens the backend with these settings.
-2. `create_example` writes the repository, and saves the workspace.
-3. `start_demo_plan` submits a plan of the next release to that workspace.
-4. `format_next_steps` explains how to see the plan.
+`foretell serve --demo` opens its backend with `prepare_demo_settings`, and then calls `start_demo`.
 """
 
 import shutil
@@ -37,7 +32,7 @@ _CHART_LINE: Final = "      chart: charts/storefront\n"
 
 
 @dataclass(frozen=True, slots=True)
-class DemoAccess:
+class _DemoAccess:
     """The user's credentials for the demo workspace.
 
     Attributes:
@@ -61,6 +56,14 @@ async def prepare_demo_settings(settings: Settings) -> Settings:
     return settings.model_copy(update=overrides)
 
 
+async def start_demo(backend: "Backend", url: str) -> str:
+    """Create the example, submit its plan, and return how to see it on the server at `url`."""
+    inventory = await create_example(backend)
+    access = await _submit_demo_plan(backend)
+    link = (backend.settings.public_url or url) + access.login_path
+    return _format_next_steps(url, link, access.token, inventory)
+
+
 async def create_example(backend: "Backend") -> Path:
     """Create the demo repository and workspace, and return the inventory file.
 
@@ -79,7 +82,7 @@ async def create_example(backend: "Backend") -> Path:
     return file
 
 
-async def start_demo_plan(backend: "Backend") -> DemoAccess:
+async def _submit_demo_plan(backend: "Backend") -> _DemoAccess:
     """Submit the demo plan, and create the credentials to see it."""
     from foretell.engine.steps.submit import Submission, submit
     from foretell.server.auth.sessions import SESSION_TTL, create_login_code
@@ -100,7 +103,7 @@ async def start_demo_plan(backend: "Backend") -> DemoAccess:
         store, backend.tasks.selectors, clock, limits=backend.tasks.limits, submission=submission
     )
     page_path = make_page_path("demo", deployment.slug, plan.id)
-    return DemoAccess(token=secret, login_path=f"/login?code={code}&next={page_path}")
+    return _DemoAccess(token=secret, login_path=f"/login?code={code}&next={page_path}")
 
 
 def _get_repository_directory(settings: Settings) -> Path:
@@ -146,7 +149,7 @@ async def _record_base_version_as_deployed(backend: "Backend", inventory: Invent
                 )
 
 
-def format_next_steps(url: str, link: str, token: str, inventory: Path) -> str:
+def _format_next_steps(url: str, link: str, token: str, inventory: Path) -> str:
     """Return what to try next. `link` opens the plan's page, and `token` is for the example."""
     name = get_command_name(absolute=True)
     return f"""
