@@ -31,7 +31,6 @@ Handler = Callable[[str], Awaitable[None]]
 """Runs a step for the id of a plan, an invocation or a pull request."""
 
 BATCH_SIZE = 10
-NO_DELAY = timedelta(0)
 MAX_CLOCK_SKEW = timedelta(seconds=5)
 """A worker takes no jobs while its clock differs from the database's by more than this."""
 _MIN_CONCURRENCY = 2
@@ -76,13 +75,14 @@ class QueueDriver(GroupDriver, Protocol):
     async def measure_clock_skew(self) -> timedelta:
         """Return how far this machine's clock is ahead of the database's."""
 
-    async def requeue(
-        self, worker_id: UUID, job_id: int | None = None, *, after: timedelta, failures: int
-    ) -> None:
-        """Requeue the worker's job `job_id`, or all its jobs if that is None.
+    async def requeue_all(self, worker_id: UUID) -> None:
+        """Requeue all jobs that the worker holds, so that they can run again at once."""
 
-        `after` is the delay before they can run again. `failures` is added to their attempt count.
-        """
+    async def requeue_interrupted(self, worker_id: UUID, job_id: int) -> None:
+        """Requeue one job, so that it can run again at once."""
+
+    async def requeue_failed(self, worker_id: UUID, job_id: int, delay: timedelta) -> None:
+        """Requeue one job with a delay, and count its failed attempt."""
 
 
 class QueueDatabase(Protocol):
@@ -148,7 +148,7 @@ class Queue:
 
             # Requeue the jobs that were running when the previous connection was lost. This must
             # come before the new session, or it would requeue that session's jobs too.
-            await driver.requeue(self._worker_id, after=NO_DELAY, failures=0)
+            await driver.requeue_all(self._worker_id)
             await self._take_jobs(driver)
 
     async def _take_jobs(self, driver: QueueDriver) -> None:
@@ -266,7 +266,7 @@ class _Session:
 
         # Without a connection, `Queue` requeues the jobs after it has reconnected.
         if not self._driver.connection_lost.is_set():
-            await self._driver.requeue(self._worker_id, after=NO_DELAY, failures=0)
+            await self._driver.requeue_all(self._worker_id)
         self.manager_task.result()  # raises the loop's error, if any
 
     async def _run_job(self, handler: Handler, job: DequeuedJob) -> None:
@@ -277,7 +277,7 @@ class _Session:
         """
         async with self._manager.take_turn(job):
             if self._manager.shutdown.is_set():
-                await self._driver.requeue(self._worker_id, job.id, after=NO_DELAY, failures=0)
+                await self._driver.requeue_interrupted(self._worker_id, job.id)
                 return
 
             task = asyncio.ensure_future(handler(_read_payload(job)))
@@ -290,7 +290,7 @@ class _Session:
 
     async def _requeue_if_unfinished(self, task: asyncio.Future[None], job: DequeuedJob) -> None:
         if task.cancelled() and self._is_closing:
-            await self._driver.requeue(self._worker_id, job.id, after=NO_DELAY, failures=0)
+            await self._driver.requeue_interrupted(self._worker_id, job.id)
             return
 
         # A cancellation that didn't come from `close` counts as a failure of the step.
@@ -305,7 +305,7 @@ class _Session:
                 again_in=delay.total_seconds(),
                 exc_info=error,
             )
-            await self._driver.requeue(self._worker_id, job.id, after=delay, failures=1)
+            await self._driver.requeue_failed(self._worker_id, job.id, delay)
 
 
 def _read_payload(job: DequeuedJob) -> str:

@@ -3,8 +3,9 @@
 The driver has one connection for queries and one for notifications. With a single connection,
 LISTEN would hold the lock that every query needs: 1,000 empty jobs took 48 s instead of 0.5 s.
 
-It also adds operations that pgqueuer lacks, such as `claim_group`. Each has an `.sql` file here.
-`Job` in this module is pgqueuer's row, not the engine's class of that name.
+It also adds operations that pgqueuer lacks, such as `claim_group`. Their `.sql` files are here.
+`worker/groups.py` defines groups of jobs. `Job` in this module is pgqueuer's row, not the engine's
+class of that name.
 """
 
 import asyncio
@@ -85,8 +86,6 @@ class PostgresQueueDriver(PsycopgDriver):
 
     Attributes:
         connection_lost: Set as soon as either connection is closed.
-        is_notified: Whether pgqueuer was notified of a table change since it last looked for jobs.
-            `_listen` sets this, and `_Queries.dequeue` clears it.
     """
 
     def __init__(
@@ -100,7 +99,7 @@ class PostgresQueueDriver(PsycopgDriver):
         self._listen_connection = listen_connection
         self._listen_tasks: list[asyncio.Task[None]] = []
         self.connection_lost = asyncio.Event()
-        self.is_notified = False
+        self._has_forwarded_change = False
 
     def queries(self) -> Queries:
         """Return pgqueuer's statements, with Foretell's table names."""
@@ -128,13 +127,25 @@ class PostgresQueueDriver(PsycopgDriver):
         """
         self._listen_tasks.append(asyncio.create_task(self._listen(channel, callback)))
 
-    async def requeue(
-        self, worker_id: UUID, job_id: int | None = None, *, after: timedelta, failures: int
-    ) -> None:
-        """Requeue the worker's job `job_id`, or all its jobs if that is None.
+    def forward_next_change(self) -> None:
+        """Let one more table change through to the listener. Called before each poll."""
+        self._has_forwarded_change = False
 
-        `after` is the delay before they can run again. `failures` is added to their attempt count.
-        """
+    async def requeue_all(self, worker_id: UUID) -> None:
+        """Requeue all jobs that the worker holds, so that they can run again at once."""
+        await self._requeue(worker_id, job_id=None, after=timedelta(0), failures=0)
+
+    async def requeue_interrupted(self, worker_id: UUID, job_id: int) -> None:
+        """Requeue one job, so that it can run again at once."""
+        await self._requeue(worker_id, job_id, after=timedelta(0), failures=0)
+
+    async def requeue_failed(self, worker_id: UUID, job_id: int, delay: timedelta) -> None:
+        """Requeue one job with a delay, and count its failed attempt."""
+        await self._requeue(worker_id, job_id, after=delay, failures=1)
+
+    async def _requeue(
+        self, worker_id: UUID, job_id: int | None, *, after: timedelta, failures: int
+    ) -> None:
         with self._detect_lost_connection():
             await self._connection.execute(
                 _REQUEUE, {"worker": worker_id, "job": job_id, "after": after, "failures": failures}
@@ -185,9 +196,9 @@ class PostgresQueueDriver(PsycopgDriver):
                 if notification.channel != channel:
                     continue
                 if _TABLE_CHANGED_EVENT in notification.payload:
-                    if self.is_notified:
+                    if self._has_forwarded_change:
                         continue
-                    self.is_notified = True
+                    self._has_forwarded_change = True
                 callback(notification.payload)
         except psycopg.OperationalError:
             self.connection_lost.set()
@@ -206,7 +217,7 @@ class _Queries(Queries):
     """pgqueuer's statements on a `PostgresQueueDriver`."""
 
     async def dequeue(self, *args: Any, **options: Any) -> list[Job]:
-        """Dequeue jobs, and reset the driver so that it forwards the next table change."""
+        """Poll for jobs."""
         assert isinstance(self.driver, PostgresQueueDriver)
-        self.driver.is_notified = False
+        self.driver.forward_next_change()
         return await super().dequeue(*args, **options)
