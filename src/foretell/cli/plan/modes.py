@@ -4,7 +4,7 @@ To add an option that works only in some modes, list its parameter in `_MODES_BY
 """
 
 from enum import Enum
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import typer
 from typer.core import TyperCommand
@@ -25,33 +25,41 @@ class PlanMode(Enum):
         self.heading = heading
 
 
-_MODES_BY_OPTION: Final = {
-    "local": (PlanMode.LOCAL,),
-    "file": (PlanMode.LOCAL,),
-    "base": (PlanMode.LOCAL, PlanMode.ARGO_CD),
-    "head": (PlanMode.LOCAL,),
-    "all": (PlanMode.LOCAL,),
-    "comment": (PlanMode.LOCAL,),
-    "policy_input": (PlanMode.LOCAL,),
-    "validate": (PlanMode.LOCAL, PlanMode.ARGO_CD),
-    "workspace": (PlanMode.SERVER,),
-    "tag": (PlanMode.SERVER, PlanMode.LOCAL),
-    "repo": (PlanMode.SERVER, PlanMode.ARGO_CD),
-    "sha": (PlanMode.SERVER, PlanMode.ARGO_CD),
-    "pr": (PlanMode.SERVER,),
-    "server": (PlanMode.SERVER,),
-    "token": (PlanMode.SERVER,),
-    "wait": (PlanMode.SERVER,),
-    "argocd": (PlanMode.ARGO_CD,),
-    "target_branch": (PlanMode.ARGO_CD,),
-    "ca_file": (PlanMode.ARGO_CD,),
-}
-"""The modes that accept each mode-specific option, by the name of its parameter in `plan`.
+class _OptionModes(NamedTuple):
+    """The modes that accept an option.
 
-The first mode is the option's main one. If that is the server, the option selects it: `--tag` alone
-plans on a server, but `--local --tag` is valid too. The help lists an option under its main mode,
-unless it is in one of the groups below.
-"""
+    Attributes:
+        main: The help lists the option under this mode, unless one of the other headings has it.
+            If this is `SERVER`, the option also selects that mode: `--tag` alone plans on a server.
+        also: A second mode, as in `--local --tag`.
+    """
+
+    main: PlanMode
+    also: PlanMode | None = None
+
+
+_MODES_BY_OPTION: Final = {
+    "local": _OptionModes(PlanMode.LOCAL),
+    "file": _OptionModes(PlanMode.LOCAL),
+    "base": _OptionModes(PlanMode.LOCAL, also=PlanMode.ARGO_CD),
+    "head": _OptionModes(PlanMode.LOCAL),
+    "all": _OptionModes(PlanMode.LOCAL),
+    "comment": _OptionModes(PlanMode.LOCAL),
+    "policy_input": _OptionModes(PlanMode.LOCAL),
+    "validate": _OptionModes(PlanMode.LOCAL, also=PlanMode.ARGO_CD),
+    "workspace": _OptionModes(PlanMode.SERVER),
+    "tag": _OptionModes(PlanMode.SERVER, also=PlanMode.LOCAL),
+    "repo": _OptionModes(PlanMode.SERVER, also=PlanMode.ARGO_CD),
+    "sha": _OptionModes(PlanMode.SERVER, also=PlanMode.ARGO_CD),
+    "pr": _OptionModes(PlanMode.SERVER),
+    "server": _OptionModes(PlanMode.SERVER),
+    "token": _OptionModes(PlanMode.SERVER),
+    "wait": _OptionModes(PlanMode.SERVER),
+    "argocd": _OptionModes(PlanMode.ARGO_CD),
+    "target_branch": _OptionModes(PlanMode.ARGO_CD),
+    "ca_file": _OptionModes(PlanMode.ARGO_CD),
+}
+"""The mode-specific options, by the name of their parameter in `plan`."""
 
 _EVERYDAY_HEADING: Final = "Everyday options"
 _EVERYDAY_OPTIONS: Final = ("base", "head", "deployment", "output")
@@ -81,20 +89,20 @@ def select_mode(context: typer.Context, *, local: bool, argocd: str) -> PlanMode
         mode = PlanMode.LOCAL
     elif argocd:
         mode = PlanMode.ARGO_CD
-    elif any(modes[0] is PlanMode.SERVER for modes in modes_by_given_option.values()):
+    elif any(modes.main is PlanMode.SERVER for modes in modes_by_given_option.values()):
         mode = PlanMode.SERVER
     else:
         mode = PlanMode.LOCAL
 
     for name, modes in modes_by_given_option.items():
-        if mode in modes:
+        if mode in (modes.main, modes.also):
             continue
 
         option = f"--{name.replace('_', '-')}"
         if local or argocd:
             raise InvalidRequest(f"{option} has no effect with {mode.option}. Remove one of them")
-        mode_options = " or ".join(allowed.option for allowed in modes)
-        raise InvalidRequest(f"{option} needs {mode_options}")
+        alternative = f" or {modes.also.option}" if modes.also else ""
+        raise InvalidRequest(f"{option} needs {modes.main.option}{alternative}")
 
     return mode
 
@@ -131,5 +139,5 @@ def _choose_heading(parameter_name: str | None) -> str:
     if parameter_name in _OUTPUT_OPTIONS:
         return _OUTPUT_HEADING
     if parameter_name in _MODES_BY_OPTION:
-        return _MODES_BY_OPTION[parameter_name][0].heading
+        return _MODES_BY_OPTION[parameter_name].main.heading
     return "In every mode"
