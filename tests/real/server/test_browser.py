@@ -18,6 +18,7 @@ from foretell.model.result import Done, Kind, KindResult
 from foretell.operator.decisions.crd import StoredPlan, parse_plan
 from foretell.report.html.files import render_comparison_file, render_plan_file
 from foretell.server.api.approvals import ApprovalReader
+from foretell.server.auth.dependencies import Access
 from foretell.server.auth.sessions import SESSION_TTL
 from foretell.terraform.html import render_terraform_file
 from foretell.terraform.plan.redaction import redact
@@ -86,7 +87,7 @@ def make_change(name: str, before: str, after: str) -> ResourceChange:
 class FixedApprovals(ApprovalReader):
     """A pending and an approved plan. test_operator_pages.py reads them from a real cluster."""
 
-    async def list_unfinished(self, workspace: str) -> list[StoredPlan]:
+    async def list_unfinished(self, access: Access) -> list[StoredPlan]:
         summary = {"delete": 2, "resources": ["aws_vpc.main (delete)"], "truncated": True}
         documents = {
             "pending": admission_cases.plan(summary=summary, planHash=f"p2:{'a' * 64}"),

@@ -6,10 +6,8 @@ If both have the same *plan hash* (`p2:…`), the API and the pages link the fir
 
 This module only reads: it can't approve anything. One Kubernetes client serves all workspaces, so
 Kubernetes doesn't keep them apart. `ApprovalReader` does: a workspace sees only the namespaces that
-FORETELL_APPROVAL_NAMESPACES lists for its slug. That relies on two rules:
-
-- Callers pass the current slug of the workspace that the request is authorized for.
-- A workspace admin can't rename a workspace to a listed slug (see `routes/workspaces.py`).
+FORETELL_APPROVAL_NAMESPACES lists for its slug. So a workspace admin must not be able to rename a
+workspace to a listed slug, which `routes/workspaces.py` prevents.
 """
 
 import asyncio
@@ -32,6 +30,7 @@ from foretell.report.document.encoding import add_terraform_plans
 from foretell.report.document.schema import TerraformPlanDocument
 from foretell.server.api.responses import ETaggedDocument, add_etag
 from foretell.server.api.services import get_services
+from foretell.server.auth.dependencies import Access
 
 _TIMEOUT_SECONDS: Final = 5
 _PLAN_HASH_FIELD: Final = re.compile(rb'"contentHash":"(p2:[0-9a-f]{64})"')
@@ -42,7 +41,7 @@ _log = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class ApprovalReader:
-    """Reads the TerraformPlans that a workspace may see.
+    """Reads the TerraformPlans of the workspace that a request has `Access` to.
 
     Attributes:
         client: None if no namespaces are configured.
@@ -52,32 +51,32 @@ class ApprovalReader:
     client: KubernetesClient | None = None
     namespaces: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
-    async def list_unfinished(self, workspace_slug: str) -> list[StoredPlan] | None:
+    def has_namespaces(self, access: Access) -> bool:
+        """Return whether any namespaces are configured for the workspace."""
+        return access.workspace.slug in self.namespaces
+
+    async def list_unfinished(self, access: Access) -> list[StoredPlan] | None:
         """Return the plans that aren't applied, superseded or failed.
 
         Returns None if the cluster can't be read, so that an outage doesn't look like "no plans".
         Raises NotFound if no namespaces are configured for the workspace.
         """
-        if self.client is None or workspace_slug not in self.namespaces:
+        if self.client is None or not self.has_namespaces(access):
             raise NotFound("to see approvals, add this workspace to FORETELL_APPROVAL_NAMESPACES")
 
         plans: list[StoredPlan] = []
         try:
             async with asyncio.timeout(_TIMEOUT_SECONDS):
-                for namespace in self.namespaces[workspace_slug]:
+                for namespace in self.namespaces[access.workspace.slug]:
                     plans += await list_plans(self.client, namespace)
         except (ForetellError, OSError) as error:
             _log.warning("approvals.unreadable", error=str(error) or "timed out")
             return None
         return sort_for_review(plans)
 
-    async def find_matching(self, workspace_slug: str, hashes: set[str]) -> list[StoredPlan] | None:
-        """Return the unfinished plans with one of the hashes, or None after an error.
-
-        Pass the workspace's current slug, not the slug in a saved report: the workspace may have
-        been renamed since.
-        """
-        plans = await self.list_unfinished(workspace_slug)
+    async def find_matching(self, access: Access, hashes: set[str]) -> list[StoredPlan] | None:
+        """Return the unfinished plans with one of the hashes, or None after an error."""
+        plans = await self.list_unfinished(access)
         if plans is None:
             return None
         return [stored for stored in plans if stored.plan.plan_hash in hashes]
@@ -90,7 +89,7 @@ def get_approval_reader(request: Request) -> ApprovalReader:
 
 
 async def link_terraform_plans(
-    request: Request, workspace_slug: str, document: ETaggedDocument
+    request: Request, access: Access, document: ETaggedDocument
 ) -> ETaggedDocument:
     """Add `terraformPlans` to the JSON of a Foretell plan, and update the ETag.
 
@@ -99,7 +98,7 @@ async def link_terraform_plans(
     no namespaces, or the plan has no plan hashes.
     """
     reader = get_approval_reader(request)
-    if workspace_slug not in reader.namespaces:
+    if not reader.has_namespaces(access):
         return document
 
     # Search the raw JSON: decoding a large plan for each poll would block the event loop.
@@ -107,8 +106,8 @@ async def link_terraform_plans(
     if not hashes:
         return document
 
-    plans = await reader.find_matching(workspace_slug, hashes)
-    page_url = f"{get_services(request).public_url}/approvals/{workspace_slug}"
+    plans = await reader.find_matching(access, hashes)
+    page_url = f"{get_services(request).public_url}/approvals/{access.workspace.slug}"
     links = None if plans is None else [_make_plan_link(page_url, plan) for plan in plans]
     return add_etag(add_terraform_plans(document.body, links))
 
@@ -125,10 +124,17 @@ def _make_plan_link(page_url: str, stored_plan: StoredPlan) -> TerraformPlanDocu
     )
 
 
-def list_plan_hashes(report: PlanReport) -> set[str]:
-    """Return the Terraform plan hashes (`p2:…`) in a report."""
-    hashes = (result.content_hash for target in report.targets for result in target.results)
-    return {digest for digest in hashes if digest.startswith("p2:")}
+async def find_terraform_plans(
+    request: Request, access: Access, report: PlanReport
+) -> list[StoredPlan] | None:
+    """Return the unfinished TerraformPlans of a report, or None if the cluster can't be read."""
+    reader = get_approval_reader(request)
+    if not reader.has_namespaces(access):
+        return []
+
+    digests = (result.content_hash for target in report.targets for result in target.results)
+    hashes = {digest for digest in digests if digest.startswith("p2:")}
+    return await reader.find_matching(access, hashes) if hashes else []
 
 
 @asynccontextmanager

@@ -59,11 +59,12 @@ class _TargetList(NamedTuple):
 async def list_deployments(request: Request) -> Response:
     """Show each deployment with its newest plan."""
     services = get_services(request)
-    workspace = (await authorize(request)).workspace
+    access = await authorize(request)
+    workspace = access.workspace
     async with services.store.begin() as tx:
         plans = await tx.list_newest_plans(workspace.id)
         rows = await _load_plan_rows(tx, plans, services.clock.now())
-    shows_approvals = workspace.slug in get_approval_reader(request).namespaces
+    shows_approvals = get_approval_reader(request).has_namespaces(access)
     return render_response(
         request, "deployments.html", workspace=workspace, rows=rows, shows_approvals=shows_approvals
     )
@@ -137,11 +138,13 @@ async def show_pull_request(request: Request) -> Response:
 
 async def list_approvals(request: Request) -> Response:
     """List unfinished TerraformPlans, each with the CLI command that approves it."""
-    workspace = (await authorize(request)).workspace
-    plans = await get_approval_reader(request).list_unfinished(workspace.slug)
+    access = await authorize(request)
+    plans = await get_approval_reader(request).list_unfinished(access)
     has_failed = plans is None  # the cluster couldn't be read
     status = HTTPStatus.BAD_GATEWAY if has_failed else HTTPStatus.OK
-    return render_response(request, "approvals.html", status, workspace=workspace, plans=plans)
+    return render_response(
+        request, "approvals.html", status, workspace=access.workspace, plans=plans
+    )
 
 
 async def _load_targets(services: Services, access: Access, words: Sequence[str]) -> _TargetList:

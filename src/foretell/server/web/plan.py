@@ -28,7 +28,7 @@ from foretell.report.html.plan_rows import TargetRow
 from foretell.report.html.plan_view import PlanView
 from foretell.report.html.query import Query
 from foretell.report.sections.headline.model import DisplayStatus
-from foretell.server.api.approvals import get_approval_reader, list_plan_hashes
+from foretell.server.api.approvals import find_terraform_plans
 from foretell.server.api.bodies import OverrideBody
 from foretell.server.api.requests import validate
 from foretell.server.api.routes.overrides import require_person
@@ -166,14 +166,9 @@ async def _respond_with_template(request: Request, template: str) -> Response:
     query = Query.parse(request.query_params)
     view = await load_view(request, access, plan)
 
-    # The Terraform operator's TerraformPlans that match this plan. The dialog doesn't show them.
-    approvals = get_approval_reader(request)
-    workspace = access.workspace.slug
-    terraform_plans: list[StoredPlan] | None = []  # None if the cluster can't be read
-    if template == _PAGE_TEMPLATE and workspace in approvals.namespaces:
-        hashes = list_plan_hashes(view.report)
-        if hashes:
-            terraform_plans = await approvals.find_matching(workspace, hashes)
+    terraform_plans: list[StoredPlan] | None = []
+    if template == _PAGE_TEMPLATE:
+        terraform_plans = await find_terraform_plans(request, access, view.report)
 
     is_empty = view.report.status is PlanStatus.COMPLETED and not view.report.targets
     empty_reason = await _explain_empty_plan(services, plan) if is_empty else ""

@@ -144,7 +144,7 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
     if plan.status is PlanStatus.COMPUTING:
         response = _make_accepted_response(access, plan, document, wait_seconds)
     else:
-        document = await link_terraform_plans(request, access.workspace.slug, document)
+        document = await link_terraform_plans(request, access, document)
         response = make_etag_response(request, document)
     return _add_page_link(services, access, plan, response)
 
@@ -278,7 +278,7 @@ async def get_plan(
     services = get_services(request)
     plan = require_plan(services, access)
     document = await read_plan_document(services, plan, diff)
-    document = await link_terraform_plans(request, access.workspace.slug, document)
+    document = await link_terraform_plans(request, access, document)
     return _add_page_link(services, access, plan, make_etag_response(request, document))
 
 
