@@ -21,6 +21,11 @@ from foretell.report.document.encoding import encode, make_plan_end_document, ma
 from foretell.report.document.schema import DiffMode
 from foretell.server.api.services import Services
 
+EVENT_STREAM = "text/event-stream"
+STREAM_HEADERS = {
+    "Cache-Control": "no-store",
+    "X-Accel-Buffering": "no",  # nginx would hold events back
+}
 END = "end"
 """The id of the last event."""
 HEARTBEAT_SECONDS = 15

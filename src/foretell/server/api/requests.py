@@ -9,7 +9,7 @@ import json
 import math
 import re
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from typing import Any, TypeVar
 
 from fastapi import HTTPException, Request
@@ -26,17 +26,12 @@ MAX_VALUES = 20_000
 """The limit for the entries of all objects and arrays in a JSON body, taken together."""
 MAX_PATH_LENGTH = 2_000
 """The maximum total length of a key and its parent keys, which validation errors quote."""
-DEFAULT_WAIT_SECONDS = 5
-MAX_WAIT_SECONDS = 30
-"""Load balancers usually close idle connections after 60 s."""
 
 M = TypeVar("M", bound=BaseModel)
 _JSON_TYPES = {"", "application/json", "application/x-www-form-urlencoded"}
 """Includes the form content type, because `curl -d` sends it for JSON, too."""
 _SURROGATE = re.compile(rb"\\u[dD][89a-fA-F]")
 """A JSON escape of half of a UTF-16 pair: U+D800 to U+DFFF."""
-_PREFER_WAIT = re.compile(r'wait\s*=\s*"?(\d{1,9})"?\s*(?:;.*)?', re.IGNORECASE)
-_PREFER_ASYNC = re.compile(r"respond-async\s*(?:;.*)?", re.IGNORECASE)
 
 
 async def read_model(request: Request, model: type[M]) -> M:
@@ -199,20 +194,3 @@ def make_validation_error(problems: list[Problem]) -> InvalidRequest:
     """Return an InvalidRequest that lists the invalid fields of a request body."""
     fields = ", ".join(problem.field for problem in problems if problem.field)
     return InvalidRequest(f"the body has invalid fields: {fields or 'see errors'}", problems)
-
-
-def read_wait_seconds(headers: Iterable[str]) -> int:
-    """Return how long the client wants to wait, from its `Prefer` headers (RFC 7240).
-
-    `wait=N` is capped at 30 s, and `respond-async` alone is 0. Anything unknown is ignored.
-
-    >>> read_wait_seconds(["respond-async, wait=10"])
-    10
-    >>> read_wait_seconds(["respond-async"])
-    0
-    """
-    preferences = [part.strip() for header in headers for part in header.split(",")]
-    for preference in preferences:
-        if match := _PREFER_WAIT.fullmatch(preference):
-            return min(int(match[1]), MAX_WAIT_SECONDS)
-    return 0 if any(map(_PREFER_ASYNC.fullmatch, preferences)) else DEFAULT_WAIT_SECONDS

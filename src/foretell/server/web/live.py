@@ -21,7 +21,7 @@ from foretell.report.html.paging import ROWS_PER_PAGE, select_page
 from foretell.report.html.plan_rows import TargetRow
 from foretell.report.html.plan_view import PlanView
 from foretell.report.html.query import Query
-from foretell.server.api.routes.plans import EVENT_STREAM, STREAM_HEADERS
+from foretell.server.api.events import EVENT_STREAM, STREAM_HEADERS
 from foretell.server.api.services import get_services
 from foretell.server.web.access import SignInRequired
 from foretell.server.web.plan import authorize_plan, load_view

@@ -2,7 +2,7 @@
 
 import pytest
 
-from foretell.server.api.requests import read_wait_seconds
+from foretell.server.api.prefer import read_wait_seconds
 
 
 @pytest.mark.parametrize(

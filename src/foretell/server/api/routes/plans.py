@@ -23,7 +23,6 @@ from fastapi.responses import StreamingResponse
 
 from foretell.engine.steps.submit import Submission, cancel
 from foretell.engine.store.interface import Tx
-from foretell.engine.targets.request_config import check_request_config, find_agents
 from foretell.errors import (
     Conflict,
     ForetellError,
@@ -33,12 +32,9 @@ from foretell.errors import (
     Unavailable,
 )
 from foretell.inventory.identity import parse_uuid
-from foretell.inventory.load import SupportsConfigCheck
 from foretell.model.inventory import Deployment
-from foretell.model.plan import Plan, PlanId, PlanRequest, PlanStatus, ResultId, make_page_path
+from foretell.model.plan import Plan, PlanId, PlanStatus, ResultId, make_page_path
 from foretell.model.plan_report import make_report
-from foretell.model.revision import require_commit
-from foretell.model.secret_reference import reject_secret_references
 from foretell.policy.input import make_policy_input
 from foretell.report.document.encoding import (
     encode,
@@ -55,7 +51,7 @@ from foretell.report.document.schema import (
 from foretell.server.api.approvals import link_terraform_plans
 from foretell.server.api.bodies import NestedPlanBody, PlanBody, parse_plan_request
 from foretell.server.api.documents import PolicyInputDocument
-from foretell.server.api.events import END, stream_plan_events
+from foretell.server.api.events import END, EVENT_STREAM, STREAM_HEADERS, stream_plan_events
 from foretell.server.api.openapi import (
     READ_ERRORS,
     WRITE_ERRORS,
@@ -63,7 +59,9 @@ from foretell.server.api.openapi import (
     describe_problems,
     describe_success,
 )
-from foretell.server.api.requests import make_validation_error, read_json_object, read_wait_seconds
+from foretell.server.api.plan_checks import check_plan_request
+from foretell.server.api.prefer import read_wait_seconds
+from foretell.server.api.requests import read_json_object
 from foretell.server.api.responses import (
     ETaggedDocument,
     add_etag,
@@ -88,11 +86,6 @@ READ_TIMEOUT_SECONDS = 10
 """If reading a new plan takes longer, the response omits its targets."""
 DEFAULT_PAGE_SIZE = 20
 MAX_PAGE_SIZE = 100
-EVENT_STREAM = "text/event-stream"
-STREAM_HEADERS = {
-    "Cache-Control": "no-store",
-    "X-Accel-Buffering": "no",  # nginx would hold events back
-}
 
 IdempotencyKey = Annotated[
     str | None,
@@ -125,7 +118,7 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
     """
     services = get_services(request)
     plan_request = parse_plan_request(await read_json_object(request, ignore_content_type=True))
-    deployment, plan_request = await _check_plan_request(services, access, plan_request)
+    deployment, plan_request = await check_plan_request(services, access, plan_request)
 
     submission = Submission(access.workspace.id, deployment.id, plan_request, key)
     new_plan = await services.submit(submission)
@@ -147,71 +140,6 @@ async def create_plan(request: Request, access: Planner, key: IdempotencyKey = N
         document = await link_terraform_plans(request, access, document)
         response = make_etag_response(request, document)
     return _add_page_link(services, access, plan, response)
-
-
-async def _check_plan_request(
-    services: Services, access: Access, request: PlanRequest
-) -> tuple[Deployment, PlanRequest]:
-    """Return the deployment in the URL, and the request to submit for it.
-
-    Raises InvalidRequest if the deployment can't plan the request, or may not report to the GitHub
-    repository that it names. That check also adds the number of the repository's other deployments
-    to the returned request.
-    """
-    async with services.store.begin() as tx:
-        deployment = await require_deployment(tx, access)
-        if services.github_host is not None:
-            request = await services.repositories.check_request(
-                tx,
-                services.github_host,
-                request,
-                workspace_id=access.workspace.id,
-                deployment_id=deployment.id,
-            )
-
-    if deployment.repository:
-        _check_repository_request(request)
-    await _check_agent_config(services, access, deployment, request)
-    return deployment, request
-
-
-def _check_repository_request(request: PlanRequest) -> None:
-    """Raise InvalidRequest unless a deployment with `repository` can plan the request."""
-    require_commit(request)
-    if request.job_agent_config:
-        message = "remove it, because this deployment reads its config from the repository"
-        raise make_validation_error([Problem("body", "jobAgentConfig", message)])
-
-
-async def _check_agent_config(
-    services: Services, access: Access, deployment: Deployment, request: PlanRequest
-) -> None:
-    """Raise InvalidRequest unless all agents of the deployment accept the request's config.
-
-    The worker that creates the plan's targets checks again which keys the request may set, because
-    the inventory may have changed by then.
-    """
-    if not request.job_agent_config:
-        return
-    reject_secret_references({"jobAgentConfig": request.job_agent_config})
-
-    async with services.store.begin() as tx:
-        inventory = await tx.get_inventory(access.workspace.id)
-    try:
-        agents = await services.selectors.run(find_agents, deployment, inventory, request)
-    except InvalidRequest:  # a selector can't be evaluated, so check against every agent
-        agents = list(inventory.agents)
-
-    for spec in agents:
-        check_request_config(request.job_agent_config, spec, services.agents)
-        agent = services.agents.find(spec.type)
-        if isinstance(agent, SupportsConfigCheck):
-            errors = agent.find_config_errors(request.job_agent_config, partial=True)
-            problems = [
-                Problem("body", f"jobAgentConfig.{error.field}", error.message) for error in errors
-            ]
-            if problems:
-                raise make_validation_error(problems)
 
 
 async def _wait_for_document(
