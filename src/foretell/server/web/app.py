@@ -5,6 +5,7 @@ from fastapi import FastAPI
 from foretell.server.auth.sessions import CALLBACK_PATH
 from foretell.server.web import home, lists, live, login, plan
 from foretell.server.web.base import NotFoundRoute, PageRoute, get_asset
+from foretell.server.web.plan_views import PlanViewCache
 
 _PLAN = "/w/{workspace}/{deployment}/plans/{plan}"
 _ROUTES = (
@@ -30,7 +31,7 @@ _ROUTES = (
 
 def add_pages(app: FastAPI) -> None:
     """Add the web UI's routes to `app`, which must come from `create_app`."""
-    app.state.plan_views = plan.PlanViewCache(app.state.services.store)
+    app.state.plan_views = PlanViewCache(app.state.services.store)
     # Routes are tried in order: the pages, then the API, and last the page for unknown URLs.
     app.router.routes[:0] = _ROUTES
     app.router.routes.append(NotFoundRoute())

@@ -24,7 +24,7 @@ from foretell.report.html.query import Query
 from foretell.server.api.events import EVENT_STREAM, STREAM_HEADERS
 from foretell.server.api.services import get_services
 from foretell.server.web.access import SignInRequired
-from foretell.server.web.plan import authorize_plan, load_view
+from foretell.server.web.plan_views import authorize_plan, load_view
 from foretell.server.web.render import render
 
 _PAUSE_FACTOR = 4

@@ -6,17 +6,14 @@ id of one of its targets.
 """
 
 import asyncio
-from collections.abc import Hashable
 from dataclasses import replace
 
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
 
-from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.plans.retry import make_retry_key
 from foretell.engine.steps.override import OverrideRequest, override
 from foretell.engine.steps.submit import Submission
-from foretell.engine.store.interface import Store
 from foretell.errors import Conflict, InvalidRequest, NotFound
 from foretell.model.override import normalize_token_name
 from foretell.model.plan import Plan, PlanStatus, make_page_path
@@ -32,69 +29,21 @@ from foretell.server.api.approvals import find_terraform_plans
 from foretell.server.api.bodies import OverrideBody
 from foretell.server.api.requests import validate
 from foretell.server.api.routes.overrides import require_person
-from foretell.server.api.services import Services, get_services, require_plan
+from foretell.server.api.services import Services, get_services
 from foretell.server.auth.dependencies import Access
-from foretell.server.web.access import authorize
 from foretell.server.web.base import read_form, redirect
+from foretell.server.web.plan_views import authorize_plan, load_view
 from foretell.server.web.render import render
-
-_PAGE_TEMPLATE = "plan.html"
-_DIALOG_TEMPLATE = "plan/dialog.html"
-_MAX_CACHED_VIEWS = 4
-_CACHE_TTL_SECONDS = 300
-
-
-class PlanViewCache:
-    """Loads plans, and caches the most recent completed ones so that dialogs open quickly."""
-
-    def __init__(self, store: Store) -> None:
-        self._store = store
-        self._views: dict[Hashable, PlanView] = {}
-
-    async def load(self, access: Access, plan: Plan) -> PlanView:
-        """Return an up-to-date view of the plan. Raises NotFound."""
-        # A completed plan's view only changes if a denial is overridden, or if a slug in its links
-        # is renamed.
-        key = plan.id, plan.overrides, access.workspace.slug, access.deployment_slug
-        if key in self._views:
-            return self._views[key]
-
-        async with self._store.begin() as tx:
-            report = await tx.get_report(plan.id)
-            if report is None:
-                raise NotFound(f"plan {plan.id!r} not found, or expired")
-            commit = await load_commit_report(tx, plan, report)
-        view = await asyncio.to_thread(PlanView, report, commit)
-
-        if plan.status is PlanStatus.COMPLETED:
-            self._views[key] = view
-            asyncio.get_running_loop().call_later(_CACHE_TTL_SECONDS, self._views.pop, key, None)
-        if len(self._views) > _MAX_CACHED_VIEWS:
-            oldest_key = next(iter(self._views))
-            del self._views[oldest_key]
-        return view
-
-
-async def authorize_plan(request: Request, role: Role = Role.VIEWER) -> tuple[Access, Plan]:
-    """Return the caller's access and the plan in the URL. Raises the same errors as `authorize`."""
-    access = await authorize(request, role)
-    return access, require_plan(get_services(request), access)
-
-
-async def load_view(request: Request, access: Access, plan: Plan) -> PlanView:
-    """Return the view model of a plan."""
-    views: PlanViewCache = request.app.state.plan_views
-    return await views.load(access, plan)
 
 
 async def show_plan(request: Request) -> Response:
     """Show a plan's page. The query parameter `group` opens the dialog."""
-    return await _respond_with_template(request, _PAGE_TEMPLATE)
+    return await _render_plan(request, "plan.html", shows_approvals=True)
 
 
 async def show_dialog(request: Request) -> Response:
     """Return the dialog's HTML without the rest of the page."""
-    return await _respond_with_template(request, _DIALOG_TEMPLATE)
+    return await _render_plan(request, "plan/dialog.html", shows_approvals=False)
 
 
 async def save_review(request: Request) -> Response:
@@ -155,8 +104,12 @@ async def retry_plan(request: Request) -> Response:
     return redirect(_make_path(access, new_plan))
 
 
-async def _respond_with_template(request: Request, template: str) -> Response:
-    """Render the whole page or only its dialog. Both templates get the same variables."""
+async def _render_plan(request: Request, template: str, *, shows_approvals: bool) -> Response:
+    """Render the whole page or only its dialog. Both templates get the same variables.
+
+    Args:
+        shows_approvals: Query Kubernetes for the matching Terraform plans that wait for approval.
+    """
     services = get_services(request)
     access, plan = await authorize_plan(request)
     person = normalize_token_name(access.caller.name)
@@ -167,7 +120,7 @@ async def _respond_with_template(request: Request, template: str) -> Response:
     view = await load_view(request, access, plan)
 
     terraform_plans: list[StoredPlan] | None = []
-    if template == _PAGE_TEMPLATE:
+    if shows_approvals:
         terraform_plans = await find_terraform_plans(request, access, view.report)
 
     is_empty = view.report.status is PlanStatus.COMPLETED and not view.report.targets
