@@ -10,7 +10,8 @@ passes through these modules:
     responses.py, documents.py    build the response
     problems.py                   converts an exception to an error response
 
-Some routes have a module for their logic: `events.py` streams a plan, `approvals.py` reads
-TerraformPlans from Kubernetes, `items.py` saves inventories, and `item_documents.py` serializes
-their items. `openapi.py` describes the routes for docs/reference/openapi.json.
+Some routes have a module for their logic: `plan_checks.py` checks a request for a plan, `events.py`
+streams a plan, and `approvals.py` reads TerraformPlans from Kubernetes. `item_parsing.py`,
+`items.py` and `item_documents.py` parse, save and serialize the items of inventories. `openapi.py`
+describes the routes for docs/reference/openapi.json.
 """

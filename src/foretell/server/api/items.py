@@ -2,21 +2,14 @@
 
 The inventory defines what Foretell plans. Its *items* are deployments, environments, resources
 (such as clusters), job agents and policies. An item's *ref* is its slug, identifier or name.
-
-Requests go through the parser of inventory files, so that both get the same checks. A single item
-is first wrapped in an inventory of its own:
-
-    PUT …/environments/prod  {"metadata": {}}
-    is parsed as             {"environments": [{"name": "prod", "metadata": {}}]}
+`item_parsing.py` turns a request's body into items.
 
 An item that already exists keeps its stored id, because its plans refer to that id.
 """
 
-import json
-import re
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from pydantic import BaseModel
@@ -26,7 +19,6 @@ from foretell.engine.store.inventory import Workspace
 from foretell.errors import Conflict, InvalidRequest, NotFound, Problem, ToolUnusable
 from foretell.inventory.changes import ItemAction, ItemChange, compare_inventories, index_items
 from foretell.inventory.identity import parse_uuid
-from foretell.inventory.load import LoadedInventory, parse_untrusted_inventory
 from foretell.inventory.load.schema import (
     AgentModel,
     DeploymentModel,
@@ -42,7 +34,7 @@ from foretell.model.inventory import (
 )
 from foretell.model.verdict import list_rules
 from foretell.server.api.inventory_losses import find_lost_versions, find_shared_repositories
-from foretell.server.api.requests import make_validation_error
+from foretell.server.api.item_parsing import copy_with_id, parse_inventory_body, parse_item_body
 from foretell.server.api.services import Services
 
 MODELS: Mapping[InventoryKind, type[BaseModel]] = {
@@ -59,19 +51,6 @@ SINGULAR_NAMES: Mapping[InventoryKind, str] = {
     InventoryKind.AGENT: "job agent",
     InventoryKind.POLICY: "policy",
 }
-_INVENTORY_KEYS = {
-    InventoryKind.DEPLOYMENT: "deployments",
-    InventoryKind.ENVIRONMENT: "environments",
-    InventoryKind.RESOURCE: "resources",
-    InventoryKind.AGENT: "jobAgents",
-    InventoryKind.POLICY: "policies",
-}
-# The inventory parser takes files, so `_parse_inventory` passes it two made-up ones: the request's
-# body, and a file that names the workspace from the URL.
-_BODY_FILE = "body.yaml"
-_URL_FILE = "url.yaml"
-_UNSAFE_IN_YAML = re.compile("[\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
-"""Characters that are valid in JSON, but must be escaped in YAML."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,17 +75,6 @@ class ItemLookup:
             raise NotFound(f"{SINGULAR_NAMES[self.kind]} {self.ref!r} not found")
         return item
 
-    @property
-    def ref_field(self) -> str:
-        """Return the key that identifies an item of this kind in an inventory file."""
-        match self.kind:
-            case InventoryKind.DEPLOYMENT:
-                return "slug"
-            case InventoryKind.RESOURCE:
-                return "identifier"
-            case _:
-                return "name"
-
 
 @dataclass(frozen=True, slots=True)
 class SavedItem:
@@ -121,12 +89,12 @@ async def save_item(
     services: Services, workspace: Workspace, lookup: ItemLookup, body: dict[str, Any]
 ) -> SavedItem:
     """Add or replace the item that `lookup` refers to. Raises InvalidRequest and Conflict."""
-    item = await _parse_item(services, workspace.slug, lookup, body)
+    item = await parse_item_body(services, workspace.slug, lookup.kind, lookup.ref, body=body)
     warnings = await _check_rules(services, [item]) if isinstance(item, Policy) else []
     async with _translate_conflict(), services.store.begin() as tx:
         old = lookup.find(await tx.get_inventory(workspace.id))
         if old is not None:
-            item = _copy_with_id(item, old.id)
+            item = copy_with_id(item, old.id)
         await tx.put_items(workspace.id, [item])
     return SavedItem(item, is_new=old is None, warnings=warnings)
 
@@ -139,7 +107,7 @@ async def save_inventory(
     With `dry_run` nothing is saved. Items that aren't in `text` are deleted, the others keep their
     ids. Raises InvalidRequest and Conflict.
     """
-    loaded = await _parse_inventory(services, workspace.slug, text)
+    loaded = await parse_inventory_body(services, workspace.slug, text)
     new = loaded.inventory
     if new.is_empty:
         message = "The inventory is empty. To delete everything, send DELETE to this URL."
@@ -156,11 +124,7 @@ async def save_inventory(
         if not dry_run:
             await _replace_inventory(tx, workspace, old=old, new=new, changes=changes)
 
-    parser_warnings = [
-        replace(warning, where=warning.where.replace(_BODY_FILE, "body"))
-        for warning in loaded.warnings
-    ]
-    return changes, [*parser_warnings, *rule_warnings, *loss_warnings]
+    return changes, [*loaded.warnings, *rule_warnings, *loss_warnings]
 
 
 def _reject_deleting_all_deployments(old: Inventory, new: Inventory) -> None:
@@ -189,7 +153,7 @@ async def _replace_inventory(
 
         for ref, item in index_items(new, kind).items():
             items_to_save.append(
-                _copy_with_id(item, old_items[ref].id) if ref in old_items else item
+                copy_with_id(item, old_items[ref].id) if ref in old_items else item
             )
     await tx.put_items(workspace.id, items_to_save)
 
@@ -216,74 +180,3 @@ async def _translate_conflict() -> AsyncIterator[None]:
         raise Conflict(
             "another item has the same name or id; read the inventory again, and retry"
         ) from error
-
-
-async def _parse_item(
-    services: Services, workspace_slug: str, lookup: ItemLookup, body: dict[str, Any]
-) -> InventoryItem:
-    """Return the item in `body`, with the id or name from the URL.
-
-    Raises InvalidRequest. Its field paths are relative to the body.
-    """
-    url_id = parse_uuid(lookup.ref)
-    if url_id is not None:
-        _, item = await _parse_item_fields(services, workspace_slug, lookup.kind, body)
-        return _copy_with_id(item, url_id)
-
-    fields = {lookup.ref_field: lookup.ref, **body}
-    ref, item = await _parse_item_fields(services, workspace_slug, lookup.kind, fields)
-    if ref != lookup.ref:
-        message = f"{ref!r} differs from {lookup.ref!r} in the URL; to rename, use the UUID"
-        raise make_validation_error([Problem("body", lookup.ref_field, message)])
-    return item
-
-
-async def _parse_item_fields(
-    services: Services, workspace_slug: str, kind: InventoryKind, fields: dict[str, Any]
-) -> tuple[str, InventoryItem]:
-    """Parse `fields` as the only item of an inventory file. Return the item's ref and the item."""
-    key = _INVENTORY_KEYS[kind]
-    json_text = json.dumps({key: [fields]}, ensure_ascii=False)
-    yaml_text = _UNSAFE_IN_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", json_text)
-    try:
-        loaded = await _parse_inventory(services, workspace_slug, yaml_text)
-    except InvalidRequest as error:
-        raise _convert_to_item_error(error, f"{key}[0]") from error
-
-    [(ref, item)] = index_items(loaded.inventory, kind).items()
-    return ref, item
-
-
-def _convert_to_item_error(error: InvalidRequest, prefix: str) -> InvalidRequest:
-    """Make the error's field paths relative to the item instead of the inventory file."""
-    if not error.problems:
-        return error
-    return make_validation_error(
-        [
-            Problem("body", problem.field.removeprefix(prefix).removeprefix("."), problem.message)
-            for problem in error.problems
-        ]
-    )
-
-
-async def _parse_inventory(services: Services, workspace_slug: str, text: str) -> LoadedInventory:
-    """Parse the inventory in `text`. Raises InvalidRequest if it names another workspace."""
-    # Add a file with the URL's workspace. If the body names another workspace, the parser rejects
-    # the two files as inconsistent.
-    files = {_URL_FILE: f"workspace: {json.dumps(workspace_slug)}\n", _BODY_FILE: text}
-    try:
-        return await parse_untrusted_inventory(files, services.agents, services.isolation)
-    except InvalidRequest as error:
-        problems = [
-            replace(
-                problem,
-                where=problem.where.replace(_BODY_FILE, "body"),
-                message=problem.message.replace(_URL_FILE, "the URL"),
-            )
-            for problem in error.problems
-        ]
-        raise InvalidRequest(error.message.replace(_BODY_FILE, "the body"), problems) from error
-
-
-def _copy_with_id(item: InventoryItem, id: str) -> InventoryItem:
-    return replace(item, id=id)  # type: ignore[arg-type]  # every id type is a str
