@@ -47,6 +47,7 @@ from foretell.policy.validator import Validator
 from foretell.server.store.postgres import open_store
 from foretell.server.worker.tasks import Tasks
 from foretell.system.ids import new_id
+from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.testing.clock import ManualClock
 from foretell.testing.scripted import ScriptedAgent
 from tests.support.engine.fakes import FakeAgents, ScriptedValidator
@@ -116,6 +117,7 @@ class EngineHarness:
             self.selectors,
             SecretResolver({}, None),
             self.clock,
+            isolation=ThreadIsolation(),
         )
 
     async def submit(self, request: PlanRequest | None = None, *, key: str | None = None) -> Plan:

@@ -47,6 +47,7 @@ from foretell.server.api.services import Services
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.worker.tasks import Tasks
 from foretell.system.clock import SystemClock
+from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.testing.scripted import ScriptedAgent
 from tests.support.engine.fakes import FakeAgents
 
@@ -134,6 +135,7 @@ class PolicyHarness:
             Selectors(),
             SecretResolver({}, []),
             self.clock,
+            isolation=ThreadIsolation(),
         )
 
     async def list_unsettled_invocations(self, plan: Plan) -> list[str]:
@@ -163,6 +165,7 @@ class PolicyApi:
                 limits=LIMITS,
                 agents=FakeAgents(ScriptedAgent()),
                 repositories=RepositoryDeployments(Selectors()),
+                isolation=ThreadIsolation(),
             )
         )
 

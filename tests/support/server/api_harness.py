@@ -43,6 +43,7 @@ from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
 from foretell.server.worker.tasks import Tasks
 from foretell.system.clock import SystemClock
+from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.text.diff.unified import diff_texts
 from tests.support.engine.fakes import ScriptedValidator
 from tests.support.waiting import TIMEOUT
@@ -219,6 +220,7 @@ async def make_api_harness(
             agents=SingleAgentRegistry(agent),
             webhook_secret=webhook_secret,
             repositories=RepositoryDeployments(Selectors()),
+            isolation=ThreadIsolation(),
         )
     )
     api = ApiHarness(app, store, agent, clock, dsn)
@@ -250,6 +252,7 @@ async def run_worker(api: ApiHarness, **overrides: Any) -> AsyncIterator[None]:
         Selectors(),
         SecretResolver({}, []),
         api.clock,
+        isolation=ThreadIsolation(),
         **overrides,
     )
     queue = Queue(PostgresQueue(api.dsn), tasks.get_handlers(), QueueOptions())

@@ -25,7 +25,7 @@ from foretell.report.document.schema import DiffMode
 from foretell.server.api.responses import ETaggedDocument, add_etag
 from foretell.server.auth.dependencies import Access
 from foretell.system.clock import Clock
-from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
+from foretell.system.isolation.sandbox import Isolation
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,11 +37,11 @@ class Services:
         validator: Checks and evaluates policy rules.
         agents: The agents that compute changes, such as Helm and Terraform, by type.
         repositories: Finds the deployments that refer to a GitHub repository.
+        isolation: Runs the functions that process untrusted input, such as parsing an inventory.
         github_host: Where Foretell posts comments and checks, such as github.com. It's None without
             GitHub credentials, and "" if the host can't be derived from the URL of GitHub's API.
         public_url: The server's base URL, for links to its pages, or "" if it isn't configured.
         webhook_secret: The key of GitHub's signatures. None disables the webhook.
-        isolation: Runs the functions that process untrusted input, such as parsing an inventory.
     """
 
     store: Store
@@ -51,10 +51,10 @@ class Services:
     limits: PlanLimits
     agents: Agents
     repositories: RepositoryDeployments
+    isolation: Isolation
     github_host: str | None = None
     public_url: str = ""
     webhook_secret: bytes | None = field(default=None, repr=False)
-    isolation: Isolation = field(default_factory=ThreadIsolation)
 
     async def submit(self, submission: Submission) -> Plan:
         """Save and return a new plan; see `engine/steps/submit.py`."""

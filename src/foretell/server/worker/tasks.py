@@ -42,7 +42,7 @@ from foretell.model.pull_request import PullRequestFilters
 from foretell.policy.validator import Validator
 from foretell.server.worker.queue import Handler
 from foretell.system.clock import Clock
-from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
+from foretell.system.isolation.sandbox import Isolation
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +52,7 @@ class Tasks:
     Attributes:
         validator: Evaluates the rules of policies.
         reporters: Publish a plan's state, for example as a pull request comment.
+        isolation: The sandbox for functions that process untrusted input.
         forge: The host of the pull requests, such as GitHub. None if none is configured.
         repository_owners: Maps `OWNER/NAME` or `OWNER/*` to the slug of the workspace that owns it.
         repository_steps: Plans whole repositories. The step `conclude` requires it.
@@ -64,12 +65,12 @@ class Tasks:
     selectors: Selectors
     secrets: SecretResolver
     clock: Clock
+    isolation: Isolation
     forge: Forge | None = None
     limits: PlanLimits = field(default_factory=PlanLimits)
     pull_request_filters: PullRequestFilters = field(default_factory=PullRequestFilters)
     plan_ttl: timedelta = DEFAULT_PLAN_TTL
     templates: Templates | None = None
-    isolation: Isolation = field(default_factory=ThreadIsolation)
     repository_owners: Mapping[str, str] = field(default_factory=dict)
     repository_steps: RepositorySteps | None = None
 
