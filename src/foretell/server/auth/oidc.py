@@ -57,7 +57,7 @@ class OidcCaller:
     token_id: str
     name: str
     grants: tuple[OidcGrant | GroupGrant, ...]
-    is_pipeline: bool = False
+    is_pipeline: bool
 
     def can_see(self, workspace: Workspace) -> bool:
         """Return whether the caller has a role in the workspace."""

@@ -104,7 +104,9 @@ class IdentityProvider:
         grants = [
             grant for grant in self._settings.sign_in_grants if grant.group in identity.groups
         ]
-        return OidcCaller(identity.id, identity.name, tuple(grants)) if grants else None
+        if not grants:
+            return None
+        return OidcCaller(identity.id, identity.name, tuple(grants), is_pipeline=False)
 
     async def _redeem_code(self, code: str, secret: str) -> Mapping[str, Any]:
         """Return the response of the token endpoint, with `id_token` and `access_token`."""
