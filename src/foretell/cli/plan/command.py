@@ -260,9 +260,7 @@ def _plan_on_server(server: Server, options: "RemotePlanOptions", printer: _Repo
     write_stored_plan(report, printer.output)
 
     stored = report.plans[0]
-    intro = (
-        "The plan is computing. To see it" if stored.status == "computing" else "To see it again"
-    )
+    intro = "The plan is computing. To see it" if report.is_computing else "To see it again"
     command = f"foretell show {stored.id} -w {options.workspace} -d {options.deployment}"
     typer.echo(f"\n{intro}: {command}", err=True)
 
