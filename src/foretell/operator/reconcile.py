@@ -39,9 +39,10 @@ from foretell.operator.decisions.inputs_hash import (
     hash_for_approval,
     hash_inputs,
 )
-from foretell.operator.decisions.lifecycle import find_supersede_reason, make_job
+from foretell.operator.decisions.lifecycle import find_supersede_reason
 from foretell.operator.decisions.messages import Event, describe_run
 from foretell.operator.decisions.names import POOL
+from foretell.operator.decisions.next_job import make_job
 from foretell.operator.decisions.plan import Condition
 from foretell.operator.inputs import EXPORTS, InputsPending, build_inputs
 from foretell.operator.job_start import JobStarter

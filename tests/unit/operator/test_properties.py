@@ -23,11 +23,11 @@ from foretell.operator.decisions.history import (
 from foretell.operator.decisions.lifecycle import (
     find_supersede_reason,
     find_unfinished_plan,
-    make_job,
     supersede,
     sync_plans,
 )
 from foretell.operator.decisions.names import CLUSTER, TargetRef
+from foretell.operator.decisions.next_job import make_job
 from foretell.operator.decisions.plan import ApprovalReason, PlanPhase, TerraformPlan
 from foretell.terraform.plan.hash import EMPTY_HASH
 from tests.support.operator import admission_cases

@@ -1,4 +1,4 @@
-"""Move the TerraformPlans of one target through their phases, and describe its next Job.
+"""Move the TerraformPlans of one target through their phases.
 
 A *target* is a TerraformCluster or a machine pool. Its plans end in one of three *finished* phases:
 
@@ -19,9 +19,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from foretell.operator.decisions.decision import REMEDIATION, Decision, Snapshot
+from foretell.operator.decisions.decision import Decision, Snapshot
 from foretell.operator.decisions.exports import ExportsMode
-from foretell.operator.decisions.history import FinishedJob, JobOperation, Outcome, RunnerJob
+from foretell.operator.decisions.history import FinishedJob, JobOperation, Outcome
 from foretell.operator.decisions.names import TargetRef
 from foretell.operator.decisions.plan import ApprovalReason, PlanPhase, TerraformPlan
 
@@ -143,35 +143,3 @@ def find_supersede_reason(snapshot: Snapshot, decision: Decision) -> str | None:
 def select_plans_to_prune(plans: Sequence[TerraformPlan]) -> list[TerraformPlan]:
     """Return the finished plans except the newest `PLAN_HISTORY_LIMIT`."""
     return [plan for plan in plans if plan.is_finished][PLAN_HISTORY_LIMIT:]
-
-
-def make_job(target: TargetRef, snapshot: Snapshot, decision: Decision) -> RunnerJob | None:
-    """Return the Job that the decision starts, or None if the decision is to wait."""
-    if decision.operation is None:
-        return None
-
-    inputs_hash = snapshot.next_inputs_hash
-    attempt = snapshot.history.attempt + 1
-    is_held = snapshot.exports_mode is ExportsMode.HELD
-    name = target.make_job_name(decision.operation, attempt, inputs_hash)
-    job = RunnerJob(name, decision.operation, attempt, inputs_hash, is_held=is_held)
-    if decision.operation is not JobOperation.APPLY:
-        return job
-
-    return replace(
-        job,
-        plan=decision.plan,
-        expect_plan=decision.expect_plan,
-        allow_deletes_hash=decision.allow_deletes_hash,
-        is_remediation=decision.reason == REMEDIATION,
-        exports_hash=_get_next_exports_hash(snapshot),
-        approval_hash=snapshot.approval_hash,
-    )
-
-
-def _get_next_exports_hash(snapshot: Snapshot) -> str:
-    """Return the hash of the exports that a pool's next apply uses, or "" for a cluster."""
-    last_apply = snapshot.history.applied
-    if last_apply and snapshot.exports_mode is ExportsMode.HELD:
-        return last_apply.exports_hash
-    return snapshot.exports.hash if snapshot.exports else ""
