@@ -233,10 +233,10 @@ def _blocks_unapproved_deletes(scope: Scope, job: RunnerJob) -> bool:
     """Return whether the runner must refuse to apply a plan with unapproved deletions.
 
     That holds for each apply of a cluster. For a machine pool, it holds only for an apply that
-    takes over a change of its cluster's outputs. Such a Job has an `approval_hash`.
+    takes over a change of its cluster's outputs.
     """
     is_cluster_apply = job.operation is JobOperation.APPLY and scope.target.kind == CLUSTER
-    return is_cluster_apply or bool(job.approval_hash)
+    return is_cluster_apply or job.may_change_exports
 
 
 def _make_job_annotations(job: RunnerJob, history: History) -> dict[str, str]:
@@ -270,7 +270,7 @@ def _list_runner_flags(
         "lock-timeout": f"{get_lock_timeout_seconds(scope)}s",
         "stop-timeout": f"{_STOP_TIMEOUT_SECONDS}s",
         "force-unlock": stale_lock_id,
-        "inputs-hash": (job.approval_hash or job.inputs_hash) if blocks_deletes else "",
+        "inputs-hash": job.covered_hash if blocks_deletes else "",
         "expect-plan": job.expect_plan,
         "allow-deletes-hash": job.allow_deletes_hash,
         "plan-key-file": f"{_MOUNTS['plan-key']}/key" if needs_plan_key(scope, job) else "",

@@ -126,13 +126,15 @@ class TargetPlans:
         spec = {
             "targetRef": {"kind": scope.target.kind, "name": scope.target.name},
             "planHash": plan.plan_hash,
-            "inputsHash": plan.inputs_hash,
+            "inputsHash": plan.covered_hash,
             "reason": plan.reason,
             "summary": plan.summary,
         }
         metadata = scope.make_metadata(plan.name, plan.labels)
         document = await scope.client.create(KIND, {"metadata": metadata, "spec": spec})
-        self._count_and_log(plan, "created", plan_hash=plan.plan_hash, inputs_hash=plan.inputs_hash)
+        self._count_and_log(
+            plan, "created", plan_hash=plan.plan_hash, inputs_hash=plan.covered_hash
+        )
         return document
 
     async def _update_labels(self, stored: StoredPlan, plan: TerraformPlan, cause: str) -> Object:

@@ -164,9 +164,9 @@ def test_no_apply_starts_that_the_approval_does_not_cover(before, after):
     [plan] = [plan for plan in after.plans if plan.name == job.plan]
     assert plan.phase is PlanPhase.APPROVED
     if snapshot.exports:
-        assert job.allow_deletes_hash == plan.inputs_hash == snapshot.exports.approval_hash
+        assert job.allow_deletes_hash == plan.covered_hash == snapshot.exports.approval_hash
     else:
-        assert (job.expect_plan, job.inputs_hash) == (plan.plan_hash, plan.inputs_hash)
+        assert (job.expect_plan, job.inputs_hash) == (plan.plan_hash, plan.covered_hash)
 
 
 @pytest.mark.slow

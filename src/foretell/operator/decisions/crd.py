@@ -57,7 +57,7 @@ def parse_plan(document: Mapping[str, Any]) -> StoredPlan:
         name=metadata["name"],
         reason=ApprovalReason(spec["reason"]),
         plan_hash=spec["planHash"],
-        inputs_hash=spec["inputsHash"],
+        covered_hash=spec["inputsHash"],
         summary=spec["summary"],
         approved_by=spec["approvedBy"] if spec.get("approved") else "",
         phase_label=metadata.get("labels", {}).get(PHASE_LABEL, ""),

@@ -217,13 +217,13 @@ def _decide_automatic_apply(snapshot: Snapshot, apply_reason: str) -> Decision:
     """Decide whether to wait or apply when only destructive changes need an approval."""
     if snapshot.exports:
         approval_reason = ApprovalReason.EXPORTS_CHANGE
-        inputs_hash = snapshot.approval_hash
+        covered_hash = snapshot.approval_hash
     else:
         approval_reason = ApprovalReason.DESTRUCTIVE
-        inputs_hash = snapshot.next_inputs_hash
+        covered_hash = snapshot.next_inputs_hash
 
     plan = snapshot.plan
-    if plan and plan.covers(approval_reason, inputs_hash):
+    if plan and plan.covers(approval_reason, covered_hash):
         return _decide_apply_or_wait(plan, apply_reason, wait_reason="DestructivePlanBlocked")
 
     stopped_apply = snapshot.history.stopped_apply
@@ -242,7 +242,7 @@ def is_blocked_without_plan(snapshot: Snapshot) -> bool:
     run = snapshot.history.stopped_apply
     if run is None or run.outcome is not Outcome.BLOCKED or run.has_planned_changes:
         return False
-    if snapshot.exports_mode is ExportsMode.NEW_WITHOUT_FALLBACK and run.job.approval_hash:
+    if snapshot.exports_mode is ExportsMode.NEW_WITHOUT_FALLBACK and run.job.may_change_exports:
         return run.job.approval_hash == snapshot.approval_hash
     return run.job.inputs_hash == snapshot.next_inputs_hash
 
@@ -256,7 +256,7 @@ def _decide_apply_or_wait(plan: TerraformPlan, apply_reason: str, *, wait_reason
     if plan.reason is ApprovalReason.EXPORTS_CHANGE:
         # A pool's plan hash changes whenever its bootstrap data rotates. So the approval refers to
         # the hash of the pool's other inputs, not to the plan hash.
-        return replace(apply, allow_deletes_hash=plan.inputs_hash)
+        return replace(apply, allow_deletes_hash=plan.covered_hash)
     return replace(apply, expect_plan=plan.plan_hash)
 
 

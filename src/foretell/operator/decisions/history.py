@@ -69,6 +69,16 @@ class RunnerJob:
     is_held: bool = False
     """Whether a pool's Job uses the previous exports, because the new ones wait for approval."""
 
+    @property
+    def may_change_exports(self) -> bool:
+        """Whether this is a pool's apply whose exports may differ from the applied ones."""
+        return bool(self.approval_hash)
+
+    @property
+    def covered_hash(self) -> str:
+        """The hash of the inputs that an approval of this Job's plan is valid for."""
+        return self.approval_hash if self.may_change_exports else self.inputs_hash
+
 
 @dataclass(frozen=True, slots=True)
 class FinishedJob:
@@ -123,7 +133,7 @@ class History(msgspec.Struct, frozen=True):
     vanished_apply: RunnerJob | None = msgspec.field(default=None, name="vanished")
     """An apply that was deleted while it ran. The next successful apply clears it."""
     partial_apply: RunnerJob | None = msgspec.field(default=None, name="partial")
-    """A pool's apply with an `approval_hash` that may have applied only some of its changes."""
+    """A pool's apply of other exports that may have applied only some of its changes."""
 
     refreshed_at: datetime | None = None
     """When the newest successful apply, drift check or refresh ended."""
@@ -208,7 +218,7 @@ def _record_apply(history: History, run: FinishedJob) -> History:
         )
 
     was_deleted = run.outcome is Outcome.VANISHED
-    is_partial = bool(job.approval_hash) and run.may_have_applied
+    is_partial = job.may_change_exports and run.may_have_applied
     remediation_failed = job.is_remediation and run.outcome is Outcome.FAILED
     # A remediation is normally repeated because of `has_drift`, which has a limit on attempts.
     needs_retry = was_deleted or is_partial or not job.is_remediation

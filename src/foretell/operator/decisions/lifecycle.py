@@ -12,7 +12,10 @@ Invariants (tests/unit/operator/test_properties.py): a finished plan never chang
 can't be used again. At most one plan is unfinished. Handling a Job's result twice, as happens after
 a crash, has the same effect as handling it once.
 
-Sequences of plans are sorted newest first. `exports.py` explains a pool's *exports*.
+A plan's `plan_hash` identifies its changes, and its `covered_hash` the inputs that it was made for.
+A pool's inputs include its cluster's *exports*, an output of the cluster's module (`exports.py`).
+
+Sequences of plans are sorted newest first.
 """
 
 from collections.abc import Sequence
@@ -75,7 +78,7 @@ def _find_approval_reason(
     match run.job.operation, run.outcome:
         case JobOperation.PLAN, Outcome.SUCCEEDED:
             return ApprovalReason.MANUAL
-        case JobOperation.APPLY, Outcome.BLOCKED if run.job.approval_hash:
+        case JobOperation.APPLY, Outcome.BLOCKED if run.job.may_change_exports:
             return ApprovalReason.EXPORTS_CHANGE
         case JobOperation.APPLY, Outcome.BLOCKED:
             return ApprovalReason.DESTRUCTIVE
@@ -102,7 +105,7 @@ def _make_plan(target: TargetRef, run: FinishedJob, reason: ApprovalReason) -> T
         name=target.make_plan_name(run.job.name, run.plan_hash),
         reason=reason,
         plan_hash=run.plan_hash,
-        inputs_hash=run.job.approval_hash or run.job.inputs_hash,
+        covered_hash=run.job.covered_hash,
         summary=run.summary,
     )
 
@@ -127,7 +130,7 @@ def find_supersede_reason(snapshot: Snapshot, decision: Decision) -> str | None:
     if plan.reason is ApprovalReason.EXPORTS_CHANGE:
         if snapshot.exports is None or snapshot.exports_mode is ExportsMode.UNCHANGED:
             return "the change of the cluster's exports was withdrawn"
-        if plan.inputs_hash != snapshot.exports.approval_hash:
+        if plan.covered_hash != snapshot.exports.approval_hash:
             return "the cluster's exports or the pool's inputs changed again"
         return None
 
@@ -135,7 +138,7 @@ def find_supersede_reason(snapshot: Snapshot, decision: Decision) -> str | None:
     was_manual = plan.reason is ApprovalReason.MANUAL
     if was_manual != snapshot.is_manual:
         return f"applyPolicy is {'Manual now' if snapshot.is_manual else 'no longer Manual'}"
-    if plan.inputs_hash != snapshot.next_inputs_hash:
+    if plan.covered_hash != snapshot.next_inputs_hash:
         return "the inputs changed"
     return "no apply of its inputs is due anymore"  # for example, the drift is gone
 

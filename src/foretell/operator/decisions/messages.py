@@ -163,7 +163,7 @@ def _describe_failure(run: FinishedJob) -> str:
 def _describe_manual_approval(
     target: TargetRef, plan: TerraformPlan, stopped_apply: FinishedJob | None
 ) -> Condition:
-    instructions = _format_approval_instructions(target, plan, f", for inputs {plan.inputs_hash}")
+    instructions = _format_approval_instructions(target, plan, f", for inputs {plan.covered_hash}")
     if stopped_apply:
         return Condition(None, "PlanChanged", f"{_describe_failure(stopped_apply)}. {instructions}")
     return Condition(None, "PlanAwaitingApproval", instructions)

@@ -50,8 +50,9 @@ class TerraformPlan:
     """A request to approve one Terraform plan.
 
     Attributes:
-        inputs_hash: The hash of the inputs that were planned. If `reason` is ExportsChange, it's
-            `Exports.approval_hash`.
+        plan_hash: The hash of the planned changes.
+        covered_hash: `spec.inputsHash`, the hash of the inputs that an approval is valid for. For
+            ExportsChange, it leaves out the pool's bootstrap data (`Exports.approval_hash`).
         approved_by: The approver's username, or "" if the plan isn't approved.
         phase_label: The value of `PHASE_LABEL`, which lags behind an approval. Read `phase`.
     """
@@ -59,14 +60,14 @@ class TerraformPlan:
     name: str
     reason: ApprovalReason
     plan_hash: str
-    inputs_hash: str
+    covered_hash: str
     summary: Summary = field(default_factory=dict)
     approved_by: str = ""
     phase_label: str = PlanPhase.PENDING
 
-    def covers(self, reason: ApprovalReason, inputs_hash: str) -> bool:
+    def covers(self, reason: ApprovalReason, covered_hash: str) -> bool:
         """Return whether the plan requests an approval for this reason and these inputs."""
-        return self.reason is reason and self.inputs_hash == inputs_hash
+        return self.reason is reason and self.covered_hash == covered_hash
 
     @property
     def phase(self) -> PlanPhase:
