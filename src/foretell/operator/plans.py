@@ -17,7 +17,7 @@ import structlog
 
 from foretell.operator import metrics
 from foretell.operator.client.client import Object
-from foretell.operator.decisions.crd import StoredPlan, parse_plan
+from foretell.operator.decisions.crd import StoredPlan, get_phase_label, parse_plan
 from foretell.operator.decisions.history import FinishedJob
 from foretell.operator.decisions.lifecycle import (
     find_unfinished_plan,
@@ -140,7 +140,7 @@ class TargetPlans:
     async def _update_labels(self, stored: StoredPlan, plan: TerraformPlan, cause: str) -> Object:
         """Emit an event for a new phase or an ignored approval. Return the relabeled document."""
         document = stored.document
-        is_new_phase = stored.plan.phase_label != plan.phase
+        is_new_phase = get_phase_label(document) != plan.phase
         # A late approval is one that was given after the plan had been superseded.
         previous_reason = find_condition(document, "Approved").get("reason")
         reason = plan.conditions["Approved"].reason

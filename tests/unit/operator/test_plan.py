@@ -1,5 +1,6 @@
 import pytest
 
+from foretell.operator.decisions.crd import parse_final_phase
 from foretell.operator.decisions.names import CLUSTER, POOL, TargetRef
 from foretell.operator.decisions.plan import ApprovalReason, TerraformPlan, make_plan_summary
 from foretell.terraform.plan.counts import describe_counts
@@ -19,7 +20,8 @@ from foretell.terraform.plan.counts import describe_counts
     ],
 )
 def test_phase_and_conditions(label, approver, ready, approved):
-    plan = TerraformPlan("p", ApprovalReason.MANUAL, "p2:x", "h2:x", {}, approver, label)
+    final_phase = parse_final_phase(label)
+    plan = TerraformPlan("p", ApprovalReason.MANUAL, "p2:x", "h2:x", {}, approver, final_phase)
     assert plan.phase == ready[1]
     assert (plan.conditions["Ready"][:2], plan.conditions["Approved"][:2]) == (ready, approved)
 

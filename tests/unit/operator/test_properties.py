@@ -73,8 +73,8 @@ def finish_job(job: RunnerJob, event: Event, now: datetime) -> FinishedJob:
 
 def approve(plan: TerraformPlan, user: str) -> TerraformPlan:
     """Approve a plan if admission allows it. An empty user tries to withdraw the approval."""
-    old = admission_cases.plan(plan.phase_label, plan.approved_by)
-    new = admission_cases.plan(plan.phase_label, user)
+    old = admission_cases.plan(plan.phase, plan.approved_by)
+    new = admission_cases.plan(plan.phase, user)
     return (
         plan if validate_admission(old, new, user, "manager") else replace(plan, approved_by=user)
     )

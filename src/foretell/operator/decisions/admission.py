@@ -14,6 +14,7 @@ Anyone may create a plan that is already finished, with any approver. It's never
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, Literal, NamedTuple
 
+from foretell.operator.decisions.crd import get_phase_label
 from foretell.operator.decisions.plan import FINISHED_PHASES, PHASE_LABEL, PlanPhase
 
 _IMMUTABLE_SPEC_FIELDS: Final = ("targetRef", "planHash", "inputsHash", "reason", "summary")
@@ -46,7 +47,7 @@ def validate_admission(
         return violations
 
     violations += _check_update(old, new, user)
-    if not is_operator and _get_phase_label(old) != _get_phase_label(new):
+    if not is_operator and get_phase_label(old) != get_phase_label(new):
         violations.append(Violation(_LABEL_FIELD, "only the operator may change this label"))
     return violations
 
@@ -61,7 +62,7 @@ def _check_approval_fields(spec: _Object) -> Iterator[Violation]:
 
 def _check_create(plan: _Object, user: str) -> Iterator[Violation]:
     """Check a plan that someone other than the operator creates."""
-    phase = _get_phase_label(plan)
+    phase = get_phase_label(plan)
     if phase in FINISHED_PHASES:
         return  # `clusterctl move` copies finished plans with their original approver
 
@@ -83,7 +84,7 @@ def _check_update(old: _Object, new: _Object, user: str) -> Iterator[Violation]:
     if old["spec"].get("approved"):
         yield from _check_existing_approval(old, new)
     elif new["spec"].get("approved"):
-        phase = _get_phase_label(old)
+        phase = get_phase_label(old)
         if phase in FINISHED_PHASES:
             yield Violation("spec.approved", f"the plan is {phase} and can no longer be approved")
         yield from _check_approver(new["spec"], user)
@@ -106,11 +107,6 @@ def _check_approver(spec: _Object, user: str) -> Iterator[Violation]:
     """Reject another user's name. `_check_approval_fields` rejects a missing name."""
     if spec.get("approvedBy") not in (None, "", user):
         yield Violation("spec.approvedBy", f'must be your own username, "{user}"')
-
-
-def _get_phase_label(plan: _Object) -> str | None:
-    labels: Mapping[str, str] = plan["metadata"].get("labels") or {}
-    return labels.get(PHASE_LABEL)
 
 
 def _get_controller_uid(plan: _Object) -> str | None:

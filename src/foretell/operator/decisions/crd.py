@@ -6,7 +6,13 @@ from datetime import datetime
 from typing import Any
 
 from foretell.operator.decisions.names import TargetRef
-from foretell.operator.decisions.plan import PHASE_LABEL, ApprovalReason, PlanPhase, TerraformPlan
+from foretell.operator.decisions.plan import (
+    FINISHED_PHASES,
+    PHASE_LABEL,
+    ApprovalReason,
+    PlanPhase,
+    TerraformPlan,
+)
 from foretell.terraform.plan.counts import describe_counts
 
 
@@ -60,11 +66,22 @@ def parse_plan(document: Mapping[str, Any]) -> StoredPlan:
         covered_hash=spec["inputsHash"],
         summary=spec["summary"],
         approved_by=spec["approvedBy"] if spec.get("approved") else "",
-        phase_label=metadata.get("labels", {}).get(PHASE_LABEL, ""),
+        final_phase=parse_final_phase(get_phase_label(document)),
     )
     target = TargetRef(spec["targetRef"]["kind"], metadata["namespace"], spec["targetRef"]["name"])
     created_at = datetime.fromisoformat(metadata["creationTimestamp"])
     return StoredPlan(plan, target, created_at, dict(document))
+
+
+def get_phase_label(document: Mapping[str, Any]) -> str | None:
+    """Return the stored phase. It's in a label, because `clusterctl move` drops the status."""
+    labels: Mapping[str, str] = document["metadata"].get("labels") or {}
+    return labels.get(PHASE_LABEL)
+
+
+def parse_final_phase(label: str | None) -> PlanPhase | None:
+    """Return the phase of a finished plan. For other plans, only the spec shows an approval."""
+    return PlanPhase(label) if label and label in FINISHED_PHASES else None
 
 
 def sort_for_review(plans: Iterable[StoredPlan]) -> list[StoredPlan]:

@@ -34,13 +34,13 @@ PLAN_HISTORY_LIMIT: Final = 10
 def sync_plans(
     target: TargetRef, plans: Sequence[TerraformPlan], run: FinishedJob | None, *, is_manual: bool
 ) -> list[TerraformPlan]:
-    """Return the plans with their phases updated for approvals and for `run`. Idempotent.
+    """Return the plans with their phases updated for `run`. Idempotent.
 
     `run` is the Job that has just finished, if any. If it produced a plan that needs approval, that
     plan comes first. All unfinished plans except the newest are superseded.
     """
     # Superseding comes last, so that the plan that `run` applied ends as Applied or Failed.
-    synced = [replace(plan, phase_label=_find_phase_after_run(plan, run)) for plan in plans]
+    synced = [_record_apply_result(plan, run) for plan in plans]
 
     if run and (reason := _find_approval_reason(run, plans, is_manual=is_manual)):
         synced = _put_first(_make_plan(target, run, reason), synced)
@@ -56,16 +56,17 @@ def find_unfinished_plan(plans: Sequence[TerraformPlan]) -> TerraformPlan | None
 
 def supersede(plan: TerraformPlan) -> TerraformPlan:
     """Return the plan as Superseded, unless it's finished."""
-    return plan if plan.is_finished else replace(plan, phase_label=PlanPhase.SUPERSEDED)
+    return plan if plan.is_finished else replace(plan, final_phase=PlanPhase.SUPERSEDED)
 
 
-def _find_phase_after_run(plan: TerraformPlan, run: FinishedJob | None) -> PlanPhase:
+def _record_apply_result(plan: TerraformPlan, run: FinishedJob | None) -> TerraformPlan:
+    """Return the plan as Applied or Failed if `run` has ended its apply, or else unchanged."""
     if run and run.job.plan == plan.name and plan.phase is PlanPhase.APPROVED:
         if run.outcome is Outcome.SUCCEEDED:
-            return PlanPhase.APPLIED
+            return replace(plan, final_phase=PlanPhase.APPLIED)
         if run.outcome is Outcome.PLAN_CHANGED:
-            return PlanPhase.FAILED
-    return plan.phase
+            return replace(plan, final_phase=PlanPhase.FAILED)
+    return plan
 
 
 def _find_approval_reason(
@@ -85,9 +86,8 @@ def _find_approval_reason(
         case JobOperation.APPLY, Outcome.PLAN_CHANGED:
             # Under Automatic, the new plan may be harmless. The next apply plans again, and is
             # blocked if it's still destructive.
-            return (
-                ApprovalReason.MANUAL if _was_manual_apply(run, plans, default=is_manual) else None
-            )
+            was_manual = _was_manual_apply(run, plans, default=is_manual)
+            return ApprovalReason.MANUAL if was_manual else None
         case _:
             return None
 

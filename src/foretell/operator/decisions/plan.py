@@ -54,7 +54,7 @@ class TerraformPlan:
         covered_hash: `spec.inputsHash`, the hash of the inputs that an approval is valid for. For
             ExportsChange, it leaves out the pool's bootstrap data (`Exports.approval_hash`).
         approved_by: The approver's username, or "" if the plan isn't approved.
-        phase_label: The value of `PHASE_LABEL`, which lags behind an approval. Read `phase`.
+        final_phase: One of `FINISHED_PHASES`, or None while the plan is Pending or Approved.
     """
 
     name: str
@@ -63,7 +63,7 @@ class TerraformPlan:
     covered_hash: str
     summary: Summary = field(default_factory=dict)
     approved_by: str = ""
-    phase_label: str = PlanPhase.PENDING
+    final_phase: PlanPhase | None = None
 
     def covers(self, reason: ApprovalReason, covered_hash: str) -> bool:
         """Return whether the plan requests an approval for this reason and these inputs."""
@@ -71,9 +71,8 @@ class TerraformPlan:
 
     @property
     def phase(self) -> PlanPhase:
-        """The phase from the label and the spec. `clusterctl move` drops `status.phase`."""
-        if self.phase_label in FINISHED_PHASES:
-            return PlanPhase(self.phase_label)
+        if self.final_phase:
+            return self.final_phase
         return PlanPhase.APPROVED if self.approved_by else PlanPhase.PENDING
 
     @property
