@@ -10,7 +10,6 @@ it writes `spec` only on creation, without the approval fields. It ignores plans
 doesn't own. The phase is stored in a label as well, because `clusterctl move` drops the status.
 """
 
-from dataclasses import replace
 from typing import Final, Self
 
 import structlog
@@ -26,7 +25,12 @@ from foretell.operator.decisions.lifecycle import (
     sync_plans,
 )
 from foretell.operator.decisions.messages import describe_transition, produced_plan
-from foretell.operator.decisions.plan import PlanPhase, TerraformPlan
+from foretell.operator.decisions.plan import (
+    APPROVAL_IGNORED,
+    APPROVED_CONDITION,
+    PlanPhase,
+    TerraformPlan,
+)
 from foretell.operator.scope import Scope, find_condition
 
 KIND: Final = "TerraformPlan"
@@ -35,12 +39,18 @@ _log = structlog.get_logger()
 
 
 class TargetPlans:
-    """The TerraformPlans of a target, as they were last read or written."""
+    """The TerraformPlans of a target during one reconcile.
+
+    Decisions use the plans as they were loaded, plus this reconcile's own changes. An approval that
+    arrives in the meantime is left to the next reconcile, which also emits its event.
+    """
 
     def __init__(self, scope: Scope, plans: list[StoredPlan]) -> None:
         self._scope = scope
         oldest_first = sorted(plans, key=lambda stored: (stored.created_at, stored.plan.name))
-        self._stored = {stored.plan.name: stored for stored in oldest_first}
+        self._plans = {stored.plan.name: stored.plan for stored in oldest_first}
+        # The newest response of the API server for each plan. Writes are based on it.
+        self._documents = {stored.plan.name: stored.document for stored in oldest_first}
 
     @classmethod
     async def load(cls, scope: Scope) -> Self:
@@ -56,7 +66,7 @@ class TargetPlans:
 
     @property
     def _plans_newest_first(self) -> list[TerraformPlan]:
-        return [stored.plan for stored in reversed(self._stored.values())]
+        return list(reversed(self._plans.values()))
 
     async def sync(self, run: FinishedJob | None, *, is_manual: bool) -> None:
         """Update each plan's phase to reflect approvals and `run`, the Job that just finished.
@@ -86,7 +96,7 @@ class TargetPlans:
         event often can't name the plan to approve instead.
         """
         for previous in self._list_predecessors(new_plan):
-            if previous.phase is PlanPhase.SUPERSEDED and previous.approved_by:
+            if previous.has_ignored_approval:
                 await self._emit_transition(previous, cause)
 
     def _list_predecessors(self, newest: TerraformPlan) -> list[TerraformPlan]:
@@ -94,9 +104,13 @@ class TargetPlans:
 
         Kubernetes records only whole seconds, so plans of the same second have no known order.
         """
-        others = [stored for name, stored in self._stored.items() if name != newest.name]
-        last_second = max((stored.created_at for stored in others), default=None)
-        return [stored.plan for stored in others if stored.created_at == last_second]
+        created_at = {
+            name: parse_plan(document).created_at
+            for name, document in self._documents.items()
+            if name != newest.name
+        }
+        last_second = max(created_at.values(), default=None)
+        return [self._plans[name] for name, second in created_at.items() if second == last_second]
 
     async def supersede_unfinished(self, cause: str) -> None:
         """Supersede the unfinished plan, if there is one."""
@@ -106,20 +120,20 @@ class TargetPlans:
     async def prune(self) -> None:
         """Delete old finished plans."""
         for plan in select_plans_to_prune(self._plans_newest_first):
-            await self._scope.client.delete(self._stored.pop(plan.name).document)
+            del self._plans[plan.name]
+            await self._scope.client.delete(self._documents.pop(plan.name))
             _log.info("plan.pruned", plan=plan.name)
 
     async def _save(self, plan: TerraformPlan, cause: str) -> None:
         """Create or update the TerraformPlan. If it's superseded, `cause` says why."""
-        if stored := self._stored.get(plan.name):
-            document = await self._update_labels(stored, plan, cause)
+        if document := self._documents.get(plan.name):
+            document = await self._report_and_relabel(document, plan, cause)
         else:
             document = await self._create(plan)
-        document = await self._scope.write_status(document, {"phase": plan.phase}, plan.conditions)
 
-        # If someone approved the plan since we read it, `document` has the approval and `plan`
-        # doesn't. Keep `plan`, so that the next reconcile handles the approval and emits its event.
-        self._stored[plan.name] = replace(parse_plan(document), plan=plan)
+        document = await self._scope.write_status(document, {"phase": plan.phase}, plan.conditions)
+        self._documents[plan.name] = document
+        self._plans[plan.name] = plan
 
     async def _create(self, plan: TerraformPlan) -> Object:
         scope = self._scope
@@ -137,36 +151,46 @@ class TargetPlans:
         )
         return document
 
-    async def _update_labels(self, stored: StoredPlan, plan: TerraformPlan, cause: str) -> Object:
-        """Emit an event for a new phase or an ignored approval. Return the relabeled document."""
-        document = stored.document
+    async def _report_and_relabel(
+        self, document: Object, plan: TerraformPlan, cause: str
+    ) -> Object:
+        """Report how `plan` differs from the stored `document`, and store its labels."""
         is_new_phase = get_phase_label(document) != plan.phase
-        # A late approval is one that was given after the plan had been superseded.
-        previous_reason = find_condition(document, "Approved").get("reason")
-        reason = plan.conditions["Approved"].reason
-        is_late_approval = reason == "ApprovalIgnored" and reason != previous_reason
 
         # Emit the event before changing the label, so that a crash between them can't lose it.
-        if is_new_phase or is_late_approval:
+        if is_new_phase or _has_unreported_ignored_approval(plan, document):
             await self._emit_transition(plan, cause)
-
-        # People select plans by their labels, so also restore those that someone has changed.
-        old_labels = document["metadata"].get("labels", {})
-        if any(old_labels.get(key) != value for key, value in plan.labels.items()):
-            document = await self._scope.client.patch(
-                document, {"metadata": {"labels": plan.labels}}
-            )
-
-        if is_new_phase and plan.phase is not PlanPhase.PENDING:
-            details = {"cause": cause} if plan.phase is PlanPhase.SUPERSEDED else {}
-            self._count_and_log(plan, plan.phase.lower(), approved_by=plan.approved_by, **details)
+        document = await self._write_labels(document, plan)
+        if is_new_phase:
+            self._count_transition(plan, cause)
         return document
+
+    async def _write_labels(self, document: Object, plan: TerraformPlan) -> Object:
+        """Set all labels, also those that someone has changed: people select plans by them."""
+        old_labels = document["metadata"].get("labels", {})
+        if all(old_labels.get(key) == value for key, value in plan.labels.items()):
+            return document
+        return await self._scope.client.patch(document, {"metadata": {"labels": plan.labels}})
 
     async def _emit_transition(self, plan: TerraformPlan, cause: str) -> None:
         if event := describe_transition(plan, cause):
-            document = self._stored[plan.name].document
+            document = self._documents[plan.name]
             await self._scope.emit(event, dedup_key=event.note, related=document)
+
+    def _count_transition(self, plan: TerraformPlan, cause: str) -> None:
+        if plan.phase is not PlanPhase.PENDING:  # `_create` has counted that phase
+            details = {"cause": cause} if plan.phase is PlanPhase.SUPERSEDED else {}
+            self._count_and_log(plan, plan.phase.lower(), approved_by=plan.approved_by, **details)
 
     def _count_and_log(self, plan: TerraformPlan, result: str, **details: str) -> None:
         metrics.PLANS.labels(self._scope.target.kind, result).inc()
         _log.info(f"plan.{result}", plan=plan.name, reason=str(plan.reason), **details)
+
+
+def _has_unreported_ignored_approval(plan: TerraformPlan, document: Object) -> bool:
+    """Return whether the stored status doesn't show yet that the plan's approval is ignored.
+
+    An approval can arrive after the plan was superseded. Then the phase doesn't change.
+    """
+    reported_reason = find_condition(document, APPROVED_CONDITION).get("reason")
+    return plan.has_ignored_approval and reported_reason != APPROVAL_IGNORED

@@ -12,6 +12,9 @@ from foretell.terraform.plan.counts import COUNTS, MAX_RESOURCES, OPTIONAL_COUNT
 from foretell.text.wording import truncate
 
 PHASE_LABEL: Final = "captf.io/plan-phase"
+APPROVED_CONDITION: Final = "Approved"
+APPROVAL_IGNORED: Final = "ApprovalIgnored"
+"""The reason of `APPROVED_CONDITION` if a plan was approved, but superseded."""
 MAX_RESOURCE_BYTES: Final = 600
 
 
@@ -80,6 +83,10 @@ class TerraformPlan:
         return self.phase in FINISHED_PHASES
 
     @property
+    def has_ignored_approval(self) -> bool:
+        return bool(self.approved_by) and self.phase is PlanPhase.SUPERSEDED
+
+    @property
     def is_destructive(self) -> bool:
         return bool(self.summary.get("replace") or self.summary.get("delete"))
 
@@ -95,14 +102,14 @@ class TerraformPlan:
     def conditions(self) -> dict[str, Condition]:
         if not self.approved_by:
             approved = Condition(False, "NotApproved" if self.is_finished else "Pending")
-        elif self.phase is PlanPhase.SUPERSEDED:
+        elif self.has_ignored_approval:
             message = f"Approved by {self.approved_by}, but superseded before it was applied"
-            approved = Condition(False, "ApprovalIgnored", message)
+            approved = Condition(False, APPROVAL_IGNORED, message)
         else:
             approved = Condition(True, "Approved", f"Approved by {self.approved_by}")
 
         is_ready = self.phase not in (PlanPhase.SUPERSEDED, PlanPhase.FAILED)
-        return {"Ready": Condition(is_ready, self.phase), "Approved": approved}
+        return {"Ready": Condition(is_ready, self.phase), APPROVED_CONDITION: approved}
 
 
 def make_plan_summary(runner_plan: Mapping[str, Any]) -> Summary:
