@@ -18,7 +18,7 @@ import structlog
 from foretell.errors import Forbidden, InvalidRequest
 from foretell.operator import job_spec, metrics, storage
 from foretell.operator.client.client import Object
-from foretell.operator.decisions.decision import Decision, Snapshot
+from foretell.operator.decisions.decision import ApplyReason, Decision, Snapshot
 from foretell.operator.decisions.history import JobOperation, Outcome, RunnerJob, record_start
 from foretell.operator.decisions.inputs_hash import ModuleInputs
 from foretell.operator.decisions.messages import Event
@@ -101,7 +101,7 @@ class JobStarter:
         if job.is_remediation:
             event = Event("DriftRemediationStarted", f"Job {job.name} corrects the drift")
             await scope.emit(event, dedup_key=job.name)
-        elif decision.reason == "InputsChanged" and not (job.plan or job.expect_plan):
+        elif decision.reason == ApplyReason.INPUTS_CHANGED and not (job.plan or job.expect_plan):
             event = Event("InputsChanged", f"The inputs hash is now {job.inputs_hash}")
             last_apply_name = history.applied.name if history.applied else ""
             is_new = await scope.emit(event, dedup_key=f"{last_apply_name} {job.inputs_hash}")

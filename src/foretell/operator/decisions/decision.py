@@ -19,6 +19,7 @@ have changed (see `exports.py`).
 
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
+from enum import StrEnum
 from typing import Final
 
 from foretell.operator.decisions.exports import Exports, ExportsMode, choose_exports_mode
@@ -29,11 +30,19 @@ from foretell.terraform.plan.hash import EMPTY_HASH
 MINUTE: Final = timedelta(minutes=1)
 MAX_DELAY: Final = 10 * MINUTE
 """The longest wait between two reconciles, and between two attempts of a Job."""
-REMEDIATION: Final = "DriftRemediation"
-"""The reason for an apply that corrects drift."""
 
 _MAX_DOUBLINGS: Final = 4
 """A delay of one minute exceeds `MAX_DELAY` after doubling this many times."""
+
+
+class ApplyReason(StrEnum):
+    """Why a target needs an apply."""
+
+    NO_STATE = "NoState"
+    STATE_WITHOUT_HASH = "StateWithoutInputsHash"
+    INPUTS_CHANGED = "InputsChanged"
+    LAST_APPLY_FAILED = "LastApplyFailed"
+    DRIFT = "DriftRemediation"
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +116,7 @@ class Decision:
     """A Job to start, or the time to wait.
 
     Attributes:
-        reason: Why, as one word such as "InputsChanged". It's also a label of a metric.
+        reason: Why, as an `ApplyReason` or another word, such as "Paused". It labels a metric.
         operation: The Job to start, or None to wait.
         plan: The name of the TerraformPlan that is awaited or applied. If `inputs_compared` is
             true, a pending or approved plan that isn't named here gets superseded.
@@ -182,25 +191,25 @@ def _decide_special_cases(snapshot: Snapshot) -> Decision | None:
     return None
 
 
-def find_apply_reason(snapshot: Snapshot) -> str | None:
+def find_apply_reason(snapshot: Snapshot) -> ApplyReason | None:
     """Return why the target needs an apply, or None if it needs none."""
     history = snapshot.history
     if not snapshot.has_state:
-        return "NoState"
+        return ApplyReason.NO_STATE
     if not snapshot.state_hash:
-        return "StateWithoutInputsHash"
+        return ApplyReason.STATE_WITHOUT_HASH
     if snapshot.next_inputs_hash != snapshot.state_hash:
-        return "InputsChanged"
+        return ApplyReason.INPUTS_CHANGED
     if history.needs_retry:
-        return "LastApplyFailed"
+        return ApplyReason.LAST_APPLY_FAILED
 
     has_attempts_left = history.remediation_failures < max(snapshot.failed_jobs_limit, 1)
     if snapshot.should_remediate and history.has_drift and has_attempts_left:
-        return REMEDIATION
+        return ApplyReason.DRIFT
     return None
 
 
-def _decide_manual_apply(snapshot: Snapshot, apply_reason: str) -> Decision:
+def _decide_manual_apply(snapshot: Snapshot, apply_reason: ApplyReason) -> Decision:
     """Decide whether to plan, wait or apply when every change needs an approval."""
     # If the plan of these inputs had no changes, there is nothing to approve. The Job still
     # verifies that the plan is empty.
@@ -213,7 +222,7 @@ def _decide_manual_apply(snapshot: Snapshot, apply_reason: str) -> Decision:
     return Decision(apply_reason, JobOperation.PLAN)
 
 
-def _decide_automatic_apply(snapshot: Snapshot, apply_reason: str) -> Decision:
+def _decide_automatic_apply(snapshot: Snapshot, apply_reason: ApplyReason) -> Decision:
     """Decide whether to wait or apply when only destructive changes need an approval."""
     if snapshot.exports:
         approval_reason = ApprovalReason.EXPORTS_CHANGE
@@ -247,7 +256,9 @@ def is_blocked_without_plan(snapshot: Snapshot) -> bool:
     return run.job.inputs_hash == snapshot.next_inputs_hash
 
 
-def _decide_apply_or_wait(plan: TerraformPlan, apply_reason: str, *, wait_reason: str) -> Decision:
+def _decide_apply_or_wait(
+    plan: TerraformPlan, apply_reason: ApplyReason, *, wait_reason: str
+) -> Decision:
     """Apply `plan` if it's approved, else wait. The caller must have checked `plan.covers`."""
     if not plan.approved_by:
         return Decision(wait_reason, requeue_after=MAX_DELAY, plan=plan.name)

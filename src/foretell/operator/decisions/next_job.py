@@ -6,7 +6,7 @@ pool's *exports*, and when a pool is *held*.
 
 from dataclasses import replace
 
-from foretell.operator.decisions.decision import REMEDIATION, Decision, Snapshot
+from foretell.operator.decisions.decision import ApplyReason, Decision, Snapshot
 from foretell.operator.decisions.exports import ExportsMode
 from foretell.operator.decisions.history import JobOperation, RunnerJob
 from foretell.operator.decisions.names import TargetRef
@@ -30,7 +30,7 @@ def make_job(target: TargetRef, snapshot: Snapshot, decision: Decision) -> Runne
         plan=decision.plan,
         expect_plan=decision.expect_plan,
         allow_deletes_hash=decision.allow_deletes_hash,
-        is_remediation=decision.reason == REMEDIATION,
+        is_remediation=decision.reason == ApplyReason.DRIFT,
         exports_hash=_get_next_exports_hash(snapshot),
         approval_hash=snapshot.approval_hash,
     )
