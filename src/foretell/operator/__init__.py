@@ -9,8 +9,8 @@ Start reading at `reconcile.py`, which processes one target. It uses these modul
 
 - `scope`: the target and its settings, passed to nearly every function.
 - `decisions/`: pure functions that choose the next operation and check approvals.
-- `inputs`, `storage`, `plans`, `status`: the module's variables, the target's Secrets, its
-  TerraformPlans and its status.
+- `inputs`, `plans`, `status`: the module's variables, the target's TerraformPlans and its status.
+- `record`, `terraform_state`, `storage`: the target's Secrets.
 - `job_start`, `job_spec`, `leases`: start a Job.
 - `jobs`, `job_result`, `pods`: follow a Job and read its result.
 

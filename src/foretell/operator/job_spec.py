@@ -196,7 +196,7 @@ def _read_security_fields(scope: Scope, setting: str) -> Object:
     """Return the fields of a security context that grant no privilege.
 
     Validation by the CRD isn't enough. If its TerraformCluster is gone, a machine pool's defaults
-    come from a Secret (`storage.Record`), and a Job can edit that Secret.
+    come from a Secret (`record.Record`), and a Job can edit that Secret.
     """
     fields = scope.get_setting(f"jobs.{setting}", {})
     allowed = {name: value for name, value in fields.items() if name in _UNPRIVILEGED_FIELDS}

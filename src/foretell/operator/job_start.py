@@ -4,7 +4,7 @@ Terraform must never run in a Job that is missing from the target's saved histor
 operator reads only the result of the Job that the history names as active. So the order is:
 
 1. Create the Job. Its pod can't start yet, because it mounts a Secret that doesn't exist.
-2. Save the Job in the history (`storage.Record`).
+2. Save the Job in the history (`record.Record`).
 3. Create that Secret, with the root module and its variables.
 
 If the operator is killed before step 3, the pod never starts. A later reconcile deletes the Job
@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 import structlog
 
 from foretell.errors import Forbidden, InvalidRequest
-from foretell.operator import job_spec, metrics, storage
+from foretell.operator import job_spec, metrics, storage, terraform_state
 from foretell.operator.client.client import Object
 from foretell.operator.decisions.decision import ApplyReason, Decision, Snapshot
 from foretell.operator.decisions.history import JobOperation, Outcome, RunnerJob, record_start
@@ -26,6 +26,7 @@ from foretell.operator.decisions.plan import Condition
 from foretell.operator.inputs import render_root_module
 from foretell.operator.jobs import Jobs
 from foretell.operator.leases import acquire_leases
+from foretell.operator.record import RecordStore
 from foretell.operator.scope import Scope, encode_secret_data, make_owner_reference
 
 _log = structlog.get_logger()
@@ -36,7 +37,7 @@ class JobStarter:
     """Starts a Job, and adds it to `store` and `jobs`."""
 
     scope: Scope
-    store: storage.RecordStore
+    store: RecordStore
     jobs: Jobs
 
     async def try_start(
@@ -65,7 +66,7 @@ class JobStarter:
 
             await self._emit_start_event(job, snapshot, decision)
             if snapshot.state_hash is None:
-                await storage.ensure_state_secret(scope)
+                await terraform_state.ensure_state_secret(scope)
             await self._create(job, inputs, account)
         except (Forbidden, InvalidRequest) as error:
             await scope.warn_unless_reported("JobNotCreated", error.message)
@@ -139,7 +140,7 @@ class JobStarter:
         last_run = self.store.record.history.last_run
         if last_run and last_run.outcome is Outcome.SUCCEEDED:  # it has released its lock
             return None
-        return await storage.find_stale_lock(self.scope)
+        return await terraform_state.find_stale_lock(self.scope)
 
     async def _save_as_active(self, job: RunnerJob, inputs: ModuleInputs) -> None:
         record = self.store.record

@@ -1,7 +1,7 @@
 """Reconcile one target: read everything, record results, decide, and start at most one Job.
 
 A *target* is a TerraformCluster or TerraformMachinePool (a *pool*). Its *record* is a Secret with
-its Job history and last inputs (`storage.Record`). With `applyPolicy: Manual`, an edit of a target
+its Job history and last inputs (`record.Record`). With `applyPolicy: Manual`, an edit of a target
 takes four reconciles:
 
 1. The inputs differ from the applied ones: start a plan Job.
@@ -28,7 +28,7 @@ import msgspec
 import structlog
 
 from foretell.errors import InvalidRequest
-from foretell.operator import metrics, storage
+from foretell.operator import metrics, terraform_state
 from foretell.operator.client.client import Object
 from foretell.operator.decisions.decision import Decision, Snapshot, decide
 from foretell.operator.decisions.exports import Exports
@@ -49,6 +49,7 @@ from foretell.operator.job_start import JobStarter
 from foretell.operator.jobs import Jobs
 from foretell.operator.leases import release_leases
 from foretell.operator.plans import TargetPlans
+from foretell.operator.record import RecordStore
 from foretell.operator.scope import Scope
 from foretell.operator.status import write_target_status
 
@@ -62,7 +63,7 @@ _log = structlog.get_logger()
 
 async def reconcile(scope: Scope) -> timedelta:
     """Reconcile a target, and return when to do it again if nothing changes."""
-    store = await storage.RecordStore.load(scope)
+    store = await RecordStore.load(scope)
     await scope.load_cluster()
     if scope.target.kind == POOL:
         await scope.load_terraform_cluster()
@@ -99,7 +100,7 @@ class _Reconciler:
     """The steps of one reconcile. Each field keeps its objects up to date with its own writes."""
 
     scope: Scope
-    store: storage.RecordStore
+    store: RecordStore
     jobs: Jobs
     plans: TargetPlans
 
@@ -109,7 +110,7 @@ class _Reconciler:
         # A Job's result is in its pod, so release pods only after the result is saved.
         await self.jobs.release_pods(self.store.record.history.active)
 
-        state = await storage.read_state(self.scope)
+        state = await terraform_state.read_state(self.scope)
         inputs = await self._load_inputs()
         snapshot = self._make_snapshot(state, inputs)
         decision = self._decide(snapshot)
@@ -160,7 +161,7 @@ class _Reconciler:
         await scope.emit(event, dedup_key=job.name, related=self.jobs.documents.get(job.name))
         if job.operation is not JobOperation.PLAN:
             is_applied = record.history.applied == job
-            await storage.adopt_state(scope, job.inputs_hash if is_applied else None)
+            await terraform_state.adopt_state(scope, job.inputs_hash if is_applied else None)
         # Save last: a crash before this line repeats the writes above.
         await self.store.save(record)
 
@@ -247,7 +248,7 @@ class _Reconciler:
         return Snapshot(
             now=scope.now,
             inputs_hash=inputs.desired_hash,
-            state_hash=storage.get_inputs_hash(state) if state else None,
+            state_hash=terraform_state.get_inputs_hash(state) if state else None,
             history=msgspec.structs.replace(history, active=active_job, attempt=attempt),
             plan=self.plans.unfinished,
             exports=inputs.exports,
@@ -271,9 +272,9 @@ class _Reconciler:
         """Delete or retain the Terraform state of a deleted target, and remove its finalizer."""
         await self._clean_up_last_job()
         if snapshot.should_retain:
-            await storage.retain_state(self.scope)
+            await terraform_state.retain_state(self.scope)
         else:
-            await storage.delete_state(self.scope)
+            await terraform_state.delete_state(self.scope)
         await self.store.delete()
         await self.scope.update_metadata(has_finalizer=False, blocks_move=False)
 
@@ -281,8 +282,8 @@ class _Reconciler:
         """Make the target own the Secrets with its state and record, for `clusterctl move`."""
         if snapshot.is_paused or snapshot.history.active:
             return
-        if state and not storage.is_adopted(self.scope, state):
-            await storage.adopt_state(self.scope)
+        if state and not terraform_state.is_adopted(self.scope, state):
+            await terraform_state.adopt_state(self.scope)
         # If the state is lost, users must be able to delete the record's Secret and start over.
         await self.store.adopt(has_finalizer=not snapshot.is_state_lost)
 

@@ -16,7 +16,7 @@ from foretell.operator.decisions.names import CLUSTER, POOL
 from foretell.operator.decisions.plan import Condition
 from foretell.operator.jobs import Jobs
 from foretell.operator.scope import Scope, find_condition
-from foretell.operator.storage import read_outputs
+from foretell.operator.terraform_state import read_outputs
 from foretell.text.nested import get_map, get_maps
 
 _APPLY_JOB_SUCCEEDED: Final = "ApplyJobSucceeded"

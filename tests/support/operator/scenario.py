@@ -16,13 +16,13 @@ from foretell.operator.decisions.inputs_hash import hash_inputs
 from foretell.operator.decisions.names import CLUSTER, POOL, TargetRef
 from foretell.operator.decisions.plan import format_approve_command
 from foretell.operator.manager import Manager
+from foretell.operator.record import Record
 from foretell.operator.scope import (
     CLUSTER_LABEL,
     decode_secret_data,
     find_condition,
     make_owner_reference,
 )
-from foretell.operator.storage import Record
 from foretell.system.clock import SystemClock
 from foretell.testing.clock import ManualClock
 from foretell.text.nested import get_field
