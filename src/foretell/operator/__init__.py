@@ -12,7 +12,7 @@ Start reading at `reconcile.py`, which processes one target. It uses these modul
 - `inputs`, `plans`, `status`: the module's variables, the target's TerraformPlans and its status.
 - `record`, `terraform_state`, `storage`: the target's Secrets.
 - `job_start`, `job_spec`, `leases`: start a Job.
-- `jobs`, `job_result`, `pods`: follow a Job and read its result.
+- `jobs`, `stuck_jobs`, `job_result`, `pods`: follow a Job and read its result.
 
 `setup.run_operator` is the entry point of the process. It serves the admission webhook
 (`endpoints`, `certificate`). On the leader (`election`), it also runs `manager`, which watches the

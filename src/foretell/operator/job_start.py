@@ -8,7 +8,7 @@ operator reads only the result of the Job that the history names as active. So t
 3. Create that Secret, with the root module and its variables.
 
 If the operator is killed before step 3, the pod never starts. A later reconcile deletes the Job
-(`Jobs.is_stuck`) and decides again.
+(see `stuck_jobs`) and decides again.
 """
 
 from dataclasses import dataclass, replace

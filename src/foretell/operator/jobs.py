@@ -5,49 +5,30 @@ result must come from the target's own Job. Names are predictable, so Jobs are m
 their owner reference, and a result is read only from the oldest pod that is labeled with the Job's
 UID.
 
-`job_start` creates Jobs, and `job_result` parses their results.
+`job_start` creates Jobs, `stuck_jobs` handles those that don't start, and `job_result` parses their
+results.
 """
 
 from collections import defaultdict
-from dataclasses import dataclass
-from datetime import datetime, timedelta
-from typing import Final, Self
+from typing import Self
 
 from foretell.operator.client.client import Object
-from foretell.operator.decisions.decision import MINUTE
 from foretell.operator.decisions.history import FinishedJob, JobOperation, Outcome, RunnerJob
 from foretell.operator.job_result import find_final_condition, is_complete, parse_run
 from foretell.operator.job_spec import (
     ATTEMPT_LABEL,
     OPERATION_LABEL,
-    SPEC_HASH_ANNOTATION,
     format_annotations,
-    hash_spec,
     make_run_secret_name,
 )
 from foretell.operator.pods import (
-    describe_wait,
     has_started,
-    has_stopped,
     is_abandoned,
     list_pods,
     release_pod,
 )
-from foretell.operator.scope import Scope, find_condition, format_owner_selector, is_terminating
+from foretell.operator.scope import Scope, format_owner_selector, is_terminating
 from foretell.text.nested import get_field
-
-_NORMAL_START: Final = timedelta(seconds=10)
-"""A Job that is younger than this isn't reported as unable to start."""
-_REPLACED_ANNOTATION: Final = "captf.io/replaced"
-"""Marks a Job that the operator has suspended in order to replace it."""
-
-
-@dataclass(frozen=True, slots=True)
-class StartFailure:
-    """Why Kubernetes doesn't start a Job's pod, such as the reason `ErrImagePull`."""
-
-    reason: str
-    message: str
 
 
 class Jobs:
@@ -86,7 +67,7 @@ class Jobs:
     def read_run(self, job: RunnerJob) -> FinishedJob | None:
         """Return the result of a Job, or None while it runs."""
         document = self.documents.get(job.name)
-        pods = self._get_pods(job)
+        pods = self.get_pods(job)
         # Use our own time as the finish time, because the Job controller's clock may differ.
         now = self._scope.now
         if document and find_final_condition(document):
@@ -103,65 +84,11 @@ class Jobs:
 
     def has_started(self, job: RunnerJob) -> bool:
         """Return whether the container that runs Terraform was ever started."""
-        return any(map(has_started, self._get_pods(job)))
-
-    async def is_stuck(self, job: RunnerJob) -> bool:
-        """Return whether a Job will never run: `suspend` has stopped it, or it has no Secret."""
-        document = self.documents[job.name]
-        pods = self._get_pods(job)
-        if self._is_replaced(job):
-            is_suspended = find_condition(document, "Suspended").get("status") == "True"
-            return is_suspended and all(map(has_stopped, pods))
-
-        # The Secret is created right after the Job, unless the operator was killed in between.
-        return (
-            self._get_age(job) > MINUTE
-            and all(pod["status"]["phase"] == "Pending" for pod in pods)
-            and await self._scope.get("Secret", make_run_secret_name(job.name)) is None
-        )
-
-    async def find_start_failure(self, job: RunnerJob) -> StartFailure | None:
-        """Return why Kubernetes doesn't start a Job, or None if it reports no problem."""
-        if self.has_started(job) or self._is_replaced(job) or self._get_age(job) < _NORMAL_START:
-            return None
-
-        pods = self._get_pods(job)
-        wait = describe_wait(pods[0]) if pods else None
-        if wait:
-            return StartFailure(wait.get("reason", ""), wait.get("message", ""))
-
-        # A refused pod, or a volume that can't be mounted, shows only in events.
-        pod_or_job = pods[0] if pods else self.documents[job.name]
-        selector = f"regarding.uid={pod_or_job['metadata']['uid']},reason!=Scheduled"
-        namespace = self._scope.target.namespace
-        events = await self._scope.client.list_objects("Event", namespace, fields=selector)
-        newest = max(events, key=_get_event_time, default=None)
-        if newest and newest["type"] == "Warning":
-            return StartFailure(newest["reason"], newest.get("note", ""))
-        return None
-
-    def is_outdated(self, job: RunnerJob) -> bool:
-        """Return whether the target was edited or deleted since the Job was created."""
-        metadata = self.documents[job.name]["metadata"]
-        return bool(
-            get_field(metadata, "annotations", SPEC_HASH_ANNOTATION) != hash_spec(self._scope)
-        )
-
-    async def suspend(self, job: RunnerJob) -> None:
-        """Stop a Job in order to replace it.
-
-        Its pod may be starting right now. Unlike a deleted Job, a suspended one stays until the pod
-        has stopped and shows whether it ran.
-        """
-        changes = {
-            "metadata": {"annotations": {_REPLACED_ANNOTATION: "true"}},
-            "spec": {"suspend": True},
-        }
-        await self._scope.client.patch(self.documents[job.name], changes)
+        return any(map(has_started, self.get_pods(job)))
 
     async def release_pods(self, active_job: RunnerJob | None) -> None:
         """Let Kubernetes delete all pods, except those that may hold the active Job's result."""
-        kept_pods = self._get_pods(active_job) if active_job else []
+        kept_pods = self.get_pods(active_job) if active_job else []
         for pod in self._pods:
             if pod not in kept_pods or is_abandoned(pod):
                 await release_pod(self._scope.client, pod)
@@ -214,7 +141,7 @@ class Jobs:
             for name in names[:-keep_count]:
                 await self.delete(name)
 
-    def _get_pods(self, job: RunnerJob) -> list[Object]:
+    def get_pods(self, job: RunnerJob) -> list[Object]:
         """Return the pods of a Job, oldest first. Kubernetes creates only one."""
         # Prefer the UID: the name is predictable, so someone could label a fake pod in advance.
         if document := self.documents.get(job.name):
@@ -225,24 +152,6 @@ class Jobs:
 
     def _select_pods(self, label: str, value: str) -> list[Object]:
         return [pod for pod in self._pods if pod["metadata"]["labels"].get(label) == value]
-
-    def _get_age(self, job: RunnerJob) -> timedelta:
-        created_at = self.documents[job.name]["metadata"]["creationTimestamp"]
-        return self._scope.now - datetime.fromisoformat(created_at)
-
-    def _is_replaced(self, job: RunnerJob) -> bool:
-        document = self.documents[job.name]
-        return bool(get_field(document, "metadata", "annotations", _REPLACED_ANNOTATION))
-
-
-def _get_event_time(event: Object) -> datetime:
-    """Return when an event last occurred. Components use different fields for that."""
-    return datetime.fromisoformat(
-        get_field(event, "series", "lastObservedTime")
-        or event.get("deprecatedLastTimestamp")
-        or event.get("eventTime")
-        or event["metadata"]["creationTimestamp"]
-    )
 
 
 def _parse_job(document: Object) -> RunnerJob:

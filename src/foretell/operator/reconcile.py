@@ -40,18 +40,18 @@ from foretell.operator.decisions.inputs_hash import (
     hash_inputs,
 )
 from foretell.operator.decisions.lifecycle import find_supersede_reason
-from foretell.operator.decisions.messages import Event, describe_run
+from foretell.operator.decisions.messages import describe_run
 from foretell.operator.decisions.names import POOL
 from foretell.operator.decisions.next_job import make_job
 from foretell.operator.decisions.plan import Condition
 from foretell.operator.inputs import EXPORTS, InputsPending, build_inputs
 from foretell.operator.job_start import JobStarter
 from foretell.operator.jobs import Jobs
-from foretell.operator.leases import release_leases
 from foretell.operator.plans import TargetPlans
 from foretell.operator.record import RecordStore
 from foretell.operator.scope import Scope
 from foretell.operator.status import write_target_status
+from foretell.operator.stuck_jobs import handle_unstarted_job
 
 _START_RETRY_DELAY: Final = timedelta(seconds=30)
 """The wait after a Job was due but couldn't be created."""
@@ -106,7 +106,7 @@ class _Reconciler:
 
     async def run(self) -> timedelta:
         await self._record_finished_job()
-        start_failure = await self._check_unfinished_job()
+        start_failure = await handle_unstarted_job(self.scope, self.store, self.jobs)
         # A Job's result is in its pod, so release pods only after the result is saved.
         await self.jobs.release_pods(self.store.record.history.active)
 
@@ -169,46 +169,6 @@ class _Reconciler:
         if run.error:
             metrics.JOB_ERRORS.labels(scope.target.kind, run.error.get("kind", "unknown")).inc()
         _log.info("job.finished", job=job.name, outcome=str(run.outcome))
-
-    async def _check_unfinished_job(self) -> str | None:
-        """Handle a Job whose pod doesn't start, for example because its image doesn't exist.
-
-        If the target was edited since, the Job is replaced. That takes several reconciles: one
-        suspends the Job, and a later one deletes it when its pod has stopped.
-
-        Returns:
-            The message for the target's status, or None if there is no problem to report.
-        """
-        job = self.jobs.unfinished
-        if job is None:
-            return None
-        if await self.jobs.is_stuck(job):
-            await self._delete_stuck_job(job)
-            return None
-
-        failure = await self.jobs.find_start_failure(job)
-        if failure is None:
-            return None
-        message = f"Job {job.name} can't start: {failure.reason}: {failure.message}"
-        await self.scope.warn_unless_reported("JobNotStarted", message)
-
-        if self.jobs.is_outdated(job):
-            note = f"Job {job.name} never started, and is stopped because the target changed"
-            await self.scope.emit(
-                Event("JobReplaced", note),
-                dedup_key=job.name,
-                related=self.jobs.documents[job.name],
-            )
-            await self.jobs.suspend(job)
-        return message
-
-    async def _delete_stuck_job(self, job: RunnerJob) -> None:
-        # If the pod started after all, it may have changed something. Then the Job stays active in
-        # the record, and the next reconcile records it as deleted while it ran.
-        if not self.jobs.has_started(job):
-            await self.store.save(self.store.record.discard_stuck_job(self.jobs.last_attempt))
-        await self.jobs.delete(job.name)
-        await release_leases(self.scope, job)
 
     async def _load_inputs(self) -> _Inputs:
         scope = self.scope
