@@ -122,23 +122,24 @@ class _Reconciler:
         await self._retire_plans(snapshot, decision)
 
         next_job = make_job(self.scope.target, snapshot, decision)
+        history = snapshot.history
+        blocker = inputs.blocker
         if next_job:
             blocker = await self._try_start(next_job, inputs, snapshot, decision)
-            snapshot = replace(snapshot, history=self.store.record.history)
+            history = self.store.record.history  # has the new Job, if it was created
             await self.jobs.prune(snapshot.failed_jobs_limit)
         else:
-            blocker = inputs.blocker
             if decision.inputs_compared:
                 await self.jobs.prune(snapshot.failed_jobs_limit)
-            await self.scope.update_metadata(blocks_move=snapshot.history.active is not None)
+            await self.scope.update_metadata(blocks_move=history.active is not None)
 
-        snapshot = replace(snapshot, plan=self.plans.unfinished)
-        await self.store.annotate(self.plans.unfinished)
+        after_writes = replace(snapshot, history=history, plan=self.plans.unfinished)
+        await self.store.annotate(after_writes.plan)
         await write_target_status(
-            self.scope, snapshot, self.jobs, blocker=blocker, start_failure=start_failure
+            self.scope, after_writes, self.jobs, blocker=blocker, start_failure=start_failure
         )
         await self._clean_up_last_job()
-        return self._choose_delay(decision, snapshot.history.active, next_job)
+        return self._choose_delay(decision, history.active, next_job)
 
     async def _record_finished_job(self) -> None:
         """Update the TerraformPlans, and save the active Job's result if it has finished."""
