@@ -11,13 +11,13 @@ To audit this, start reading at the top of this list:
     decisions     Which reviews and reactions approve which plan.
     finder        Apply job: find the unfinished pull requests (`MergeFinder.find`).
     run           Apply job: turn approvals into a permit for each stack (`ApplyRun.execute`).
-    stacks        Pass the permit to `terraform.execution.approved`, which compares the plans.
+    applier       Pass the permit to `terraform.execution.approved`, which compares the plans.
 
 The plan job reads the open pull request with `conversation`, signs its plans with `plan_record`,
 and lifts blocks with `overrides`. `publish` runs these steps, and `merged` those of the apply job.
 `by_hash/` is the alternative without a pull request: it applies the plan that has a given hash.
 
 `contributors`, `protection` and `requirements` determine whose approvals count, and `resume` which
-job may continue a failed apply. `schedule` orders the stacks, `reporter` posts the results, and
-`comments` formats them.
+job may continue a failed apply. `stacks` lists the stacks, `schedule` orders them, `reporter` posts
+the results, and `comments` formats them.
 """

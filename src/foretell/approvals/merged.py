@@ -5,12 +5,13 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
 
+from foretell.approvals.applier import StackApplier
 from foretell.approvals.finder import Merge, MergeFinder
 from foretell.approvals.records import RecordSigner
 from foretell.approvals.resume import identify_job
 from foretell.approvals.run import ApplyRun
 from foretell.approvals.schedule import StackProgress, choose_apply_exit_code
-from foretell.approvals.stacks import MergedRepository, StackApplier
+from foretell.approvals.stacks import MergedRepository
 from foretell.forges.history import BranchTip
 from foretell.forges.pipeline import JobTrigger, RepositoryClient, retry_request
 from foretell.system.git.changes import list_ancestors

@@ -1,81 +1,36 @@
-"""Connect the apply job to the inventory and to Terraform.
+"""List the Terraform stacks of merged commits for the apply job, without running Terraform.
 
-`MergedRepository` lists the stacks of merged commits, without running Terraform. `StackApplier`
-passes one stack and its `ApplyPermit` to `apply_approved`, which plans the stack, and applies that
-plan only if the permit covers it and no policy denies it. Nothing here adds to a permit.
-
-Results end up in comments and logs, so Terraform's plans and errors are masked before they leave
-`StackApplier.apply`.
+Start at `MergedRepository.compare`. A *stack* is a root module with one state. It's identified by
+its name, such as `db / prod / main`, which the plan job derives in the same way (`name_stacks`).
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
-from datetime import timedelta
-from functools import partial
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
 
 from foretell.approvals.protection import StackIdentity
 from foretell.approvals.schedule import (
     Graph,
-    ShownPlan,
     StackCoordinates,
-    StackProgress,
-    StackState,
     format_stack_name,
     name_stacks,
 )
 from foretell.discovery.inventory_pair import RevisionInventories, rank_environment
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, load_revision, read_inventories
-from foretell.engine.agent.errors import mask_errors
 from foretell.engine.in_memory import PlanRunner
-from foretell.engine.outcomes.rules import PolicyGate
-from foretell.errors import AgentError, AgentRejected, ForetellError, InvalidRequest
+from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.approvers import ApproverRule
 from foretell.model.context import Checkout, DispatchContext
 from foretell.model.inventory import Policy
 from foretell.model.plan import PlanRequest, PlanStatus
-from foretell.model.result import Done, KindResult
-from foretell.model.verdict import Verdict
-from foretell.secrets.names import get_name_patterns
 from foretell.system.checkout_provider import CheckoutProvider
-from foretell.system.tree import safe_join
-from foretell.terraform.driver import EXIT_CODE_CHANGES
-from foretell.terraform.execution.apply_inputs import (
-    ApplyPermit,
-    ApprovedApply,
-    MergedStack,
-)
-from foretell.terraform.execution.approved import ApplyOutcome, apply_approved
-from foretell.terraform.execution.masking import Masker
-from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
-from foretell.terraform.execution.progress import LOCK_ERROR
-from foretell.terraform.execution.result import ErrorKind, RunnerStep, RunResult
-from foretell.terraform.execution.review import UnapprovedPlan
-from foretell.terraform.execution.state import NO_STATE
-from foretell.terraform.execution.summary import describe_apply_counts
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner
-from foretell.terraform.local.side import PreparedSide, prepare_side, reject_forge_tokens
 from foretell.terraform.local.stacks import read_stacks
 from foretell.terraform.local.target_stack import TargetStack
-from foretell.terraform.plan.approval import StateBackend
-from foretell.terraform.plan.redaction import MaskingRules
-from foretell.terraform.plan.result import make_plan_result
-from foretell.terraform.plan.stack_result import StackRun, add_stack_facts
-from foretell.terraform.stack import Stack
-from foretell.terraform.terragrunt.copy import EXCLUDED, UNSUPPORTED
-from foretell.text.wording import join_names
-
-_MAX_LISTED: Final = 15
-_LOCK_HINT: Final = (
-    "The state is locked, by a running apply or by one that was killed. If none is running, "
-    "import the resources that it created but didn't save, release the lock with `force-unlock ID` "
-    "in the stack's directory, and run the job again."
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +57,10 @@ class MergedTarget:
     def is_removed(self) -> bool:
         """Whether the stack is to be destroyed, from the files of the base."""
         return self.context.proposed is None
+
+    @property
+    def coordinates(self) -> StackCoordinates:
+        return _locate(self.context)
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,103 +180,6 @@ class MergedRepository:
         return RepositoryRevision(commit[:12], directory, self.locator.find(directory))
 
 
-@dataclass(frozen=True, slots=True)
-class StackApplier:
-    """Applies stacks. Terraform gets the same variables as in a plan, and no others."""
-
-    repository: MergedRepository
-    policies: Sequence[Policy]
-    control: RunControl
-    lock_timeout: timedelta
-    allows_provisioners: bool = False
-
-    async def apply(self, target: MergedTarget, permit: ApplyPermit) -> StackProgress | ShownPlan:
-        """Plan a stack, and apply it if the permit covers that plan.
-
-        Returns:
-            The plan if it needs an approval. Otherwise the outcome, which may be a failure.
-        """
-        context = target.context
-        tools = self.repository.stack_runner.tools
-        try:
-            prepared = await prepare_side(context, context.side, tools)
-            with mask_errors(prepared.secrets):
-                outcome, rules = await self._run(target, prepared, permit)
-        except ForetellError as error:
-            if isinstance(error, AgentError) and error.reason == UNSUPPORTED:
-                return StackProgress(StackState.SKIPPED, f"{error.message}: apply it yourself")
-            return StackProgress(StackState.FAILED, error.message)
-
-        if outcome.unapproved:
-            return _show_plan(outcome.unapproved, rules, prepared.format_apply_command())
-        progress = describe_result(outcome.result, outcome.completed)
-        return replace(progress, remaining=outcome.remaining)
-
-    async def _run(
-        self, target: MergedTarget, prepared: PreparedSide, permit: ApplyPermit
-    ) -> tuple[ApplyOutcome, MaskingRules]:
-        """Run Terraform. Return its outcome, and the rules with which to mask the plan."""
-        runner = self.repository.stack_runner
-        context = target.context
-        config = prepared.config
-        reject_forge_tokens(config)
-        if target.problems:
-            raise AgentRejected(target.problems[0])
-        assert config.plan_key is not None, "the repository has a key"
-
-        stack = await runner.check_out(context, prepared)
-        environment = await runner.make_environment(context, prepared, stack)
-        masker = _make_masker(target, prepared, stack)
-        directory = safe_join(self.repository.root, stack.module)
-        directory.mkdir(parents=True, exist_ok=True)  # for a state that Terraform can't save
-
-        cli = environment.cli
-        options = config.variable_options
-        request = RunRequest(
-            Operation.APPLY,
-            self.lock_timeout,
-            plan_options=(*options, "-destroy") if target.is_removed else options,
-            apply_options=options if cli.needs_var_files_on_apply else (),
-            early_variables=options if cli.evaluates_variables_early else (),
-        )
-        apply = ApprovedApply(
-            plan_hash="",  # the permit in `merged` takes its place
-            plan_key=config.plan_key.encode(),
-            executable=cli.path,
-            directory=directory,
-            stack=stack,
-            environment={"GIT_SSH_COMMAND": "ssh -o BatchMode=yes", **prepared.variables},
-            request=request,
-            evaluate_rules=partial(self._evaluate_rules, context),
-            private_files=prepared.secret_files,
-            allows_provisioners=self.allows_provisioners,
-            merged=MergedStack(
-                permit,
-                stack.backend_config,
-                config.workspace,
-                ambiguity_if_no_state=target.ambiguity_if_no_state,
-                changes_encryption=await runner.changes_encryption(context, stack),
-            ),
-            terragrunt=environment.unit_tools.terragrunt if environment.unit_tools else None,
-        )
-        control = self._make_control(context)
-        outcome = await apply_approved(apply, runner.tools.settings, masker, control)
-        return outcome, masker.rules
-
-    def _make_control(self, context: DispatchContext) -> RunControl:
-        """Prefix each log line with the stack's name, because stacks run in parallel."""
-        label = format_stack_name(_locate(context).short_name, self.repository.origin.name)
-        return replace(self.control, log=lambda line: self.control.log(f"{label}: {line}"))
-
-    async def _evaluate_rules(
-        self, context: DispatchContext, result: KindResult, _: StateBackend
-    ) -> Sequence[Verdict]:
-        runner = self.repository.runner
-        assert runner.validator is not None, "the runner was opened with rules"
-        gate = PolicyGate(runner.validator, runner.selectors)
-        return await gate.evaluate(self.policies, context, Done((result,)))
-
-
 def _locate(context: DispatchContext) -> StackCoordinates:
     side = context.side
     return StackCoordinates(
@@ -341,68 +203,3 @@ def _make_target(
         problems=stack.problems,
         ambiguity_if_no_state=stack.ambiguity_if_no_state,
     )
-
-
-def _make_masker(target: MergedTarget, prepared: PreparedSide, stack: Stack) -> Masker:
-    """Return a masker for the secrets in a stack's variables, variable files and upstreams."""
-    rules = MaskingRules(get_name_patterns(target.context.compare), prepared.secrets)
-    masker = Masker(prepared.variables, rules, target.sensitive_outputs)
-    for name, text in stack.read_directory(stack.module).items():
-        if ".tfvars" in name:
-            masker.add_input_file(text)
-    for name in stack.var_files:
-        masker.add_input_file((stack.tree / name).read_text("utf-8", "replace"))
-    return masker
-
-
-def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules, apply_command: str) -> ShownPlan:
-    """Return the masked diff of a plan, with the first line of each finding as a note."""
-    plan = unapproved.plan
-    run = StackRun(
-        EXIT_CODE_CHANGES, document=b"", installation=unapproved.installation, lineage=""
-    )
-    shown = add_stack_facts(make_plan_result(plan, rules=rules), plan, run, rules)
-    findings = (finding.message.partition("\n")[0] for finding in shown.result.findings)
-    return ShownPlan(
-        unapproved.digests,
-        shown.result.diff or "",
-        (*findings, *shown.notes),
-        changes_outputs=not all(output.is_no_op for output in plan.outputs),
-        apply_command=apply_command,
-    )
-
-
-def describe_result(result: RunResult, completed: Sequence[str] = ()) -> StackProgress:
-    """Return what has become of a stack whose plan needed no further approval.
-
-    Args:
-        completed: The changes that were applied before an error.
-    """
-    error = result.error
-    if error is None:
-        if all(step.name != "apply" for step in result.steps):
-            return StackProgress(StackState.UP_TO_DATE)
-        counts = describe_apply_counts(result.changes) if result.changes else ""
-        return StackProgress(StackState.APPLIED, counts)
-
-    if error.step == NO_STATE:
-        return StackProgress(StackState.GUESSED, error.tail)
-    if error.step == EXCLUDED:
-        return StackProgress(StackState.SKIPPED, error.tail)
-
-    hint = _LOCK_HINT if LOCK_ERROR in error.tail else ""
-    if error.kind is ErrorKind.INTERRUPTED:
-        hint = f"The job was stopped during the step {error.step}."
-    done = f"Done before the error: {join_names(completed, _MAX_LISTED)}" if completed else ""
-    detail = "\n\n".join(filter(None, (hint, done, error.tail))).strip()
-    is_state_saved = not any(map(_may_lose_state, result.steps))
-    return StackProgress(StackState.FAILED, detail, is_state_saved=is_state_saved)
-
-
-def _may_lose_state(step: RunnerStep) -> bool:
-    """Return whether a step may have left resources that aren't in the stack's state."""
-    if step.name == "apply":
-        # Only after 0 (success) and 1 (an error) has Terraform ended in an orderly way. A step
-        # without a duration was killed for exceeding a limit.
-        return step.exit not in (0, 1) or not step.seconds
-    return step.name == "state-push" and step.exit != 0

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from foretell.approvals.applier import describe_result
 from foretell.approvals.finder import MergeFinder
 from foretell.approvals.protection import StackIdentity
 from foretell.approvals.records import PlanRecord, RecordSigner
@@ -26,7 +27,7 @@ from foretell.approvals.schedule import (
     order_by_rank,
     sort_stacks,
 )
-from foretell.approvals.stacks import ComparedStacks, describe_result
+from foretell.approvals.stacks import ComparedStacks
 from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import BranchTip
 from foretell.forges.pipeline import JobTrigger
