@@ -10,7 +10,8 @@ To audit this, start reading at the top of this list:
     discussion    Which comments of a merged pull request are valid.
     decisions     Which reviews and reactions approve which plan.
     finder        Apply job: find the unfinished pull requests (`MergeFinder.find`).
-    run           Apply job: turn approvals into a permit for each stack (`ApplyRun.execute`).
+    run           Apply job: process their stacks in order (`ApplyRun.execute`).
+    permits       Turn a stack's approvals into a permit, and use them up.
     applier       Pass the permit to `terraform.execution.approved`, which compares the plans.
 
 The plan job reads the open pull request with `conversation`, signs its plans with `plan_record`,

@@ -17,7 +17,7 @@ Both expire. Who can do what:
     other writers                     yes       yes                yes
 
 One approval is enough, unless the inventory's `approvers` require more. Reviews and reactions for
-the same plan then add up. Whether an approval is still unused is checked later, in `run`.
+the same plan then add up. `permits` checks later whether an approval is still unused.
 """
 
 import re
