@@ -53,6 +53,19 @@ class PlanVote(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
+class Votes:
+    """All reviews and reactions of a pull request, before any is validated.
+
+    Attributes:
+        writers: Those of `select_people` who have write access. Everybody else is ignored.
+    """
+
+    reviews: Sequence[PullRequestReview]
+    reactions: Sequence[CommentReaction]
+    writers: Collection[str]
+
+
+@dataclass(frozen=True, slots=True)
 class Requirements:
     """The approver rules of each stack, all of which must be met, and the teams that they name."""
 
@@ -90,7 +103,7 @@ class Approvals:
     skipped: Mapping[str, str]
     canceled_by: str | None
     overridden: Mapping[str, Sequence[str]]
-    requirements: Requirements = field(default_factory=Requirements)
+    requirements: Requirements
 
     @property
     def confirmed(self) -> list[Approval]:
@@ -117,7 +130,7 @@ class Approvals:
         """Return the votes for all plans of a stack, the oldest plan first."""
         votes = []
         if name in self.reviewed and not is_removed:  # a review isn't enough to destroy a stack
-            # A review counts only until the stack's first receipt.
+            # A review counts only until the first receipt, which marks the approvals as used.
             reviewed = Approval(name, self.reviewed[name], receipts=0)
             votes += [PlanVote(reviewed, person) for person in self.reviewers]
         votes += [vote for vote in self.reaction_votes if vote.approval.stack == name]
@@ -148,27 +161,25 @@ class Approvals:
 
 def read_approvals(
     discussion: Discussion,
-    reviews: Sequence[PullRequestReview],
-    reactions: Sequence[CommentReaction],
+    votes: Votes,
+    requirements: Requirements,
     *,
-    writers: Collection[str],
     contributors: Collection[str],
     cutoff: datetime,
 ) -> Approvals:
-    """Return the decisions that count. The caller must still add the `requirements`.
+    """Return the decisions that count.
 
     Args:
-        writers: Those of `select_people` who have write access. Everybody else is ignored.
         contributors: The people with commits in the pull request.
         cutoff: An approval or an override from before this time has expired.
     """
-    may_skip = set(writers) - {discussion.pull.author}
+    may_skip = set(votes.writers) - {discussion.pull.author}
     may_approve = may_skip.difference(contributors)
 
-    writer_reviews = [review for review in reviews if review.author in writers]
+    writer_reviews = [review for review in votes.reviews if review.author in votes.writers]
     by_review = _evaluate_reviews(discussion, writer_reviews, may_approve, cutoff)
     by_reaction = _evaluate_reactions(
-        discussion, reactions, may_approve=may_approve, may_skip=may_skip, cutoff=cutoff
+        discussion, votes.reactions, may_approve=may_approve, may_skip=may_skip, cutoff=cutoff
     )
 
     record = discussion.head_record
@@ -187,8 +198,9 @@ def read_approvals(
         reaction_votes=by_reaction.votes,
         pending=by_reaction.pending,
         skipped=by_reaction.skipped,
-        canceled_by=_find_canceler(discussion, reactions, writers),
+        canceled_by=_find_canceler(discussion, votes),
         overridden=overridden,
+        requirements=requirements,
     )
 
 
@@ -279,14 +291,12 @@ def _evaluate_reactions(
     return _ReactionResult(votes, list(pending.values()), skipped)
 
 
-def _find_canceler(
-    discussion: Discussion, reactions: Iterable[CommentReaction], writers: Collection[str]
-) -> str | None:
+def _find_canceler(discussion: Discussion, votes: Votes) -> str | None:
     """Return a writer who has canceled the apply. The author may do that too."""
     comment_ids = discussion.cancelable_comments
-    for reaction in reactions:
+    for reaction in votes.reactions:
         is_cancellation = reaction.vote is Vote.SKIP and reaction.comment_id in comment_ids
-        if is_cancellation and reaction.author in writers:
+        if is_cancellation and reaction.author in votes.writers:
             return reaction.author
     return None
 

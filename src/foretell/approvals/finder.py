@@ -14,13 +14,13 @@ This module only reads. `run` applies the result.
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property, partial
 from typing import Final
 
 from foretell.approvals.contributors import find_contributors
-from foretell.approvals.decisions import Approvals, read_approvals, select_people
+from foretell.approvals.decisions import Approvals, Votes, read_approvals, select_people
 from foretell.approvals.discussion import Discussion, find_overtakers, select_unfinished
 from foretell.approvals.protection import list_commits_before_merge
 from foretell.approvals.records import FailedApply, RecordSigner
@@ -285,11 +285,14 @@ class MergeFinder:
 
         commits = await retry_request(partial(self.history.list_commits, pull.number))
         contributors = await find_contributors(commits, self.repository.root)
-        approvals = await self._read_approvals(discussion, contributors)
+        votes = await self._read_votes(discussion)
 
         all_pulls = [other.pull for other in discussions]
         before = await list_commits_before_merge(pull, commits, all_pulls, self.repository.root)
         requirements = await self._requirements.read(targets, before)
+        approvals = read_approvals(
+            discussion, votes, requirements, contributors=contributors, cutoff=self.cutoff
+        )
 
         signer = self.make_signer(pull.number)
         receipts = await retry_request(partial(self.history.list_receipts, pull.commit))
@@ -302,7 +305,7 @@ class MergeFinder:
         return Merge(
             discussion=discussion,
             signer=signer,
-            approvals=replace(approvals, requirements=requirements),
+            approvals=approvals,
             receipts=counts,
             targets=targets,
             finished=finished,
@@ -323,9 +326,7 @@ class MergeFinder:
             self.log(f"warning: applying only the stacks that a plan listed: {error.message}")
             return stacks
 
-    async def _read_approvals(
-        self, discussion: Discussion, contributors: Collection[str]
-    ) -> Approvals:
+    async def _read_votes(self, discussion: Discussion) -> Votes:
         pull = discussion.pull
         reviews = await retry_request(partial(self.history.list_reviews, pull.number, pull.head))
         reactions: list[CommentReaction] = []
@@ -339,14 +340,7 @@ class MergeFinder:
             for login in sorted(people)
             if await retry_request(partial(self.history.can_write, login, pull.number))
         ]
-        return read_approvals(
-            discussion,
-            reviews,
-            reactions,
-            writers=writers,
-            contributors=contributors,
-            cutoff=self.cutoff,
-        )
+        return Votes(reviews, reactions, writers)
 
 
 def _sort_by_merge(

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from foretell.approvals.comments import WaitingPlan, format_plan_comment, make_code
-from foretell.approvals.decisions import Approvals
+from foretell.approvals.decisions import Approvals, Requirements, read_approvals
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.finder import MergeFinder
 from foretell.approvals.records import Approval, PlanRecord, RecordSigner
@@ -53,7 +53,10 @@ class Attack:
             history, unused, unused, unused, datetime.min.replace(tzinfo=UTC), print
         )
         discussion = Discussion.read(pull, await history.list_comments(1), SIGNER, "main")
-        return await finder._read_approvals(discussion, contributors=())
+        votes = await finder._read_votes(discussion)
+        return read_approvals(
+            discussion, votes, Requirements(), contributors=(), cutoff=finder.cutoff
+        )
 
 
 @pytest.fixture

@@ -17,6 +17,7 @@ from foretell.approvals.comments import (
 from foretell.approvals.decisions import (
     Approvals,
     Requirements,
+    Votes,
     read_approvals,
     select_people,
 )
@@ -101,8 +102,9 @@ def decide(
 ) -> Approvals:
     discussion = Discussion.read(PULL, comments, SIGNER, "main")
     writers = select_people([*reviews, *reactions], discussion.comments) - {"reader"}
+    votes = Votes(reviews, reactions, writers)
     return read_approvals(
-        discussion, reviews, reactions, writers=writers, contributors={"pusher"}, cutoff=at(cutoff)
+        discussion, votes, Requirements(), contributors={"pusher"}, cutoff=at(cutoff)
     )
 
 
