@@ -68,8 +68,8 @@ class Conversation:
         """Whether the job is for an earlier target branch, as the re-run of an old job is."""
         return self.client.job.target_branch not in (None, self.target_branch)
 
-    async def explain_why_no_vote(self, vote: PullRequestReview | CommentReaction) -> str:
-        """Return why the author of a review or a reaction can't approve, or "" if they can."""
+    async def explain_why_no_vote(self, vote: PullRequestReview | CommentReaction) -> str | None:
+        """Return why the author of a review or a reaction can't approve, or None if they can."""
         is_person = bool(select_people([vote], self.comments))
         if vote.author == self.author or not is_person:
             return "it comes from the author or from a bot"
@@ -78,7 +78,7 @@ class Conversation:
 
         can_write = partial(self.client.history.can_write, vote.author, self.signer.number)
         if await retry_request(can_write):
-            return ""
+            return None
         return (
             "the forge doesn't confirm their write access. In an organization on Gitea, it does "
             "so only for the official reviewers of the pull request"

@@ -106,7 +106,7 @@ class Approvals:
     requirements: Requirements
 
     @property
-    def confirmed(self) -> list[Approval]:
+    def approved_by_reaction(self) -> list[Approval]:
         """The plans that at least one reaction approves."""
         return [vote.approval for vote in self.reaction_votes]
 
@@ -325,8 +325,8 @@ def list_effective_reviews(
 
 def explain_void_review(
     review: PullRequestReview, record: PlanRecord, posted_at: datetime | None, cutoff: datetime
-) -> str:
-    """Return why an approving review doesn't count for a record's plans, or "" if it counts.
+) -> str | None:
+    """Return why an approving review doesn't count for a record's plans, or None if it counts.
 
     `posted_at` is the time of the record's comment, or None if that isn't posted yet.
     """
@@ -340,7 +340,7 @@ def explain_void_review(
 
     if review.submitted_at < cutoff:
         return "the approval of the pull request has expired"
-    return ""
+    return None
 
 
 def _describe_difference(approved: PlanDigests, current: PlanDigests) -> str:

@@ -125,7 +125,9 @@ class GuardedStack:
         plan = self._started_plan
         if plan is None:
             return ""
-        is_posted = any(approval.plan == plan for approval in self.merge.approvals.confirmed)
+        is_posted = any(
+            approval.plan == plan for approval in self.merge.approvals.approved_by_reaction
+        )
         return make_code(self.name, plan) if is_posted else "as reviewed"
 
     def _record_result(self, result: StackProgress) -> None:

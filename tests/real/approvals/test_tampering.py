@@ -102,17 +102,17 @@ async def test_a_writer_can_neither_make_an_approval_nor_erase_its_receipt(attac
     attack.call(
         "PATCH", f"issues/comments/{stop}", body=f"foretell approve {make_code('db', PLAN)}"
     )
-    assert (await attack.decide()).confirmed == []
+    assert (await attack.decide()).approved_by_reaction == []
     attack.call("PATCH", f"issues/comments/{stop}", body=format_comment("db"))
     attack.call("POST", f"issues/comments/{stop}/reactions", REVIEWER, content="rocket")
-    assert (await attack.decide()).confirmed == []
+    assert (await attack.decide()).approved_by_reaction == []
 
     attack.call("POST", f"issues/comments/{posted}/reactions", REVIEWER, content="rocket")
     attack.call("DELETE", f"issues/comments/{posted}/reactions", content="rocket")
-    assert (await attack.decide()).confirmed == [Approval("db", PLAN, 0)]
+    assert (await attack.decide()).approved_by_reaction == [Approval("db", PLAN, 0)]
     wait_for_next_second()
     attack.call("PATCH", f"issues/comments/{posted}", body=format_comment("dns"))
-    assert (await attack.decide()).confirmed == []
+    assert (await attack.decide()).approved_by_reaction == []
 
     receipt = SIGNER.make_receipt("db", 0)
     attack.call("POST", "tags", tag_name=attack.head, target="main")

@@ -192,19 +192,19 @@ def test_a_comment_that_was_edited_and_restored_approves_nothing() -> None:
 
 
 def test_a_reaction_approves_or_skips_the_posted_plan() -> None:
-    assert decide([POSTED], [], [react()]).confirmed == [Approval("app", OTHER_PLAN, 2)]
+    assert decide([POSTED], [], [react()]).approved_by_reaction == [Approval("app", OTHER_PLAN, 2)]
     approvals = decide([POSTED], [], [react(vote=Vote.SKIP)])
-    assert (approvals.skipped, approvals.confirmed) == ({"app": "kim"}, [])
+    assert (approvals.skipped, approvals.approved_by_reaction) == ({"app": "kim"}, [])
     others = [react(author, vote) for author in ("author", "reader", "bot") for vote in Vote]
     approvals = decide([POSTED], [], others)
-    assert (approvals.skipped, approvals.confirmed) == ({}, [])
+    assert (approvals.skipped, approvals.approved_by_reaction) == ({}, [])
     assert approvals.is_pending([WAITING.approval])
 
 
 def test_approvals_expire_and_the_plan_is_posted_again() -> None:
     assert "has expired" in decide([comment(SIGNED)], cutoff=3).objection
     approvals = decide([comment(SIGNED), POSTED], [review()], [react()], cutoff=7)
-    assert (approvals.reviewed, approvals.confirmed, approvals.pending) == ({}, [], [])
+    assert (approvals.reviewed, approvals.approved_by_reaction, approvals.pending) == ({}, [], [])
 
 
 def test_the_record_of_hundreds_of_stacks_fits_and_the_text_is_cut() -> None:
@@ -357,7 +357,7 @@ def test_plans_share_a_comment_only_if_it_shows_them_whole() -> None:
     assert ["".join(plan.name for plan in group) for group in groups] == ["012", "45", "3", "6"]
     body = format_plan_comment(groups[0], SIGNER, "", 65_536)
     assert all(plan.plan.text in body for plan in groups[0])
-    assert len(decide([comment(body, 5)], [], [react()]).confirmed) == 3
+    assert len(decide([comment(body, 5)], [], [react()]).approved_by_reaction) == 3
 
 
 @pytest.mark.parametrize(
@@ -446,7 +446,7 @@ def test_a_refusal_names_the_resources_that_differ(current: dict[str, str], endi
 
 def test_a_contributor_can_reject_a_posted_plan_but_not_approve_it() -> None:
     approvals = decide([POSTED], [], [react("pusher", vote) for vote in Vote])
-    assert (approvals.skipped, approvals.confirmed) == ({"app": "pusher"}, [])
+    assert (approvals.skipped, approvals.approved_by_reaction) == ({"app": "pusher"}, [])
 
 
 def test_with_two_plan_comments_only_a_review_after_both_counts() -> None:
@@ -482,7 +482,7 @@ def test_a_plan_with_thousands_of_changes_and_notes_can_be_approved() -> None:
     assert len(body) <= 65_536
     assert "4990 more" in body
     approvals = decide([replace(POSTED, body=body)], [], [react()])
-    assert approvals.confirmed == [Approval("app", PlanDigests(b"large"), 2)]
+    assert approvals.approved_by_reaction == [Approval("app", PlanDigests(b"large"), 2)]
 
 
 def test_a_record_that_does_not_fit_is_left_out() -> None:
