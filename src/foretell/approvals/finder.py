@@ -9,7 +9,8 @@ The newest pull request that affects a stack *claims* it, and only its approvals
     #12 (newest)   changes db        applies db, with the changes of both
     #11            changes db, app   applies app, and skips db
 
-This module only reads. `run` applies the result.
+A *record* is the signed part of one of Foretell's comments: the plans from before the merge, or the
+progress of the apply (see `discussion`). This module only reads. `run` applies the result.
 """
 
 import asyncio
@@ -90,6 +91,22 @@ class Merge:
         return name in self.targets and self.targets[name].is_removed
 
 
+@dataclass(frozen=True, slots=True)
+class _UnrecordedPulls:
+    """Pull requests without a record. Most change no stack, so comparing each would be wasteful.
+
+    Attributes:
+        stacks: The stacks that any of them may affect, and that no plan record lists.
+    """
+
+    pulls: Collection[MergedPullRequest] = ()
+    stacks: frozenset[str] = frozenset()
+
+    def rules_out(self, pull: MergedPullRequest, claims: Mapping[str, int]) -> bool:
+        """Return whether `pull` is one of them, and newer ones have claimed all the `stacks`."""
+        return pull in self.pulls and self.stacks <= claims.keys()
+
+
 @dataclass(frozen=True)
 class MergeFinder:
     """Reads the pull requests up to the branch's `tip`.
@@ -123,34 +140,19 @@ class MergeFinder:
         bases = {
             discussion.pull: await self._find_base(discussion, pulls) for discussion in unfinished
         }
-
-        # Most pull requests without a record change no stack. Instead of comparing each of them,
-        # compare the oldest one's base with the tip.
-        unrecorded = [
-            discussion.pull
-            for discussion in unfinished
-            if discussion.pull != pulls[0] and not discussion.has_records
-        ]
-        unrecorded_stacks = None
-        if unrecorded:
-            unrecorded_stacks = await self._list_unrecorded_stacks(
-                bases[unrecorded[-1]], unfinished
-            )
+        unrecorded = await self._summarize_unrecorded(unfinished, bases, pulls)
 
         merges = []
         claims: dict[str, int] = {}  # pull request numbers, by stack
         for discussion in discussions:
             pull = discussion.pull
-            are_all_claimed = unrecorded_stacks is not None and unrecorded_stacks <= claims.keys()
-            is_ruled_out = pull in unrecorded and are_all_claimed
-
-            claimed = list(discussion.progress.finished) if discussion.progress else []
-            if pull in bases and not is_ruled_out:
+            merge = None
+            if pull in bases and not unrecorded.rules_out(pull, claims):
                 merge = await self._read_merge(discussion, bases[pull], claims, discussions)
-                if merge:
-                    merges.append(merge)
-                    claimed += merge.targets
-            for name in claimed:
+            if merge:
+                merges.append(merge)
+
+            for name in _list_claimed(discussion, merge):
                 claims.setdefault(name, pull.number)
         return merges
 
@@ -233,20 +235,31 @@ class MergeFinder:
                 return older.commit
         return parent
 
-    async def _list_unrecorded_stacks(
-        self, base: str, unfinished: Sequence[Discussion]
-    ) -> set[str] | None:
-        """Return the stacks affected since `base` that no plan record lists, or None if unknown."""
+    async def _summarize_unrecorded(
+        self,
+        unfinished: Sequence[Discussion],
+        bases: Mapping[MergedPullRequest, str],
+        pulls: Sequence[MergedPullRequest],
+    ) -> _UnrecordedPulls:
+        """Compare the oldest unrecorded pull request's base with the tip, to cover all of them."""
+        unrecorded = [
+            discussion.pull
+            for discussion in unfinished
+            if discussion.pull != pulls[0] and not discussion.has_records
+        ]
+        if not unrecorded:
+            return _UnrecordedPulls()
+
         try:
-            compared = await self.repository.compare(base, self.tip.commit)
+            compared = await self.repository.compare(bases[unrecorded[-1]], self.tip.commit)
         except InvalidRequest:
-            return None
+            return _UnrecordedPulls()  # rules nothing out
 
         names = self._select_affected(compared, listed=())
         for discussion in unfinished:
             if record := discussion.head_record:
                 names.difference_update(record.stacks)
-        return names
+        return _UnrecordedPulls(unrecorded, frozenset(names))
 
     def _select_affected(self, stacks: ComparedStacks, listed: Collection[str]) -> set[str]:
         """Return the stacks that a record has `listed`, plus other changed ones and their readers.
@@ -351,6 +364,12 @@ def _sort_by_merge(
     pulls = [pull for pull in merged if pull.commit in positions]
     # Two can have the same commit, because merging one also merges those whose commits it contains.
     return sorted(pulls, key=lambda pull: (positions[pull.commit], -pull.number))
+
+
+def _list_claimed(discussion: Discussion, merge: Merge | None) -> list[str]:
+    """Return the stacks that a pull request has finished, or has yet to apply."""
+    finished = discussion.progress.finished if discussion.progress else ()
+    return [*finished, *(merge.targets if merge else ())]
 
 
 def _list_skipped(
