@@ -64,21 +64,29 @@ class OverrideDecision:
     """A report with its overrides, and what the job has to publish.
 
     Attributes:
-        new_offer: The body of a comment to post, or "" for none.
+        new_offer: The body of a comment to post, if any.
         outdated_offers: The ids of the comments to delete.
     """
 
     report: CommitReport
     next_steps: Sequence[str] = ()
-    new_offer: str = ""
+    new_offer: str | None = None
     outdated_offers: Sequence[int] = ()
 
 
-async def read_overrides(report: CommitReport, conversation: Conversation) -> OverrideDecision:
+async def read_overrides(
+    report: CommitReport, conversation: Conversation, required_fixes: Sequence[str]
+) -> OverrideDecision:
     """Apply the reactions to the offer for this change. Raises ForetellError if the forge fails.
 
-    Call it only if overrides can unblock the report, or if nothing blocks.
+    Args:
+        required_fixes: The steps for problems that no override can lift, such as errors. With any,
+            nothing is overridden or offered.
     """
+    if required_fixes:
+        outdated = _list_offers_for_other_files(report, conversation)
+        return OverrideDecision(report, required_fixes, outdated_offers=outdated)
+
     signer = conversation.signer
     blockers = _list_blockers(report)
     # The re-run of a job for an earlier target branch must not get overrides (ADR 56).
@@ -106,7 +114,7 @@ async def read_overrides(report: CommitReport, conversation: Conversation) -> Ov
         body = signer.attach(offer, _format_offer(blockers, conversation))
         if len(body) > COMMENT_LIMIT:  # nobody may override what they can't read
             step = "Fix this and push. It's too much to override at once: split the pull request."
-            body = ""
+            return OverrideDecision(report, [step], outdated_offers=outdated)
         return OverrideDecision(report, [step], new_offer=body, outdated_offers=outdated)
 
     overrides, refusals = await _read_reactions(comment, blockers, conversation)
@@ -115,7 +123,7 @@ async def read_overrides(report: CommitReport, conversation: Conversation) -> Ov
     return OverrideDecision(overridden, steps, outdated_offers=outdated)
 
 
-def list_offers_for_other_files(report: CommitReport, conversation: Conversation) -> list[int]:
+def _list_offers_for_other_files(report: CommitReport, conversation: Conversation) -> list[int]:
     """Return the ids of the offers to delete when the report has an error.
 
     An offer for the same changed files is kept, so that its reactions survive a temporary outage.
@@ -214,8 +222,8 @@ async def _read_reactions(
 
 async def _select_allowed(
     reaction: CommentReaction, blockers: Sequence[_Blocker], conversation: Conversation
-) -> tuple[Sequence[_Blocker], str]:
-    """Return the blockers that a reaction overrides, and why not all of them, or "" if all."""
+) -> tuple[Sequence[_Blocker], str | None]:
+    """Return the blockers that a reaction overrides, and the reason if that isn't all of them."""
     if refusal := await conversation.explain_why_no_vote(reaction):
         return [], refusal
     if reaction.created_at < conversation.cutoff:
@@ -223,11 +231,11 @@ async def _select_allowed(
 
     for_writers = [blocker for blocker in blockers if not blocker.needs_admin]
     if len(for_writers) == len(blockers):
-        return blockers, ""
+        return blockers, None
 
     is_admin = await retry_request(partial(conversation.client.history.is_admin, reaction.author))
     if is_admin:
-        return blockers, ""
+        return blockers, None
 
     refusal = "a policy asks for an administrator of the repository"
     if is_admin is None:

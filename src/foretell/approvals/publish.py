@@ -14,7 +14,7 @@ Without the key, nothing can be signed, so nobody can override or approve anythi
 
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -93,11 +93,7 @@ class Publisher:
             conversation = await Conversation.read(
                 self.client, key, scope=self.scope, cutoff=cutoff, clone=clone
             )
-            if required_fixes:
-                outdated = overrides.list_offers_for_other_files(report, conversation)
-                decision = replace(decision, outdated_offers=outdated)
-            else:
-                decision = await overrides.read_overrides(report, conversation)
+            decision = await overrides.read_overrides(report, conversation, required_fixes)
         finally:
             exit_code = self.show(decision.report)
 
