@@ -1,0 +1,204 @@
+"""Write a plan's comment and checks to GitHub, and store what was written.
+
+Several workers can report on one pull request. Two mechanisms keep them from overwriting each
+other (see `engine/store/reports.py`):
+
+- The *lease* is a database lock that expires. `open_plan_writer` holds it, so that one worker
+  writes at a time.
+- A plan *claims* the comment and each check in the database. After that, older plans skip them.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from typing import TypeVar
+
+import structlog
+
+from foretell.engine.store.interface import Store
+from foretell.engine.store.reports import (
+    Lease,
+    PublishedCheck,
+    ReportLocation,
+)
+from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, RateLimited
+from foretell.forges.comment import CommentWriter, make_marker
+from foretell.forges.github.auth import GithubRepository
+from foretell.forges.github.checks import (
+    REMOVED_TARGET_CHECK,
+    SUPERSEDED_CHECK,
+    make_check_writer,
+)
+from foretell.forges.github.client import Github
+from foretell.forges.github.comment import GithubComments
+from foretell.forges.github.plan_checks import NamedCheck
+from foretell.model.digest import digest
+from foretell.model.plan import Plan
+from foretell.report.markdown.check import (
+    CheckContent,
+)
+from foretell.report.markdown.comment import (
+    COMMENT_LIMIT,
+    MARKER_LENGTH,
+)
+from foretell.system.ids import new_id
+
+_LEASE_TIMEOUT = timedelta(minutes=3)
+"""A lease ends after this time unless it's renewed. Long enough for one request and its retries."""
+_LEASE_RETRY_DELAY = timedelta(seconds=5)
+_PLACEHOLDER_DIGEST = "begun"
+"""Stored in place of the comment's digest while the comment is being created."""
+_PERMANENT_ERRORS = (InvalidRequest, NotFound, Forbidden, Conflict)
+"""These are logged, and the rest of the report continues."""
+_log = structlog.get_logger()
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class ReportChannel:
+    """The pull request or commit to report on, with access to GitHub and to its stored state."""
+
+    store: Store
+    github: Github
+    location: ReportLocation
+
+    @property
+    def repository(self) -> GithubRepository:
+        return GithubRepository(self.location.owner, self.location.repo)
+
+    async def write_check(self, previous: PublishedCheck, name: str, check: CheckContent) -> None:
+        """Write a check that the caller has claimed, and store its new state."""
+        writer = make_check_writer(self.github, self.repository)
+        written = await suppress_permanent_errors(
+            writer.write(previous, name, check), f"check {name}"
+        )
+        if written is not None and written != previous:
+            async with self.store.begin() as tx:
+                await tx.save_check(self.location, written)
+
+
+@asynccontextmanager
+async def open_plan_writer(
+    channel: ReportChannel, plan: Plan, signing_key: bytes
+) -> AsyncIterator["PlanWriter"]:
+    """Yield a writer that holds the lease. Raises RateLimited if another worker has the lease."""
+    writer_id = new_id()
+    async with channel.store.begin() as tx:
+        lease = await tx.acquire_lease(channel.location, plan, writer_id, _LEASE_TIMEOUT)
+    if lease is None:
+        raise RateLimited("another worker is updating this pull request", _LEASE_RETRY_DELAY)
+
+    try:
+        yield PlanWriter(channel, plan, lease, writer_id, signing_key=signing_key)
+    finally:
+        async with channel.store.begin() as tx:
+            await tx.release_lease(channel.location, writer_id)
+
+
+@dataclass(frozen=True, slots=True)
+class PlanWriter:
+    """Writes one plan's comment and checks, inside the block of `open_plan_writer`."""
+
+    channel: ReportChannel
+    plan: Plan
+    lease: Lease
+    writer_id: str
+    signing_key: bytes = field(repr=False)
+
+    @property
+    def store(self) -> Store:
+        return self.channel.store
+
+    @property
+    def location(self) -> ReportLocation:
+        return self.channel.location
+
+    async def write_comment(
+        self, format_text: Callable[[int], str], *, is_final: bool, may_create: bool = True
+    ) -> None:
+        """Write `format_text(max_length)` as the comment, unless a newer plan has claimed it.
+
+        Args:
+            is_final: Write even an unchanged text, because the comment may have been deleted.
+            may_create: If false, only update an existing comment.
+        """
+        pr_number = self.location.pr_number
+        if pr_number is None or not self.lease.is_newest:
+            return
+        comment_may_exist = bool(self.lease.comment_digest)
+        if not comment_may_exist and not may_create:
+            return
+
+        marker = make_marker(self.location, self.signing_key)
+
+        def format_body(limit: int) -> str:
+            return f"{marker}\n{format_text(limit - MARKER_LENGTH)}"
+
+        body_digest = digest("comment1", format_body(COMMENT_LIMIT))
+        if body_digest == self.lease.comment_digest and not is_final:
+            return
+        is_still_newest = await self._renew_lease()
+        if not is_still_newest:
+            return
+
+        if not comment_may_exist:
+            # Record the attempt, so that later plans find the comment if GitHub's reply is lost.
+            await self._save_comment(None, _PLACEHOLDER_DIGEST)
+        comments = GithubComments(self.channel.github, self.channel.repository, pr_number)
+        writer = CommentWriter(comments, marker, may_create=may_create)
+        comment_id = await suppress_permanent_errors(
+            writer.write(self.lease.comment_id, format_body), "comment"
+        )
+        if comment_id is not None:
+            await self._save_comment(comment_id, body_digest)
+
+    async def _save_comment(self, comment_id: int | None, body_digest: str) -> None:
+        async with self.store.begin() as tx:
+            await tx.save_comment(self.location, comment_id, body_digest)
+
+    async def write_check(self, check: NamedCheck) -> None:
+        """Write a check, unless a newer plan has claimed it."""
+        async with self.store.begin() as tx:
+            previous = await tx.claim_check(self.location, self.plan, check.external_id)
+            await tx.renew_lease(self.location, self.plan.id, self.writer_id, _LEASE_TIMEOUT)
+            if previous is not None and not previous.name:
+                # Record the attempt, so that later plans find the check if the reply is lost.
+                await tx.save_check(self.location, replace(previous, name=check.name))
+        if previous is not None:
+            await self.channel.write_check(previous, check.name, check.content)
+
+    async def complete_removed_target_checks(self) -> None:
+        """Complete the checks of removed targets, so that they don't block the merge.
+
+        Does nothing for a plan with selectors, where a missing target may just be filtered out.
+        """
+        if self.plan.request.has_selectors:
+            return
+        async with self.store.begin() as tx:
+            removed_checks = await tx.list_removed_target_checks(self.location, self.plan)
+        for previous in removed_checks:
+            await self.channel.write_check(previous, previous.name, REMOVED_TARGET_CHECK)
+
+    async def cancel_checks(self, *, is_plan_outdated: bool) -> None:
+        """Cancel the unfinished checks of this plan if it's outdated, otherwise of older plans."""
+        async with self.store.begin() as tx:
+            outdated = await tx.list_outdated_checks(
+                self.location, self.plan, is_plan_outdated=is_plan_outdated
+            )
+        for previous in outdated:
+            await self.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
+
+    async def _renew_lease(self) -> bool:
+        """Renew the lease, and return whether this plan is still the newest one to report."""
+        async with self.store.begin() as tx:
+            return await tx.renew_lease(self.location, self.plan.id, self.writer_id, _LEASE_TIMEOUT)
+
+
+async def suppress_permanent_errors(request: Awaitable[T], subject: str) -> T | None:
+    """Return the result. On a permanent error, log that `subject` was refused and return None."""
+    try:
+        return await request
+    except _PERMANENT_ERRORS as error:
+        _log.warning("report.refused", what=subject, error=error.message)
+        return None
