@@ -8,13 +8,11 @@ Security rules:
 
 - An installation token is valid for one repository, and has only the permissions that Foretell
   needs, even if the App has more.
-- No error message contains a private key.
 - `get_author` determines which comments are accepted as Foretell's own, including the plans that
   people approve. All workflows of a repository share one account, so the author alone doesn't
   prove that Foretell wrote a comment. That's why plans are also signed (ADR 35).
 
-Source: GitHub REST docs, "Generating a JSON Web Token for a GitHub App" and "Generating an
-installation access token".
+Source: GitHub REST docs, "Generating an installation access token". `app_keys.py` signs the JWTs.
 """
 
 import asyncio
@@ -23,11 +21,11 @@ from collections.abc import AsyncGenerator, Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
-from functools import lru_cache
 from typing import Any, Protocol
 from urllib.parse import parse_qsl
 
-from foretell.errors import Forbidden, InvalidRequest, NotFound, Unavailable
+from foretell.errors import Forbidden, NotFound, Unavailable
+from foretell.forges.github.app_keys import sign_jwt, split_pem_keys
 from foretell.system.clock import Clock
 from foretell.system.http import HttpClient, Response
 
@@ -35,16 +33,10 @@ DEFAULT_HEADERS = {"Accept": "application/vnd.github+json", "X-GitHub-Api-Versio
 INSTALLATION_PERMISSIONS = {"checks": "write", "metadata": "read", "pull_requests": "write"}
 """The permissions that every installation token needs. See also `_choose_permissions`."""
 
-_CLOCK_SKEW_ALLOWANCE = timedelta(seconds=60)
-"""A JWT is backdated by this much, in case GitHub's clock is behind ours."""
 _IGNORED_CLOCK_SKEW = timedelta(seconds=20)
-_JWT_LIFETIME = timedelta(minutes=9)  # GitHub accepts up to ten
 _MIN_TIME = datetime.min.replace(tzinfo=UTC)
 _RENEWAL_MARGIN = timedelta(minutes=5)
 """A token is replaced this long before it expires."""
-_PEM_PRIVATE_KEY = re.compile(
-    r"-----BEGIN [A-Z ]*PRIVATE KEY-----(?>(?!-----).)*+-----END [A-Z ]*PRIVATE KEY-----", re.S
-)
 NEXT_PAGE_LINK = re.compile(r'<([^<>]+)>;\s*rel="next"')
 
 
@@ -99,7 +91,8 @@ class TokenAuth:
         self._token = token
         self._forge_name = forge_name
         self._author: Author | None = None
-        self.can_create_check_runs = token.startswith("ghs_")  # an App's or a workflow's token
+        self._is_installation_token = token.startswith("ghs_")  # an App's or a workflow's token
+        self.can_create_check_runs = self._is_installation_token
 
     async def get_token(self, repository: GithubRepository) -> str:
         return self._token
@@ -117,7 +110,7 @@ class TokenAuth:
 
         GitHub rejects `GET /user` for a workflow's token.
         """
-        if self.can_create_check_runs:
+        if self._is_installation_token:
             return Author("github-actions[bot]")
         if self._author is None:
             response = await self._http.request("GET", "user", headers=make_headers(self._token))
@@ -247,13 +240,13 @@ class AppAuth:
         """Send a request with a JWT, trying each key until the status isn't 401 (Unauthorized)."""
 
         async def send(private_key: str) -> Response:
-            headers = make_headers(_sign_jwt(private_key, self._app_id, self._get_github_time()))
+            headers = make_headers(sign_jwt(private_key, self._app_id, self._get_github_time()))
             return await self._http.request(
                 method, path, body=body, params=params, headers=headers, idempotent=True
             )
 
         response = None
-        for private_key in _split_pem_keys(self._read_pem()):
+        for private_key in split_pem_keys(self._read_pem()):
             response = await send(private_key)
             # GitHub also rejects a valid key if the JWT's times are wrong by its clock.
             if response.status == 401 and self._update_clock_skew(response):
@@ -302,35 +295,6 @@ def read_response_time(response: Response) -> datetime | None:
     return time if time.tzinfo else time.replace(tzinfo=UTC)
 
 
-def validate_private_keys(text: str) -> None:
-    """Raise InvalidRequest unless every key in a PEM file can sign a JWT."""
-    for key in _split_pem_keys(text):
-        # The JWT is discarded, so any App id and time will do.
-        _sign_jwt(key, app_id="0", now=_MIN_TIME + _CLOCK_SKEW_ALLOWANCE)
-
-
-def _sign_jwt(private_key: str, app_id: str, now: datetime) -> str:
-    import jwt  # slow to import, and CI jobs with a token never need it
-
-    claims = {"iat": now - _CLOCK_SKEW_ALLOWANCE, "exp": now + _JWT_LIFETIME, "iss": app_id}
-    try:
-        return jwt.encode(claims, _load_key(private_key), algorithm="RS256")
-    except (ValueError, TypeError, jwt.PyJWTError) as error:
-        # `from None`, because the library's message can quote the key.
-        raise InvalidRequest(
-            "cannot use the GitHub App's private key: expected an RSA key in PEM format, as"
-            f" downloaded from GitHub ({type(error).__name__})"
-        ) from None
-
-
-@lru_cache(maxsize=4)
-def _load_key(pem: str) -> Any:
-    """Parse a private key. Cached, because parsing takes longer than signing."""
-    from jwt.algorithms import RSAAlgorithm
-
-    return RSAAlgorithm(RSAAlgorithm.SHA256).prepare_key(pem)
-
-
 def make_headers(token: str) -> dict[str, str]:
     """Return the headers of a request with this token."""
     return {**DEFAULT_HEADERS, "Authorization": f"Bearer {token}"}
@@ -338,23 +302,6 @@ def make_headers(token: str) -> dict[str, str]:
 
 def _normalize_case(repository: GithubRepository) -> GithubRepository:
     return GithubRepository(repository.owner.lower(), repository.name.lower())
-
-
-def _split_pem_keys(text: str) -> list[str]:
-    r"""Return each private key in PEM text. A literal `\n` counts as a line break.
-
-    >>> key = "-----BEGIN RSA PRIVATE KEY-----\nAAAA\n-----END RSA PRIVATE KEY-----"
-    >>> public_key = key.replace("PRIVATE", "PUBLIC")
-    >>> _split_pem_keys(f"{key}\n{public_key}\n{key}") == [key, key]
-    True
-    """
-    keys = _PEM_PRIVATE_KEY.findall(text.replace("\\n", "\n"))
-    if not keys:
-        raise InvalidRequest(
-            "cannot use the GitHub App's private key: expected PEM text with"
-            " BEGIN RSA PRIVATE KEY; download a key from the App's settings"
-        )
-    return keys
 
 
 def _read_json_or_raise(response: Response, description: str, forge_name: str = "GitHub") -> Any:

@@ -6,7 +6,8 @@ from datetime import timedelta
 from pathlib import Path
 
 from foretell.errors import ForetellError, InvalidRequest
-from foretell.forges.github.auth import AppAuth, Auth, TokenAuth, validate_private_keys
+from foretell.forges.github.app_keys import validate_private_keys
+from foretell.forges.github.auth import AppAuth, Auth, TokenAuth
 from foretell.forges.github.client import Github
 from foretell.system.clock import Clock
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
