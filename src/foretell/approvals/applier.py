@@ -14,12 +14,7 @@ from datetime import timedelta
 from functools import partial
 from typing import Final
 
-from foretell.approvals.schedule import (
-    ShownPlan,
-    StackProgress,
-    StackState,
-    format_stack_name,
-)
+from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, format_stack_name
 from foretell.approvals.stacks import MergedRepository, MergedTarget
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.outcomes.rules import PolicyGate
@@ -31,11 +26,7 @@ from foretell.model.verdict import Verdict
 from foretell.secrets.names import get_name_patterns
 from foretell.system.tree import safe_join
 from foretell.terraform.driver import EXIT_CODE_CHANGES
-from foretell.terraform.execution.apply_inputs import (
-    ApplyPermit,
-    ApprovedApply,
-    MergedStack,
-)
+from foretell.terraform.execution.apply_inputs import ApplyPermit, ApprovedApply, MergedStack
 from foretell.terraform.execution.approved import ApplyOutcome, apply_approved
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import Operation, RunControl, RunRequest

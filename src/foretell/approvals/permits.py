@@ -26,11 +26,7 @@ from foretell.approvals.finder import Merge
 from foretell.approvals.records import NO_CHANGES, FailedApply
 from foretell.approvals.reporter import ApplyReporter
 from foretell.approvals.resume import ApplyJob
-from foretell.approvals.schedule import (
-    ShownPlan,
-    StackProgress,
-    StackState,
-)
+from foretell.approvals.schedule import ShownPlan, StackProgress, StackState
 from foretell.approvals.stacks import MergedTarget
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import retry_request

@@ -9,12 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.approvals.protection import StackIdentity
-from foretell.approvals.schedule import (
-    Graph,
-    StackCoordinates,
-    format_stack_name,
-    name_stacks,
-)
+from foretell.approvals.schedule import Graph, StackCoordinates, format_stack_name, name_stacks
 from foretell.discovery.inventory_pair import RevisionInventories, rank_environment
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, load_revision, read_inventories

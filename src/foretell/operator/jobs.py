@@ -21,12 +21,7 @@ from foretell.operator.job_spec import (
     format_annotations,
     make_run_secret_name,
 )
-from foretell.operator.pods import (
-    has_started,
-    is_abandoned,
-    list_pods,
-    release_pod,
-)
+from foretell.operator.pods import has_started, is_abandoned, list_pods, release_pod
 from foretell.operator.scope import Scope, format_owner_selector, is_terminating
 from foretell.text.nested import get_field
 

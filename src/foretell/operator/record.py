@@ -19,12 +19,7 @@ from foretell.operator.decisions.history import FinishedJob, History, Outcome, R
 from foretell.operator.decisions.inputs_hash import ModuleInputs, hash_inputs
 from foretell.operator.decisions.plan import TerraformPlan
 from foretell.operator.inputs import EXPORTS
-from foretell.operator.scope import (
-    FINALIZER,
-    Scope,
-    decode_secret_data,
-    encode_secret_data,
-)
+from foretell.operator.scope import FINALIZER, Scope, decode_secret_data, encode_secret_data
 from foretell.operator.storage import (
     adopt_secret,
     read_secret,

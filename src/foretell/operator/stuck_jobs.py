@@ -17,17 +17,10 @@ from foretell.operator.client.client import Object
 from foretell.operator.decisions.decision import MINUTE
 from foretell.operator.decisions.history import RunnerJob
 from foretell.operator.decisions.messages import Event
-from foretell.operator.job_spec import (
-    SPEC_HASH_ANNOTATION,
-    hash_spec,
-    make_run_secret_name,
-)
+from foretell.operator.job_spec import SPEC_HASH_ANNOTATION, hash_spec, make_run_secret_name
 from foretell.operator.jobs import Jobs
 from foretell.operator.leases import release_leases
-from foretell.operator.pods import (
-    describe_wait,
-    has_stopped,
-)
+from foretell.operator.pods import describe_wait, has_stopped
 from foretell.operator.record import RecordStore
 from foretell.operator.scope import Scope, find_condition
 from foretell.text.nested import get_field

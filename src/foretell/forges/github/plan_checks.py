@@ -17,11 +17,7 @@ from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, group_applications
 from foretell.model.summary import summarize
-from foretell.report.markdown.check import (
-    CheckContent,
-    make_plan_check,
-    make_target_check,
-)
+from foretell.report.markdown.check import CheckContent, make_plan_check, make_target_check
 
 
 @dataclass(frozen=True, slots=True)

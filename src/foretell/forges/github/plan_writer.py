@@ -17,31 +17,18 @@ from typing import TypeVar
 import structlog
 
 from foretell.engine.store.interface import Store
-from foretell.engine.store.reports import (
-    Lease,
-    PublishedCheck,
-    ReportLocation,
-)
+from foretell.engine.store.reports import Lease, PublishedCheck, ReportLocation
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, RateLimited
 from foretell.forges.comment import CommentWriter, make_marker
 from foretell.forges.github.auth import GithubRepository
-from foretell.forges.github.checks import (
-    REMOVED_TARGET_CHECK,
-    SUPERSEDED_CHECK,
-    make_check_writer,
-)
+from foretell.forges.github.checks import REMOVED_TARGET_CHECK, SUPERSEDED_CHECK, make_check_writer
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import GithubComments
 from foretell.forges.github.plan_checks import NamedCheck
 from foretell.model.digest import digest
 from foretell.model.plan import Plan
-from foretell.report.markdown.check import (
-    CheckContent,
-)
-from foretell.report.markdown.comment import (
-    COMMENT_LIMIT,
-    MARKER_LENGTH,
-)
+from foretell.report.markdown.check import CheckContent
+from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
 from foretell.system.ids import new_id
 
 _LEASE_TIMEOUT = timedelta(minutes=3)

@@ -23,14 +23,8 @@ import structlog
 from foretell.engine.plans.commit_report import load_head_report
 from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store
-from foretell.engine.store.reports import (
-    PostedNotice,
-    ReportLocation,
-    get_location_id,
-)
-from foretell.forges.check_names import (
-    identify_head_check,
-)
+from foretell.engine.store.reports import PostedNotice, ReportLocation, get_location_id
+from foretell.forges.check_names import identify_head_check
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
 from foretell.forges.github.forge import HeadCommit, find_head
@@ -43,13 +37,8 @@ from foretell.forges.github.plan_writer import (
 )
 from foretell.model.plan import Plan, PlanReason, PlanStatus, make_page_path
 from foretell.model.plan_report import PlanReport
-from foretell.report.markdown.check import (
-    CheckContent,
-    make_commit_check,
-)
-from foretell.report.markdown.comment import (
-    format_comment,
-)
+from foretell.report.markdown.check import CheckContent, make_commit_check
+from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import list_server_steps
 
