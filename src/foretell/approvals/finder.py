@@ -9,8 +9,8 @@ The newest pull request that affects a stack *claims* it, and only its approvals
     #12 (newest)   changes db        applies db, with the changes of both
     #11            changes db, app   applies app, and skips db
 
-A *record* is the signed part of one of Foretell's comments: the plans from before the merge, or the
-progress of the apply (see `discussion`). This module only reads. `run` applies the result.
+A *record* is the signed part of one of Foretell's comments, such as the plans from before the merge
+or the progress of the apply (see `discussion`). This module only reads. `run` applies the result.
 """
 
 import asyncio
@@ -96,6 +96,7 @@ class _UnrecordedPulls:
     """Pull requests without a record. Most change no stack, so comparing each would be wasteful.
 
     Attributes:
+        pulls: Never includes the last merged pull request.
         stacks: The stacks that any of them may affect, and that no plan record lists.
     """
 
