@@ -27,6 +27,7 @@ from foretell.system.agent_settings import AgentSettings
 from foretell.system.cache import CacheLimit
 from foretell.system.git import Checkouts
 from foretell.system.git.checkouts import FULL_SHA
+from foretell.system.git.local import LocalRepository
 from foretell.system.git.merge import merge_commits
 from foretell.system.git.versions import asks_for_version, check_out_version, find_version_revision
 from foretell.system.memory_cache import MemoryCache
@@ -221,11 +222,11 @@ class CheckoutProvider:
         self, base: Checkout, head: Checkout, base_dir: Path, head_dir: Path
     ) -> set[str]:
         """Compare two checkouts. Each is a commit or, without a revision, a work tree's copy."""
-        checkouts = self._unrestricted_checkouts
         if base.revision and head.revision:
             base_sha = await self._resolve_checkout(base)
             head_sha = await self._resolve_checkout(head)
-            return set(await checkouts.list_changes(Path(head.repository), base_sha, head_sha))
+            repository = LocalRepository.at(Path(head.repository).absolute())
+            return set(await repository.list_changes(base_sha, head_sha))
 
         # Git would compare the work tree as it is now, and not the copy that is planned. So compare
         # the directories. Submodules are empty there, and need a separate check.
@@ -233,7 +234,8 @@ class CheckoutProvider:
             commit = base if base.revision else head
             sha = await self._resolve_checkout(commit)
             files = await asyncio.to_thread(compare_directories, base_dir, head_dir)
-            files.update(await checkouts.list_changed_submodules(Path(commit.repository), sha))
+            work_tree = LocalRepository.at(Path(commit.repository))
+            files.update(await work_tree.list_changed_submodules(sha))
             return files
 
         # Without a commit to compare with, any submodule may have changed.

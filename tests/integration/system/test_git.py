@@ -10,7 +10,6 @@ import pytest
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git import Checkouts
-from foretell.system.git import checkouts as checkouts_module
 from foretell.system.git.command import list_candidate_refs, parse_refs
 from foretell.system.settings.agents import make_agent_settings, make_settings
 from foretell.system.tree import safe_join, safe_join_tree
@@ -225,7 +224,7 @@ def test_a_link_with_a_very_long_path_is_not_skipped(tmp_path: Path) -> None:
 async def test_a_tree_that_contains_itself_many_times_is_refused(
     repository: GitRepository, checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(checkouts_module, "MAX_FILES", 1000)
+    monkeypatch.setattr("foretell.system.git.extract.MAX_FILES", 1000)
     repository.commit({"a": "x"})
     tree = repository.git("rev-parse", "HEAD^{tree}")
     for _ in range(4):

@@ -1,0 +1,223 @@
+"""Fetch remote repositories into *mirrors*, which are bare repositories in the cache.
+
+A commit is fetched without its history if the git server allows that. Workers share the mirrors,
+and concurrent git commands in one of them can fail. So each operation holds the mirror's lock:
+
+    HASH.git    the mirror of a URL; HASH covers the URL and its credentials
+    HASH.lock   locked while a process uses that mirror
+
+Revisions go to git as they are. `Checkouts.resolve` checks them first.
+"""
+
+import asyncio
+import fcntl
+import hashlib
+import os
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+from typing import IO, Final
+
+from foretell.errors import AgentRejected
+from foretell.system import tree
+from foretell.system.cache import CacheLimit
+from foretell.system.git.command import (
+    MAX_FETCH_BYTES,
+    REMOTE,
+    Remote,
+    list_candidate_refs,
+    make_remote_error,
+    parse_refs,
+    run_git,
+)
+from foretell.system.git.local import LocalRepository
+from foretell.system.isolation.process import CompletedProcess
+from foretell.system.memory_cache import MemoryCache
+from foretell.system.network import Network
+from foretell.text.urls import Url, UrlOrPath
+
+_MAX_PACK_FILES: Final = 3_000
+_MAX_MIRROR_BYTES: Final = 2 * MAX_FETCH_BYTES
+_MAX_CACHED_REF_BYTES: Final = 16 * 1024**2
+_LOCK_POLL_SECONDS: Final = 0.05
+
+
+class Mirrors:
+    """The mirrors in `directory`. Methods raise AgentUnavailable if a retry may help."""
+
+    def __init__(
+        self, directory: Path, *, env: Mapping[str, str], network: Network, limit: CacheLimit
+    ) -> None:
+        self.directory = directory
+        self._env = env
+        self._network = network
+        self._cache_limit = limit
+        self._refs_by_plan = MemoryCache(max_bytes=_MAX_CACHED_REF_BYTES)
+
+    def get_path(self, url: Url) -> Path:
+        """Return the mirror's directory, which may not exist yet."""
+        return self.directory / f"{make_directory_name(url)}.git"
+
+    async def get_refs(self, url: Url, plan_id: str) -> dict[str, str]:
+        """Return the commit of each reference. Calls with the same `plan_id` share one result."""
+        if not plan_id:
+            return await self._list_refs(url)
+        key = f"{plan_id} {make_directory_name(url)}"
+        return await self._refs_by_plan.get_or_create(key, partial(self._list_refs, url))
+
+    async def resolve_name(self, url: Url, revision: str, plan_id: str) -> str | None:
+        """Return the commit for a revision that isn't a full id, or None if there is none."""
+        refs = await self.get_refs(url, plan_id)
+        for name in list_candidate_refs(revision):
+            if name in refs:
+                return refs[name]
+
+        # An abbreviated id, or an expression such as `main~1`, needs the history.
+        async with self._lock(url) as mirror:
+            await mirror.fetch_all()
+            return await mirror.git.resolve_commit(revision)
+
+    async def fetch_commit(self, url: Url, sha: str) -> str | None:
+        """Return the commit's id, or None if neither the mirror nor the remote has it."""
+        async with self._lock(url) as mirror:
+            return await mirror.fetch_commit_if_missing(sha)
+
+    async def fetch_history(self, url: Url, sha: str, depth: int) -> None:
+        """Fetch the `depth` commits that end at this one."""
+        async with self._lock(url) as mirror:
+            await mirror.fetch_commit(sha, depth)
+
+    @asynccontextmanager
+    async def open_objects(self, url: Url, sha: str) -> AsyncIterator[Path]:
+        """Fetch a commit if it's missing, and yield the mirror's object directory, still locked."""
+        async with self._lock(url) as mirror:
+            await mirror.fetch_commit_if_missing(sha)
+            yield mirror.path / "objects"
+
+    async def is_on_branch_or_tag(self, url: Url, sha: str) -> bool:
+        """Return whether a branch or tag of the remote contains the commit."""
+        async with self._lock(url) as mirror:
+            if sha in await mirror.list_branch_and_tag_commits():
+                return True
+            await mirror.fetch_all()
+            return await mirror.git.is_on_branch_or_tag(sha)
+
+    async def _list_refs(self, url: Url) -> dict[str, str]:
+        async with self._lock(url) as mirror:
+            return await mirror.list_refs()
+
+    @asynccontextmanager
+    async def _lock(self, url: Url) -> AsyncIterator["_LockedMirror"]:
+        """Lock and yield the mirror. If it's missing or unusable, an empty one is created."""
+        self.directory.mkdir(parents=True, exist_ok=True)
+        path = self.get_path(url)
+        with open(path.with_suffix(".lock"), "w") as lock:
+            await _acquire_lock(lock)
+            if _must_recreate_mirror(path):
+                await asyncio.to_thread(tree.remove_read_only, path)
+            if not (path / "HEAD").exists():
+                await run_git("init", "--quiet", "--bare", "--template=", str(path), env=self._env)
+
+            os.utime(path)  # marks it as recently used
+            remote = Remote(url, self._network)
+            yield _LockedMirror(path, remote, env=self._env, limit=self._cache_limit)
+
+
+class _LockedMirror:
+    """A mirror whose lock is held. It is valid only in the block of `Mirrors._lock`."""
+
+    def __init__(
+        self, path: Path, remote: Remote, *, env: Mapping[str, str], limit: CacheLimit
+    ) -> None:
+        self.path = path
+        self.git = LocalRepository((f"--git-dir={path}",), name="the cached clone", env=env)
+        self._remote = remote
+        self._env = env
+        self._cache_limit = limit
+
+    async def list_refs(self) -> dict[str, str]:
+        """Return the commit of each reference on the remote."""
+        completed = await self._run_with_remote("ls-remote", REMOTE)
+        if completed.returncode != 0:
+            raise make_remote_error(self._remote.url, completed)
+        return parse_refs(completed.stdout)
+
+    async def list_branch_and_tag_commits(self) -> list[str]:
+        """Return the commits that the remote's branches and tags point at. Empty if git fails."""
+        completed = await self._run_with_remote("ls-remote", "--heads", "--tags", REMOTE)
+        return list(parse_refs(completed.stdout).values())
+
+    async def fetch_commit_if_missing(self, sha: str) -> str | None:
+        """Return the commit's id, or None if neither the mirror nor the remote has it."""
+        return await self.git.resolve_commit(sha) or await self.fetch_commit(sha, depth=1)
+
+    async def fetch_commit(self, sha: str, depth: int) -> str | None:
+        """Fetch `depth` commits up to this one, or everything if the server doesn't allow that.
+
+        Returns the commit's id, or None if it's still missing.
+        """
+        completed = await self._fetch("--no-tags", f"--depth={depth}", REMOTE, sha)
+        if completed.returncode != 0:
+            await self.fetch_all()
+        return await self.git.resolve_commit(sha)
+
+    async def fetch_all(self) -> None:
+        """Fetch all branches and tags with their whole history."""
+        refs = ("+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*")
+        options = ("--unshallow",) if (self.path / "shallow").exists() else ()
+        completed = await self._fetch("--prune", *options, REMOTE, *refs)
+        if completed.returncode != 0:
+            raise make_remote_error(self._remote.url, completed)
+
+    async def _fetch(self, *arguments: str) -> CompletedProcess:
+        await self._cache_limit.evict_if_full()
+        return await self._run_with_remote("fetch", "--quiet", *arguments)
+
+    async def _run_with_remote(self, *arguments: str) -> CompletedProcess:
+        """Run git with network access. If a fetch is too large, delete the mirror and raise."""
+        completed = await run_git(
+            f"--git-dir={self.path}", *arguments, remote=self._remote, env=self._env
+        )
+        if completed.returncode != 0 and b"File too large" in completed.stderr:
+            await asyncio.to_thread(tree.remove_read_only, self.path)
+            raise AgentRejected(
+                f"{self._remote.url} is too large: a fetch is limited to {MAX_FETCH_BYTES:,} "
+                "bytes. Move large files to Git LFS or to another repository"
+            )
+        return completed
+
+
+def make_directory_name(repository: UrlOrPath) -> str:
+    """Return the name of a repository's directories in the cache.
+
+    The name depends on the credentials, so a caller never gets files fetched with someone else's.
+    """
+    if isinstance(repository, Path):
+        parts = [str(repository.resolve())]
+    else:
+        parts = [str(repository), repository.user, repository.password]
+    return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32]
+
+
+def _must_recreate_mirror(mirror: Path) -> bool:
+    """Return whether a mirror has grown too large, or has leftovers of a killed fetch."""
+    packs = list(mirror.glob("objects/pack/*"))
+    return (
+        any(mirror.glob("*.lock"))
+        or any(pack.name.startswith("tmp_") for pack in packs)
+        or len(packs) > _MAX_PACK_FILES
+        or sum(pack.stat().st_size for pack in packs) > _MAX_MIRROR_BYTES
+    )
+
+
+async def _acquire_lock(file: IO[str]) -> None:
+    """Wait for an exclusive lock on the file, by polling.
+
+    Blocking calls could occupy the whole thread pool, which the lock's holder needs to finish.
+    """
+    while True:
+        try:
+            return fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            await asyncio.sleep(_LOCK_POLL_SECONDS)
