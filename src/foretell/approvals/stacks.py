@@ -21,7 +21,7 @@ from foretell.model.approvers import ApproverRule
 from foretell.model.context import Checkout, DispatchContext
 from foretell.model.inventory import Policy
 from foretell.model.plan import PlanRequest, PlanStatus
-from foretell.system.checkout_provider import CheckoutProvider
+from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner
 from foretell.terraform.local.stacks import read_stacks
@@ -170,7 +170,7 @@ class MergedRepository:
         return [context for context in contexts if context.agent.type == TerraformAgent.type]
 
     async def _check_out(self, commit: str) -> RepositoryRevision:
-        checkouts = CheckoutProvider(self.stack_runner.tools.settings)
+        checkouts = PlannedCheckouts(self.stack_runner.tools.settings)
         directory = await checkouts.check_out(Checkout(str(self.root), commit))
         return RepositoryRevision(commit[:12], directory, self.locator.find(directory))
 

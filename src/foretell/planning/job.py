@@ -27,11 +27,11 @@ from foretell.planning.change import PlannedChange
 from foretell.planning.job_revisions import find_job_revisions
 from foretell.planning.local import locate_inventory, make_missing_inventory_error, read_origin
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request
-from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts
 from foretell.system.ids import new_id
 from foretell.system.isolation.sandbox import Isolation, reject_expensive_input
+from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.reads import Changes
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.toolchain import Toolchain
@@ -76,7 +76,7 @@ async def read_job_change(  # noqa: PLR0913 - three of them are the command's op
         log=log,
     )
 
-    provider = CheckoutProvider(make_agent_settings(settings, trusted=False, in_pipeline=True))
+    provider = PlannedCheckouts(make_agent_settings(settings, trusted=False, in_pipeline=True))
     merged = await provider.merge(revisions.head)
     files = await provider.compare(revisions.base, merged)
     pull_request = PullRequestFiles(

@@ -32,7 +32,6 @@ from foretell.model.commit import CommitReport
 from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import PlannedChange, TargetGuesses
 from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out, choose_base
-from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import (
     find_branch,
@@ -40,6 +39,7 @@ from foretell.system.git.changes import (
     is_uncommitted,
     read_origin_url,
 )
+from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.settings.agents import make_agent_settings
 from foretell.system.settings.schema import Settings
 from foretell.system.tree import WORKTREE, find_work_tree
@@ -101,7 +101,7 @@ async def read_local_change(
         log(note)
     _review_approvers(inventories, log)
 
-    provider = CheckoutProvider(make_agent_settings(settings, trusted=True))
+    provider = PlannedCheckouts(make_agent_settings(settings, trusted=True))
     changes = await provider.compare(base.checkout, head.checkout)
     discovery_source = inventories.head if files.has_uncommitted_edits else inventories.base
     return PlannedChange(

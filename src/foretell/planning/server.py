@@ -149,7 +149,7 @@ class PullRequestSteps:
                 )
                 for checkout in revisions
             ]
-            changes = await self._checkouts.compare(*fetched)
+            changes = await self._checkouts.planned.compare(*fetched)
 
         origin = self._find_origin(plan, settings)
         # Treat the former default file name as the default, so that its deprecation is reported.

@@ -49,8 +49,8 @@ async def find_revisions(
     base_ref = f"refs/heads/{branch.name}" if branch else "HEAD"
     url = tools.secrets.resolve(settings.url)
     with mask_errors(url.secrets):
-        tip = await provider.resolve(url.value, base_ref)
-        head = await provider.resolve(url.value, revision)
+        tip = await provider.resolve_commit(url.value, base_ref)
+        head = await provider.resolve_commit(url.value, revision)
     if is_commit_id(revision) and not is_same_commit(head, revision):
         raise InvalidRequest(
             f"a branch or tag is named like the commit {revision}: send its full id"

@@ -17,7 +17,7 @@ from foretell.model.context import Checkout, DispatchContext, Side
 from foretell.model.digest import digest
 from foretell.model.plan import CommitRef
 from foretell.model.revision import choose_revision
-from foretell.system.checkout_provider import AllowedLocations, is_planned_repository
+from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.git.checkouts import FULL_SHA, Checkouts
 from foretell.system.git.versions import (
     VersionFiles,
@@ -26,6 +26,7 @@ from foretell.system.git.versions import (
     find_version_revision,
 )
 from foretell.system.memory_cache import MemoryCache
+from foretell.system.planned_checkouts import is_planned_repository
 from foretell.terraform.settings import TerraformRepositorySettings
 from foretell.text.nested import get_field
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path

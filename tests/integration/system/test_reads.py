@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from foretell.model.context import Checkout
-from foretell.system.checkout_provider import CheckoutProvider
+from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.reads import Reads
 from foretell.system.settings import make_agent_settings, make_settings
 from tests.support.git import Files, commit_files, run_git, write_files
@@ -39,14 +39,14 @@ def test_possible_inputs_are_the_files_below_and_those_they_name(
 
 
 @pytest.fixture
-def checkouts(tmp_path: Path) -> CheckoutProvider:
-    return CheckoutProvider(
+def checkouts(tmp_path: Path) -> PlannedCheckouts:
+    return PlannedCheckouts(
         make_agent_settings(make_settings(cache_dir=tmp_path / "cache"), trusted=True)
     )
 
 
 async def test_commits_differ_in_files_directories_and_submodules(
-    tmp_path: Path, checkouts: CheckoutProvider
+    tmp_path: Path, checkouts: PlannedCheckouts
 ) -> None:
     run_git(tmp_path, "init", "--quiet", "-b", "main")
     commit_files(tmp_path, {"same": "1", "apps/old/a": "1", "apps/b": "1"})
@@ -63,7 +63,7 @@ async def test_commits_differ_in_files_directories_and_submodules(
 
 
 async def test_a_copy_of_the_work_tree_is_compared_by_content(
-    tmp_path: Path, checkouts: CheckoutProvider
+    tmp_path: Path, checkouts: PlannedCheckouts
 ) -> None:
     files: Files = {"same": "1", "text": "1", "link": Path("same"), "kind": "same"}
     write_files(tmp_path / "a", files)

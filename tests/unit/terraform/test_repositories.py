@@ -8,7 +8,7 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.model.context import Checkout, Side
 from foretell.model.plan import CommitRef, PlanId
-from foretell.system.checkout_provider import AllowedLocations
+from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.git import Checkouts
 from foretell.system.git.versions import VersionFiles
 from foretell.system.memory_cache import MemoryCache

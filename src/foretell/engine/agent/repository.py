@@ -32,7 +32,7 @@ async def fetch_checkout(
             for sha in checkout.merges_into or ():
                 await provider.fetch(url.value, sha)
             directory = await provider.fetch(url.value, checkout.revision)
-            return await provider.merge(replace(checkout, repository=str(directory)))
+            return await provider.planned.merge(replace(checkout, repository=str(directory)))
 
     return await tools.cache.get_or_create(repr(("fetch", plan_id, checkout)), fetch)
 

@@ -260,7 +260,7 @@ class SourceAgent(KubernetesAgent[C]):
         """Return the tracker of changed files, or None unless the sides are the base and head."""
         if dispatch.revisions is None:
             return None
-        changes = await self.checkouts.compare(*dispatch.revisions)
+        changes = await self.checkouts.planned.compare(*dispatch.revisions)
         if any(side.context.root not in (changes.base, changes.head) for side in opened):
             return None
 

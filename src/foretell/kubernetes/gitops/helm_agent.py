@@ -132,7 +132,8 @@ class HelmAgent(SourceAgent[HelmConfig]):
                 "from a repository"
             )
 
-        root = await self.checkouts.check_out(repository) if repository else get_scratch_directory()
+        planned = self.checkouts.planned
+        root = await planned.check_out(repository) if repository else get_scratch_directory()
         checkout = CheckoutTree(root, reference.name)
         context = replace(self.make_context(checkout, settings, side.context), own_chart=reference)
         if side.context.mode is ComparisonMode.VERSIONS:

@@ -33,8 +33,8 @@ from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import Done, Outcome, Unsupported
 from foretell.model.secret_reference import read_secret_reference
 from foretell.reasons import Reason
-from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
+from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.quiet import get_log
 from foretell.terraform.graph.outputs import UpstreamEffect
 from foretell.terraform.graph.states import REMOTE_STATE
@@ -211,7 +211,7 @@ class TerraformAgent(Agent):
         if head.revision:
             return head.revision == base.revision
         # The head is the work tree, with its uncommitted files.
-        return not (await CheckoutProvider(self._tools.settings).compare(base, head)).files
+        return not (await PlannedCheckouts(self._tools.settings).compare(base, head)).files
 
     async def _start_run(self, context: DispatchContext, effect: UpstreamEffect) -> StackRun:
         """Run Terraform in a task that `abandon` can cancel."""

@@ -23,7 +23,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId
-from foretell.system.checkout_provider import CheckoutProvider
+from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.tree import list_entries
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.expressions import UNKNOWN, is_known, may_be_equal
@@ -203,7 +203,7 @@ async def _read_other_stacks(
     if context.revisions is None:
         return []
 
-    checkouts = CheckoutProvider(tools.settings)
+    checkouts = PlannedCheckouts(tools.settings)
     trees = [await checkouts.check_out(checkout) for checkout in context.revisions]
     root_modules = await tools.isolation.run(_find_root_modules, trees)
     directories = root_modules - {stack.directory for stack in targets}

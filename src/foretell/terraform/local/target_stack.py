@@ -18,7 +18,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.engine.targets.template_inputs import digest_config
 from foretell.errors import AgentRejected
 from foretell.model.context import DispatchContext, Side
-from foretell.system.checkout_provider import CheckoutProvider
+from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.graph.configuration import (
     CONFIGURATION_SUFFIXES,
     VAR_FILE_SUFFIXES,
@@ -121,7 +121,7 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
         return await _compare_with_base(target, planned, context.current, tools)
 
     # The target is added or removed, so there is only one stack. Use git's list of changed files.
-    changes = await CheckoutProvider(tools.settings).compare(*context.revisions)
+    changes = await PlannedCheckouts(tools.settings).compare(*context.revisions)
     is_in_compared_repository = stack.tree in (changes.base.resolve(), changes.head.resolve())
     files = await tools.isolation.run(_digest_inputs, stack, target.interface.address)
     changed = tuple(sorted(changes.files & set(files))) if is_in_compared_repository else None

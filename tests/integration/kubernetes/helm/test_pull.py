@@ -213,7 +213,7 @@ async def test_git_uses_the_proxy_and_follows_no_redirect(tools, server: Server,
     server.pages["http://a.test/web/info/refs"] = 302, {"Location": "http://10.0.0.1/"}, b""
     checkouts = CheckoutProvider(start_run(tools, trusted=False, use_proxy=True).settings)
     with pytest.raises(AgentRejected, match="302"):
-        await checkouts.resolve("http://a.test/web", "main")
+        await checkouts.resolve_commit("http://a.test/web", "main")
     assert len(server.requests) == 1
 
 

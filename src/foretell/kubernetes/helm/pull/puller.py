@@ -83,7 +83,7 @@ async def pull_chart(
     """
     uses_credentials = tools.settings.trusted or is_listed
     if base and not uses_credentials:
-        root = await checkouts.check_out(base)
+        root = await checkouts.planned.check_out(base)
         named = await tools.downloads.get_or_create(
             f"sources {root}", partial(tools.isolation.run, list_named_sources, root)
         )
