@@ -23,7 +23,8 @@ Choose the mechanism by the code that has to run:
 4. **A trusted server that has to keep running**, such as the embedded PostgreSQL. Call
    `daemon.spawn`, which sets no limits.
 
-Start reading at `process.py`. It uses `child_process` and `process_tree` to start and kill tools.
-`scratch` removes processes and temporary files after a crash. `links` makes a directory safe to
-read after confined code has written to it. Each `*_child` module runs inside the new process.
+Start reading at `process.py`. It uses `child_process`, `pipes` and `process_tree` to start, read
+and kill tools. `scratch` removes processes and temporary files after a crash. `links` makes a
+directory safe to read after confined code has written to it. Each `*_child` module runs inside the
+new process.
 """

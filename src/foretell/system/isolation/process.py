@@ -22,9 +22,8 @@ import shutil
 import signal
 import subprocess
 import sys
-import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import cache
@@ -38,6 +37,7 @@ from foretell.system.isolation import process_tree
 from foretell.system.isolation.child_process import ChildProcess
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.links import disable_links, restore_links
+from foretell.system.isolation.pipes import OutputPipes, open_input
 from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directory
 from foretell.system.tool_log import describe_command, log_tool, report_activity
 
@@ -46,8 +46,6 @@ EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
 _MEMORY_POLL_SECONDS: Final = 0.1
 _POLLS_PER_FULL_SCAN: Final = 10
 """Every tenth memory poll scans all processes of the machine. That's slower, but finds orphans."""
-_DRAIN_SECONDS: Final = 2.0
-"""How long to wait for the end of the output after the tool has ended."""
 _MIN_ADDRESS_SPACE_BYTES: Final = 2 * 1024**3
 """`helm` needs that much to start: Go reserves far more than it uses."""
 _SIGNAL_BY_RETURNCODE: Final = {
@@ -298,36 +296,29 @@ class _Child:
 
     Attributes:
         name: The tool's name for error messages. They omit the arguments, which may be secret.
-        process: None until the tool has started.
-        output_too_large: Gets an OutputTooLarge as soon as either stream exceeds the limit.
-        outputs: The readers of stdout and stderr, in this order.
-        transports: Our ends of those two pipes.
     """
 
     def __init__(self, executable: str, limits: Limits, supervisor: Supervisor | None) -> None:
         self.name = os.path.basename(executable)
         self.limits = limits
         self.supervisor = supervisor
-        self.process: ChildProcess | None = None
-        self.output_too_large: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.outputs: list[_Output] = []
-        self.transports: list[asyncio.ReadTransport] = []
+        self.pipes = OutputPipes(limits.output_bytes, supervisor.on_line if supervisor else None)
 
     async def run(
         self, argv: Sequence[str], stdin: bytes | None, cwd: Path, env: Mapping[str, str]
     ) -> CompletedProcess:
-        try:
-            started = monotonic()
-            with _open_input(stdin) as stdin_fd:
-                self.process = await self._start(argv, stdin_fd, cwd, env)
-            returncode = await self._wait_within_limits(self.process)
-
-            stdout, stderr = (bytes(output.data) for output in self.outputs)
-            if returncode and not self.limits.may_be_killed:
-                self._raise_if_killed(returncode, stderr)
-            return CompletedProcess(returncode, stdout, stderr, monotonic() - started)
-        finally:
-            await self._clean_up()
+        started = monotonic()
+        with closing(self.pipes):
+            process = await self._start(argv, stdin, cwd, env)
+            try:
+                returncode = await self._wait_within_limits(process)
+                stdout = bytes(self.pipes.stdout.data)
+                stderr = bytes(self.pipes.stderr.data)
+                if returncode and not self.limits.may_be_killed:
+                    self._raise_if_killed(returncode, stderr)
+                return CompletedProcess(returncode, stdout, stderr, monotonic() - started)
+            finally:
+                await self._ensure_ended(process)
 
     def _raise_if_killed(self, returncode: int, stderr: bytes) -> None:
         """Raise Killed if the machine caused the failure, rather than the tool's input."""
@@ -338,45 +329,24 @@ class _Child:
             raise Killed(f"{self.name} ran out of resources: {advice}")
 
     async def _start(
-        self, argv: Sequence[str], stdin_fd: int, cwd: Path, env: Mapping[str, str]
+        self, argv: Sequence[str], stdin: bytes | None, cwd: Path, env: Mapping[str, str]
     ) -> ChildProcess:
-        # Close our copies of the write ends after the start, or the pipes would never end.
-        with ExitStack() as write_ends:
-            stdout = await self._open_output("stdout", write_ends)
-            stderr = await self._open_output("stderr", write_ends)
-            try:
-                return ChildProcess(
-                    argv,
-                    stdin=stdin_fd,
-                    stdout=stdout,
-                    stderr=stderr,
-                    cwd=cwd,
-                    env=env,
-                    umask=self.limits.umask,
-                )
-            except OSError as error:
-                reason = error.strerror or type(error).__name__
-                raise ExecutableNotFound(f"{self.name} could not be started: {reason}") from error
-
-    async def _open_output(self, stream: str, write_ends: ExitStack) -> int:
-        """Start reading from a new pipe, and return its write end, which `write_ends` closes."""
-        max_bytes = self.limits.output_bytes
-        error = OutputTooLarge(
-            f"{self.name} printed more than {max_bytes:,} bytes on {stream} and was stopped: "
-            "reduce its output"
-        )
-
-        read_end, write_end = os.pipe()
-        write_ends.callback(os.close, write_end)
-        transport, output = await asyncio.get_running_loop().connect_read_pipe(
-            lambda: _Output(max_bytes, self.output_too_large, error), os.fdopen(read_end, "rb", 0)
-        )
-
-        if self.supervisor is not None and stream == "stdout":
-            output.on_line = self.supervisor.on_line
-        self.transports.append(transport)
-        self.outputs.append(output)
-        return write_end
+        with open_input(stdin) as stdin_fd:
+            async with self.pipes.connect() as (stdout_fd, stderr_fd):
+                try:
+                    return ChildProcess(
+                        argv,
+                        stdin=stdin_fd,
+                        stdout=stdout_fd,
+                        stderr=stderr_fd,
+                        cwd=cwd,
+                        env=env,
+                        umask=self.limits.umask,
+                    )
+                except OSError as error:
+                    reason = error.strerror or type(error).__name__
+                    message = f"{self.name} could not be started: {reason}"
+                    raise ExecutableNotFound(message) from error
 
     async def _wait_within_limits(self, process: ChildProcess) -> int:
         """Return the exit code, or raise OutputTooLarge, MemoryExceeded or TimedOut."""
@@ -386,13 +356,17 @@ class _Child:
         timeout = self.limits.timeout.total_seconds()
 
         try:
-            events: set[asyncio.Future[Any]] = {exit_task, memory_task, self.output_too_large}
+            events: set[asyncio.Future[Any]] = {exit_task, memory_task, self.pipes.overflow}
             await asyncio.wait(events, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
 
             # Check the limits first: a tool that has exceeded one may also have exited by now.
-            for violation in (self.output_too_large, memory_task):
-                if violation.done():
-                    violation.result()  # raises its error
+            if self.pipes.overflow.done():
+                raise OutputTooLarge(
+                    f"{self.name} printed more than {self.limits.output_bytes:,} bytes on "
+                    f"{self.pipes.overflow.result()} and was stopped: reduce its output"
+                )
+            if memory_task.done():
+                memory_task.result()  # raises MemoryExceeded
             if not exit_task.done():
                 raise TimedOut(
                     f"{self.name} did not finish within {timeout:g} s and was stopped: "
@@ -418,7 +392,7 @@ class _Child:
         """Wait for the exit code, kill leftover processes, and let the output pipes drain."""
         returncode = await process.wait()
         process_tree.kill_session(process.pid)
-        await asyncio.wait([output.closed for output in self.outputs], timeout=_DRAIN_SECONDS)
+        await self.pipes.drain()
         return returncode
 
     async def _watch_memory(self, leader_pid: int) -> None:
@@ -436,22 +410,15 @@ class _Child:
                     "was killed: reduce its input"
                 )
 
-    async def _clean_up(self) -> None:
-        """Stop the child if it's still running, and close its pipes."""
-        try:
-            if self.process is not None and not self.process.has_exited:
-                await self._terminate(self.process)
-            if self.process is not None and self.limits.confinement:
-                # `disable_links` needs all confined processes to have ended. Some may have left the
-                # session, but PID 1 of their namespace is in it, and is the last to end.
-                while process_tree.is_session_running(self.process.pid):
-                    await asyncio.sleep(_MEMORY_POLL_SECONDS)
-        finally:
-            for transport in self.transports:
-                transport.close()
-            if self.output_too_large.done():
-                self.output_too_large.exception()  # read it, so that asyncio doesn't log it
-            self.output_too_large.cancel()
+    async def _ensure_ended(self, process: ChildProcess) -> None:
+        """Stop the child if it's still running."""
+        if not process.has_exited:
+            await self._terminate(process)
+        if self.limits.confinement:
+            # `disable_links` needs all confined processes to have ended. Some may have left the
+            # session, but PID 1 of their namespace is in it, and is the last to end.
+            while process_tree.is_session_running(process.pid):
+                await asyncio.sleep(_MEMORY_POLL_SECONDS)
 
     async def _terminate(self, process: ChildProcess) -> None:
         """Send the stop signal, then SIGKILL. A second cancellation kills at once."""
@@ -478,58 +445,3 @@ def _reports_lack_of_resources(stderr: bytes) -> bool:
     False
     """
     return _OUT_OF_RESOURCES.search(stderr) is not None
-
-
-class _Output(asyncio.Protocol):
-    """Read a pipe to its end, so that no child blocks on it, and keep up to `max_bytes`."""
-
-    def __init__(self, max_bytes: int, too_large: asyncio.Future[None], error: Exception) -> None:
-        self.data = bytearray()
-        self.on_line: Callable[[bytes], None] | None = None
-        self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._max_bytes = max_bytes
-        self._too_large = too_large
-        self._error = error
-
-    def data_received(self, data: bytes) -> None:
-        if len(self.data) + len(data) > self._max_bytes:
-            if not self._too_large.done():
-                self._too_large.set_exception(self._error)
-            return
-
-        old_length = len(self.data)
-        self.data += data
-        if self.on_line is not None and b"\n" in data:
-            # The first line may have begun in an earlier chunk.
-            line_start = self.data.rfind(b"\n", 0, old_length) + 1
-            *complete_lines, _incomplete = bytes(self.data[line_start:]).split(b"\n")
-            for line in complete_lines:
-                self.on_line(line)
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        if not self.closed.done():
-            self.closed.set_result(None)
-
-
-@contextmanager
-def _open_input(data: bytes | None) -> Iterator[int]:
-    """Yield a file descriptor for stdin with `data`, which never touches the disk."""
-    if data is None:
-        yield subprocess.DEVNULL
-    elif memfd_create := getattr(os, "memfd_create", None):  # Linux only
-        with os.fdopen(memfd_create("stdin"), "w+b") as file:
-            file.write(data)
-            file.seek(0)
-            yield file.fileno()
-    else:
-        read_end, write_end = os.pipe()
-        threading.Thread(target=_write_and_close, args=(write_end, data), daemon=True).start()
-        try:
-            yield read_end
-        finally:
-            os.close(read_end)
-
-
-def _write_and_close(descriptor: int, data: bytes) -> None:
-    with suppress(BrokenPipeError), os.fdopen(descriptor, "wb") as pipe:
-        pipe.write(data)
