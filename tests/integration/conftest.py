@@ -19,7 +19,7 @@ def _extend_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     ):
         monkeypatch.setattr(f"foretell.server.api.{name}", TIMEOUT)
     monkeypatch.setattr(
-        "foretell.system.isolation.sandbox._START_TIMEOUT", timedelta(seconds=TIMEOUT)
+        "foretell.system.isolation.sandbox_pool._START_TIMEOUT", timedelta(seconds=TIMEOUT)
     )
 
 

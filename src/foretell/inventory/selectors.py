@@ -34,12 +34,8 @@ from foretell.inventory.selector_fields import (
 from foretell.inventory.validation import suggest
 from foretell.model.target import SelectorMatcher, is_target_list
 from foretell.system.isolation.process import ProcessError
-from foretell.system.isolation.sandbox import (
-    ChildDied,
-    Isolation,
-    ThreadIsolation,
-    reject_expensive_input,
-)
+from foretell.system.isolation.sandbox import Isolation, ThreadIsolation, reject_expensive_input
+from foretell.system.isolation.sandbox_pool import ChildDied
 from foretell.text.patterns import has_match
 
 if TYPE_CHECKING:

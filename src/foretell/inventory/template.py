@@ -28,7 +28,8 @@ from typing import Any, Final, Self
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.system.isolation.process import Limits, ProcessError
-from foretell.system.isolation.sandbox import ChildDied, FunctionFailed, Sandbox
+from foretell.system.isolation.sandbox import FunctionFailed, Sandbox
+from foretell.system.isolation.sandbox_pool import ChildDied
 from foretell.text.nested import get_dotted
 
 KeyPath = tuple[str | int, ...]

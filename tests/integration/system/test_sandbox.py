@@ -17,13 +17,13 @@ from foretell.kubernetes.findings.cluster import Address
 from foretell.system.isolation import process
 from foretell.system.isolation.process import Limits, MemoryExceeded
 from foretell.system.isolation.sandbox import (
-    ChildDied,
     FunctionFailed,
     FunctionSandbox,
     Isolation,
     Sandbox,
     ThreadIsolation,
 )
+from foretell.system.isolation.sandbox_pool import ChildDied
 from foretell.system.isolation.scratch import OWNER_ENV_VAR
 from foretell.text.yaml import LoadedDocument, load_documents
 from tests.support.waiting import TIMEOUT

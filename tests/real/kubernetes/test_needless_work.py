@@ -13,6 +13,7 @@ from foretell.kubernetes.kustomize.build import ROOT_FILE
 from foretell.kubernetes.kustomize.cli import run_kustomize
 from foretell.system.api_server import CannotStart
 from foretell.system.isolation import process, sandbox
+from foretell.system.isolation.sandbox_pool import SandboxPool
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.sources import (
     BLUE,
@@ -55,7 +56,7 @@ class Work:
 
 @pytest.fixture
 def work(monkeypatch: pytest.MonkeyPatch) -> Work:
-    work, send = Work(), sandbox.Sandbox._send_request
+    work, send = Work(), SandboxPool._send_request
 
     async def build(tools: Any, build: Any, timeout: Any) -> Any:
         work.builds[build.directories[0], b"originAnnotations" in build.files[ROOT_FILE]] += 1
@@ -68,7 +69,7 @@ def work(monkeypatch: pytest.MonkeyPatch) -> Work:
 
     monkeypatch.setattr(process, "log_tool", lambda name, _: work.tools.update([name]))
     monkeypatch.setattr(renderer, "run_kustomize", build)
-    monkeypatch.setattr(sandbox.Sandbox, "_send_request", send_request)
+    monkeypatch.setattr(SandboxPool, "_send_request", send_request)
     return work
 
 

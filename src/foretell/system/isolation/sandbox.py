@@ -9,63 +9,44 @@ be stopped. There are two ways to move such a call to a pool of child processes:
 Most code takes an `Isolation`. That is a `FunctionSandbox` on a server, and only a thread in a
 local plan, whose files are trusted.
 
-A child (`sandbox_child.py`) has no inherited environment variables, no network (if the system
-supports that, see `process.describe_network_isolation`) and writes no files unless
-`Limits.file_bytes` allows it. It limits its own memory and CPU time; this module limits the
-duration. There are two invariants:
-
-- A response is only data. Malicious input may have compromised the child, so a pickle from it can
-  name only data classes (`_DataUnpickler`).
-- A child whose call was interrupted is never reused, or the next call would get its late response.
+`sandbox_pool.py` starts and limits the children. This module encodes the calls. Its invariant: a
+response is only data. Malicious input may have compromised the child, so a pickle from it can name
+only data classes (`_DataUnpickler`).
 """
 
 import asyncio
 import io
 import json
-import math
 import os
 import pickle
-import signal
-import subprocess
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import is_dataclass
 from datetime import timedelta
 from enum import Enum
 from functools import partial
 from pathlib import PurePath
-from typing import Any, Final, Protocol, Self, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 from msgspec import Struct
 
 from foretell.bugs import SandboxBug
 from foretell.errors import ForetellError, InvalidRequest, Unavailable
-from foretell.system.isolation import process_tree
-from foretell.system.isolation.child_process import ChildProcess
 from foretell.system.isolation.process import (
-    Killed,
     Limits,
     MemoryExceeded,
     OutputTooLarge,
     ProcessError,
     TimedOut,
-    isolate_network,
 )
 from foretell.system.isolation.sandbox_child import (
-    LENGTH_BYTES,
     NO_ENTRY_POINT,
     RESPONSE_TOO_LARGE,
     handle_pickled_call,
 )
-from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directory
+from foretell.system.isolation.sandbox_pool import ChildDied, SandboxPool, make_memory_error
 
-_START_TIMEOUT: Final = timedelta(seconds=30)
-"""The time limit for importing the function. A call's own limit starts afterward."""
-_WAIT_BEFORE_NEW_CHILD_SECONDS: Final = 1.5
-"""About what a new child needs for its imports. Most calls are much shorter."""
-_MAX_IDLE_MEMORY_RATIO: Final = 0.25
-"""A child isn't reused if it still holds over a quarter of its memory limit after a call."""
 FUNCTION_LIMITS: Final = Limits(
     timeout=timedelta(seconds=60),
     memory_bytes=1536 * 1024**2,
@@ -74,7 +55,6 @@ FUNCTION_LIMITS: Final = Limits(
     file_bytes=128 * 1024**2,
 )
 """Limits for one call in `FunctionSandbox`. Comparing two renders of 20 MB takes about 1 GB."""
-_CHILD_SCRIPT: Final = "from foretell.system.isolation.sandbox_child import main; main()"
 
 T = TypeVar("T")
 
@@ -120,33 +100,8 @@ class FunctionFailed(ForetellError):
         self.error_type = error_type
 
 
-class ChildDied(Killed):
-    """The child ended unexpectedly during a call."""
-
-
-class Sandbox:
-    """A pool of child processes that call `entry_point` ("package.module:function").
-
-    The function takes and returns one JSON value. The pool starts with one child, and grows up to
-    `max_processes` when calls have to wait. Use the sandbox in one event loop, and close it there.
-
-    `limits.timeout` applies to a call, `limits.memory_bytes` to the child's address space (Python
-    alone needs about 30 MB), and `limits.output_bytes` to a result. `limits.network` is ignored.
-    """
-
-    def __init__(self, entry_point: str, limits: Limits, *, max_processes: int = 1) -> None:
-        self._entry_point = entry_point
-        self._limits = limits
-        self._slots = asyncio.Semaphore(1)  # a running call holds one; `_add_slot` adds more
-        self._addable_slots = max_processes - 1
-        self._idle: list[_Child] = []
-        self._closed = False
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.aclose()
+class Sandbox(SandboxPool):
+    """Calls `entry_point` ("package.module:function"), which takes and returns one JSON value."""
 
     async def call(self, payload: Any, timeout: timedelta | None = None) -> Any:
         """Call the function in a child process. `timeout` can only shorten the time limit.
@@ -162,57 +117,8 @@ class Sandbox:
             raise FunctionFailed(failure["type"], failure["message"])
         return response["value"]
 
-    async def _send_request(
-        self, request: bytes, task_name: str, timeout: timedelta | None = None
-    ) -> bytes:
-        """Return a child's response. `task_name` is the subject of error messages."""
-        call_timeout = min(timeout or self._limits.timeout, self._limits.timeout)
-        async with self._acquire_child() as child:
-            return await child.send_request(request, task_name, call_timeout)
 
-    async def aclose(self) -> None:
-        """Kill the idle child processes. Busy processes are killed when their call ends."""
-        self._closed = True
-        while self._idle:
-            await self._idle.pop().kill()
-
-    @asynccontextmanager
-    async def _acquire_child(self) -> AsyncIterator["_Child"]:
-        """Yield an idle or a new child process. It's killed, not reused, if the block raises."""
-        async with self._hold_slot():
-            child = self._idle.pop() if self._idle else _Child(self._entry_point, self._limits)
-            try:
-                yield child
-            except BaseException:
-                await child.kill()
-                raise
-            if self._closed or child.uses_too_much_memory():
-                await child.kill()
-            else:
-                self._idle.append(child)
-
-    @asynccontextmanager
-    async def _hold_slot(self) -> AsyncIterator[None]:
-        """Wait for a free slot. If that takes longer than starting a child, grow the pool."""
-        loop = asyncio.get_running_loop()
-        timer = loop.call_later(_WAIT_BEFORE_NEW_CHILD_SECONDS, self._add_slot)
-        try:
-            await self._slots.acquire()
-        finally:
-            timer.cancel()
-
-        try:
-            yield
-        finally:
-            self._slots.release()
-
-    def _add_slot(self) -> None:
-        if self._addable_slots:
-            self._addable_slots -= 1
-            self._slots.release()
-
-
-class FunctionSandbox(Sandbox):
+class FunctionSandbox(SandboxPool):
     """A sandbox that gets the function to run with each call. Servers use it as `Isolation`.
 
     Arguments and results are pickled, so a function has to be defined at module level.
@@ -257,7 +163,7 @@ def _read_pickled_response(response: bytes, task_name: str, limits: Limits) -> A
 
 def _raise_if_over_limit(failure: Mapping[str, Any], task_name: str, limits: Limits) -> None:
     if failure["type"] == "MemoryError":
-        raise _make_memory_error(task_name, limits)
+        raise make_memory_error(task_name, limits)
     if failure["type"] == RESPONSE_TOO_LARGE:
         raise OutputTooLarge(
             f"{task_name} returned more than {limits.output_bytes:,} bytes: reduce its output"
@@ -294,132 +200,6 @@ class _DataUnpickler(pickle.Unpickler):
         if not is_data_type:
             raise pickle.UnpicklingError(f"{module}.{name} isn't data")
         return value
-
-
-class _Child:
-    """One child process and its pipes. It starts with the first request, or if it has exited."""
-
-    def __init__(self, entry_point: str, limits: Limits) -> None:
-        self._entry_point = entry_point
-        self._limits = limits
-        self._task_name = entry_point  # names the current call in error messages
-        self._process: ChildProcess | None = None
-        self._responses = asyncio.StreamReader()
-        self._read_pipe: asyncio.ReadTransport | None = None
-        self._write_pipe: asyncio.WriteTransport | None = None
-
-    async def send_request(self, request: bytes, task_name: str, timeout: timedelta) -> bytes:
-        """Return the response. If this raises, the caller has to kill the child."""
-        self._task_name = task_name
-        if self._process is None or self._process.has_exited:
-            self._close_pipes()
-            # Store the process before the first `await`, so that `kill` finds it if we're canceled.
-            self._process = self._start()
-            await self._connect_pipes(self._process)
-            await self._wait_until_ready(self._process)
-        return await self._with_timeout(timeout, self._exchange(self._process, request))
-
-    def uses_too_much_memory(self) -> bool:
-        """Return whether the child process holds so much memory that it should be replaced."""
-        if self._process is None:
-            return False
-        used_bytes = process_tree.measure_own_memory(self._process.pid)
-        return used_bytes > self._limits.memory_bytes * _MAX_IDLE_MEMORY_RATIO
-
-    async def kill(self) -> None:
-        """Kill the child and its descendants at once. They need no time to clean up."""
-        if self._process is None:
-            return
-        process_tree.kill_session(self._process.pid)
-        self._close_pipes()
-        await self._process.wait()
-
-    def _start(self) -> ChildProcess:
-        limits = self._limits
-        cpu_seconds = math.ceil(limits.timeout.total_seconds())
-        # `sandbox_child.main` reads them in this order.
-        limit_args = (
-            limits.memory_bytes,
-            cpu_seconds,
-            limits.output_bytes,
-            limits.file_bytes or 0,
-        )
-        python = [sys.executable, "-I", "-B", "-c", _CHILD_SCRIPT]
-        return ChildProcess(
-            isolate_network([*python, self._entry_point, *map(str, limit_args)]),
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            cwd=get_scratch_directory(),
-            env={OWNER_ENV_VAR: str(get_scratch_directory())},
-        )
-
-    async def _connect_pipes(self, process: ChildProcess) -> None:
-        loop = asyncio.get_running_loop()
-        self._responses = asyncio.StreamReader()
-        try:
-            self._read_pipe, _ = await loop.connect_read_pipe(
-                lambda: asyncio.StreamReaderProtocol(self._responses), process.stdout
-            )
-        except asyncio.CancelledError:
-            # No transport owns stdin yet, so `_close_pipes` wouldn't close it.
-            assert process.stdin is not None
-            process.stdin.close()
-            raise
-        self._write_pipe, _ = await loop.connect_write_pipe(asyncio.Protocol, process.stdin)
-
-    async def _wait_until_ready(self, process: ChildProcess) -> None:
-        """Wait for the child's first message, which it sends after importing the entry point."""
-        message = json.loads(await self._with_timeout(_START_TIMEOUT, self._receive(process)))
-        if "failure" in message:
-            reason = "{type}: {message}".format_map(message["failure"])
-            raise ChildDied(f"{self._entry_point} could not be loaded: {reason}")
-
-    def _close_pipes(self) -> None:
-        """Close both pipes, even if they still have data."""
-        if self._read_pipe is not None:
-            self._read_pipe.close()
-        if self._write_pipe is not None and not self._write_pipe.is_closing():
-            self._write_pipe.abort()
-
-    async def _with_timeout(self, timeout: timedelta, awaitable: Awaitable[bytes]) -> bytes:
-        try:
-            async with asyncio.timeout(timeout.total_seconds()):
-                return await awaitable
-        except TimeoutError as error:
-            raise TimedOut(
-                f"{self._task_name} did not finish within {timeout.total_seconds():g} s "
-                "and was killed"
-            ) from error
-
-    async def _exchange(self, process: ChildProcess, request: bytes) -> bytes:
-        """Send a length-prefixed request to the child process, and return its response."""
-        assert self._write_pipe is not None
-        self._write_pipe.write(len(request).to_bytes(LENGTH_BYTES, "big") + request)
-        return await self._receive(process)
-
-    async def _receive(self, process: ChildProcess) -> bytes:
-        try:
-            header = await self._responses.readexactly(LENGTH_BYTES)
-            return await self._responses.readexactly(int.from_bytes(header, "big"))
-        except asyncio.IncompleteReadError as error:
-            raise self._make_exit_error(await process.wait()) from error
-
-    def _make_exit_error(self, returncode: int) -> ProcessError:
-        if returncode == -signal.SIGXCPU:
-            return TimedOut(f"{self._task_name} used up its CPU time and was killed")
-        if returncode in (-signal.SIGABRT, -signal.SIGSEGV):
-            # This is how native code exits when it runs out of memory.
-            return _make_memory_error(self._task_name, self._limits)
-        return ChildDied(
-            f"the child process that runs {self._task_name} ended with status {returncode}"
-        )
-
-
-def _make_memory_error(task_name: str, limits: Limits) -> MemoryExceeded:
-    return MemoryExceeded(
-        f"{task_name} needed more than {limits.memory_bytes:,} bytes of memory and was stopped"
-    )
 
 
 def _encode_mapping(value: object) -> object:

@@ -24,7 +24,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum
 from functools import partial
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, NamedTuple
 
 from foretell.bugs import format_stack, name_type
 from foretell.errors import ForetellError
@@ -40,10 +40,19 @@ _MAX_OPEN_FILES = 32
 _MAX_ERROR_CHARS = 4000
 
 
+class ChildLimits(NamedTuple):
+    """The command-line arguments after the entry point. CPU time is limited for each call."""
+
+    memory_bytes: int
+    cpu_seconds: int
+    response_bytes: int
+    file_bytes: int
+
+
 def main() -> None:
     """Set the limits, import the entry point, and handle calls."""
     entry_point = sys.argv[1]
-    memory_bytes, cpu_seconds, max_response_bytes, max_file_bytes = map(int, sys.argv[2:6])
+    limits = ChildLimits(*map(int, sys.argv[2:]))
 
     # Copy the pipes to other descriptors before stdin and stdout are redirected.
     requests = os.fdopen(os.dup(0), "rb")
@@ -51,8 +60,8 @@ def main() -> None:
     _silence_standard_streams()
 
     gc.set_threshold(100_000, 20, 20)  # with the defaults, collecting takes a tenth of the time
-    _set_fixed_limits(memory_bytes, max_file_bytes)
-    extend_cpu_limit(cpu_seconds)
+    _set_fixed_limits(limits.memory_bytes, limits.file_bytes)
+    extend_cpu_limit(limits.cpu_seconds)
 
     try:
         handle = _load_handler(entry_point)
@@ -62,8 +71,8 @@ def main() -> None:
     _send(responses, _READY_MESSAGE)
 
     while (request := _receive(requests)) is not None:
-        extend_cpu_limit(cpu_seconds)
-        _send(responses, _reject_if_too_large(handle(request), max_response_bytes))
+        extend_cpu_limit(limits.cpu_seconds)
+        _send(responses, _reject_if_too_large(handle(request), limits.response_bytes))
 
 
 def _set_fixed_limits(memory_bytes: int, max_file_bytes: int) -> None:

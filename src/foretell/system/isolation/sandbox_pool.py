@@ -1,0 +1,241 @@
+"""Start and reuse the child processes of `sandbox.py`, and exchange messages with them.
+
+A child (`sandbox_child.py`) has no inherited environment variables, no network (if the system
+supports that, see `process.describe_network_isolation`) and writes no files unless
+`Limits.file_bytes` allows it. It limits its own memory and CPU time; this module limits the
+duration.
+
+The invariant: a child whose call was interrupted is never reused, or the next call would get its
+late response.
+"""
+
+import asyncio
+import json
+import math
+import signal
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from datetime import timedelta
+from typing import Final, Self
+
+from foretell.system.isolation import process_tree
+from foretell.system.isolation.child_process import ChildProcess
+from foretell.system.isolation.process import (
+    Killed,
+    Limits,
+    MemoryExceeded,
+    ProcessError,
+    TimedOut,
+    isolate_network,
+)
+from foretell.system.isolation.sandbox_child import LENGTH_BYTES, ChildLimits
+from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directory
+
+_START_TIMEOUT: Final = timedelta(seconds=30)
+"""The time limit for importing the function. A call's own limit starts afterward."""
+_WAIT_BEFORE_NEW_CHILD_SECONDS: Final = 1.5
+"""About what a new child needs for its imports. Most calls are much shorter."""
+_MAX_IDLE_MEMORY_RATIO: Final = 0.25
+"""A child isn't reused if it still holds over a quarter of its memory limit after a call."""
+_CHILD_SCRIPT: Final = "from foretell.system.isolation.sandbox_child import main; main()"
+
+
+class ChildDied(Killed):
+    """The child ended unexpectedly during a call."""
+
+
+class SandboxPool:
+    """The child processes of a sandbox. Subclasses define the content of the messages.
+
+    The pool starts with one child, and grows up to `max_processes` when calls have to wait. Use it
+    in one event loop, and close it there.
+
+    `limits.timeout` applies to a call, `limits.memory_bytes` to the child's address space (Python
+    alone needs about 30 MB), and `limits.output_bytes` to a result. `limits.network` is ignored.
+    """
+
+    def __init__(self, entry_point: str, limits: Limits, *, max_processes: int = 1) -> None:
+        self._entry_point = entry_point
+        self._limits = limits
+        self._slots = asyncio.Semaphore(1)  # a running call holds one; `_add_slot` adds more
+        self._addable_slots = max_processes - 1
+        self._idle: list[_Child] = []
+        self._closed = False
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
+        """Kill the idle child processes. Busy processes are killed when their call ends."""
+        self._closed = True
+        while self._idle:
+            await self._idle.pop().kill()
+
+    async def _send_request(
+        self, request: bytes, task_name: str, timeout: timedelta | None = None
+    ) -> bytes:
+        """Return a child's response. `task_name` is the subject of error messages."""
+        call_timeout = min(timeout or self._limits.timeout, self._limits.timeout)
+        async with self._hold_slot(), self._borrow_child(task_name) as child:
+            return await child.exchange(request, task_name, call_timeout)
+
+    @asynccontextmanager
+    async def _borrow_child(self, task_name: str) -> AsyncIterator["_Child"]:
+        """Yield an idle or a new child that is ready. It's killed if the block raises."""
+        idle_child = self._take_idle_child()
+        child = idle_child or _Child(self._entry_point, self._limits)
+        try:
+            if idle_child is None:
+                await child.wait_until_ready(task_name)
+            yield child
+        except BaseException:
+            await child.kill()
+            raise
+
+        if self._closed or child.uses_too_much_memory():
+            await child.kill()
+        else:
+            self._idle.append(child)
+
+    def _take_idle_child(self) -> "_Child | None":
+        """Return the most recently used child, or None if there is none or it has exited."""
+        child = self._idle.pop() if self._idle else None
+        if child is not None and child.process.has_exited:
+            child.close_pipes()
+            return None
+        return child
+
+    @asynccontextmanager
+    async def _hold_slot(self) -> AsyncIterator[None]:
+        """Wait for a free slot. If that takes longer than starting a child, grow the pool."""
+        loop = asyncio.get_running_loop()
+        timer = loop.call_later(_WAIT_BEFORE_NEW_CHILD_SECONDS, self._add_slot)
+        try:
+            await self._slots.acquire()
+        finally:
+            timer.cancel()
+
+        try:
+            yield
+        finally:
+            self._slots.release()
+
+    def _add_slot(self) -> None:
+        if self._addable_slots:
+            self._addable_slots -= 1
+            self._slots.release()
+
+
+class _Child:
+    """One running child process and its pipes.
+
+    The constructor starts the process without an `await`, so that a canceled caller can kill it.
+    """
+
+    def __init__(self, entry_point: str, limits: Limits) -> None:
+        self.process = _start_process(entry_point, limits)
+        self._entry_point = entry_point
+        self._limits = limits
+        self._responses = asyncio.StreamReader()
+        self._read_pipe: asyncio.ReadTransport | None = None
+        self._write_pipe: asyncio.WriteTransport | None = None
+
+    async def wait_until_ready(self, task_name: str) -> None:
+        """Wait for the child's first message, which it sends after importing the entry point."""
+        await self._connect_pipes()
+        message = json.loads(await self._receive(task_name, _START_TIMEOUT))
+        if "failure" in message:
+            reason = "{type}: {message}".format_map(message["failure"])
+            raise ChildDied(f"{self._entry_point} could not be loaded: {reason}")
+
+    async def exchange(self, request: bytes, task_name: str, timeout: timedelta) -> bytes:
+        """Send a length-prefixed request, and return the response."""
+        assert self._write_pipe is not None
+        self._write_pipe.write(len(request).to_bytes(LENGTH_BYTES, "big") + request)
+        return await self._receive(task_name, timeout)
+
+    def uses_too_much_memory(self) -> bool:
+        """Return whether the child process holds so much memory that it should be replaced."""
+        used_bytes = process_tree.measure_own_memory(self.process.pid)
+        return used_bytes > self._limits.memory_bytes * _MAX_IDLE_MEMORY_RATIO
+
+    async def kill(self) -> None:
+        """Kill the child and its descendants at once. They need no time to clean up."""
+        process_tree.kill_session(self.process.pid)
+        self.close_pipes()
+        await self.process.wait()
+
+    def close_pipes(self) -> None:
+        """Close both pipes, even if they still have data."""
+        if self._read_pipe is not None:
+            self._read_pipe.close()
+        if self._write_pipe is not None and not self._write_pipe.is_closing():
+            self._write_pipe.abort()
+
+    async def _connect_pipes(self) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            self._read_pipe, _ = await loop.connect_read_pipe(
+                lambda: asyncio.StreamReaderProtocol(self._responses), self.process.stdout
+            )
+        except asyncio.CancelledError:
+            # No transport owns stdin yet, so `close_pipes` wouldn't close it.
+            assert self.process.stdin is not None
+            self.process.stdin.close()
+            raise
+        self._write_pipe, _ = await loop.connect_write_pipe(asyncio.Protocol, self.process.stdin)
+
+    async def _receive(self, task_name: str, timeout: timedelta) -> bytes:
+        seconds = timeout.total_seconds()
+        try:
+            async with asyncio.timeout(seconds):
+                return await self._read_message(task_name)
+        except TimeoutError as error:
+            message = f"{task_name} did not finish within {seconds:g} s and was killed"
+            raise TimedOut(message) from error
+
+    async def _read_message(self, task_name: str) -> bytes:
+        try:
+            header = await self._responses.readexactly(LENGTH_BYTES)
+            return await self._responses.readexactly(int.from_bytes(header, "big"))
+        except asyncio.IncompleteReadError as error:
+            raise _make_exit_error(await self.process.wait(), task_name, self._limits) from error
+
+
+def _start_process(entry_point: str, limits: Limits) -> ChildProcess:
+    child_limits = ChildLimits(
+        memory_bytes=limits.memory_bytes,
+        cpu_seconds=math.ceil(limits.timeout.total_seconds()),
+        response_bytes=limits.output_bytes,
+        file_bytes=limits.file_bytes or 0,
+    )
+    python = [sys.executable, "-I", "-B", "-c", _CHILD_SCRIPT]
+    return ChildProcess(
+        isolate_network([*python, entry_point, *map(str, child_limits)]),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+        cwd=get_scratch_directory(),
+        env={OWNER_ENV_VAR: str(get_scratch_directory())},
+    )
+
+
+def _make_exit_error(returncode: int, task_name: str, limits: Limits) -> ProcessError:
+    if returncode == -signal.SIGXCPU:
+        return TimedOut(f"{task_name} used up its CPU time and was killed")
+    if returncode in (-signal.SIGABRT, -signal.SIGSEGV):
+        # This is how native code exits when it runs out of memory.
+        return make_memory_error(task_name, limits)
+    return ChildDied(f"the child process that runs {task_name} ended with status {returncode}")
+
+
+def make_memory_error(task_name: str, limits: Limits) -> MemoryExceeded:
+    """Return the error for a call that has run out of memory."""
+    return MemoryExceeded(
+        f"{task_name} needed more than {limits.memory_bytes:,} bytes of memory and was stopped"
+    )
