@@ -8,8 +8,8 @@ Python's internals, or exhaust the calling process. `Templates.render` has two w
 - Otherwise, `template_child.py` renders them in Jinja's sandbox, which restricts access. It runs in
   a child process with `LIMITS`, because Jinja's sandbox doesn't limit time or memory.
 
-Both must give the same result. `template_child` is imported only inside functions, because Jinja is
-slow to import.
+Both must give the same result. Modules that use Jinja are imported only inside functions, because
+it's slow to import.
 
 docs/reference/templates.md has examples of the language's rules:
 
@@ -194,9 +194,9 @@ def find_template_problems(value: Any) -> Iterator[tuple[KeyPath, str]]:
     This only parses the templates, so it doesn't find missing keys.
     """
     for path, text in _find_templates(value, ()):
-        from foretell.inventory import template_child
+        from foretell.inventory import template_checks
 
-        if problem := template_child.find_syntax_or_name_error(text, VARIABLES):
+        if problem := template_checks.find_syntax_or_name_error(text, VARIABLES):
             yield path, problem
 
 
@@ -208,9 +208,9 @@ def find_undefined_template_keys(
     A variable that isn't in `keys_by_variable` may have any keys.
     """
     for path, text in _find_templates(value, ()):
-        from foretell.inventory import template_child
+        from foretell.inventory import template_checks
 
-        for problem in template_child.find_undefined_keys(text, keys_by_variable):
+        for problem in template_checks.find_undefined_keys(text, keys_by_variable):
             yield path, problem
 
 
