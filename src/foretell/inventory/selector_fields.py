@@ -18,26 +18,51 @@ itself, following the section "Syntax" of the CEL specification.
 """
 
 import re
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import StrEnum
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
 
 # Macros are CEL's loops, as in `zones.all(zone, zone != "a")`.
 _MACROS: Final = frozenset(("all", "exists", "exists_one", "existsOne", "filter", "map"))
-# A string is in single, double or triple quotes, with the prefix `b` for bytes. A raw string has
-# the prefix `r`, and no escapes.
+
+
+class _Kind(StrEnum):
+    SKIP = "skip"
+    RAW_STRING = "raw_string"
+    STRING = "string"
+    NUMBER = "number"
+    NAME = "name"
+    OPERATOR = "operator"
+
+
+# A backslash escapes the next character, except in a raw string. Only triple quotes can span lines.
+_RAW_QUOTED: Final = r"""
+      \"{3} .*? \"{3}
+    |  '{3} .*?  '{3}
+    |  " [^"\n]* "
+    |  ' [^'\n]* '
+"""
+_QUOTED: Final = r"""
+      \"{3} (?: \\. | [^\\] )*? \"{3}
+    |  '{3} (?: \\. | [^\\] )*?  '{3}
+    |  " (?: \\. | [^"\\\n] )* "
+    |  ' (?: \\. | [^'\\\n] )* '
+"""
+_PATTERN_BY_KIND: Final = {
+    _Kind.SKIP: r"\s+ | //[^\n]*",  # whitespace, or a comment
+    _Kind.RAW_STRING: f"(?: [rR][bB]? | [bB][rR] ) (?: {_RAW_QUOTED} )",  # r"a\d", br'a'
+    _Kind.STRING: f"[bB]? (?: {_QUOTED} )",  # "a\"b", or bytes: b'a'
+    _Kind.NUMBER: r"\d[\w.]* | \.\d\w*",  # 1.5e3, 0x1F, .5
+    _Kind.NAME: r"[A-Za-z_]\w*",
+    _Kind.OPERATOR: r"""== | != | <= | >= | && | \|\| | [^\w\s"']""",  # also `.` and brackets
+}
+"""The first match wins, so strings come before names: the `r` in `r"a"` isn't a name."""
 _TOKEN: Final = re.compile(
-    r"""
-      (?P<skip> \s+ | //[^\n]* )
-    | (?P<raw> (?:[rR][bB]?|[bB][rR]) (?: \"{3}.*?\"{3} | '{3}.*?'{3} | "[^"\n]*" | '[^'\n]*' ) )
-    | (?P<string> [bB]? (?: \"{3}(?:\\.|[^\\])*?\"{3} | '{3}(?:\\.|[^\\])*?'{3}
-                          | "(?:\\.|[^"\\\n])*" | '(?:\\.|[^'\\\n])*' ) )
-    | (?P<number> \d[\w.]* | \.\d\w* )
-    | (?P<name> [A-Za-z_]\w* )
-    | (?P<operator> == | != | <= | >= | && | \|\| | [^\w\s"'] )
-    """,
+    "|".join(f"(?P<{kind}> {pattern} )" for kind, pattern in _PATTERN_BY_KIND.items()),
     re.VERBOSE | re.DOTALL,
 )
 
@@ -47,13 +72,16 @@ class SelectorToken:
     """A token of a selector.
 
     Attributes:
-        kind: The name of the group in `_TOKEN` that matched, such as `name` or `string`.
         offset: The index of its first character.
+        is_member: It follows a dot, like `b` in `a.b`.
+        is_call: It's the name of a called function or method, like `b` in `a.b()`.
     """
 
-    kind: str
+    kind: _Kind
     text: str
     offset: int
+    is_member: bool
+    is_call: bool
 
 
 @dataclass(slots=True)
@@ -95,40 +123,45 @@ def tokenize(text: str) -> list[SelectorToken]:
 
     >>> [token.text for token in tokenize(r"a.b == 'c\'d' // e")]
     ['a', '.', 'b', '==', "'c\\'d'"]
-    >>> [token.kind for token in tokenize(r"r'\' + resource")]
-    ['raw', 'operator', 'name']
+    >>> [str(token.kind) for token in tokenize(r"r'\' + resource")]
+    ['raw_string', 'operator', 'name']
     """
+    matches = list(_scan(text))
+    texts = [match[0] for match in matches]
+    previous_texts = ["", *texts]
+    next_texts = [*texts[1:], ""]
+
     tokens = []
+    for previous, match, following in zip(previous_texts, matches, next_texts, strict=False):
+        kind = _Kind(str(match.lastgroup))
+        is_member = previous == "."
+        is_call = kind is _Kind.NAME and following == "("
+        tokens.append(
+            SelectorToken(kind, match[0], match.start(), is_member=is_member, is_call=is_call)
+        )
+    return tokens
+
+
+def _scan(text: str) -> Iterator[re.Match[str]]:
+    """Yield the match of each token, without whitespace and comments."""
     offset = 0
     while offset < len(text):
         match = _TOKEN.match(text, offset)
         if match is None:
             raise InvalidRequest(f"{_format_position(text, offset)}: the closing quote is missing")
-        if match.lastgroup not in (None, "skip"):
-            tokens.append(SelectorToken(str(match.lastgroup), match.group(), offset))
+        if match.lastgroup != _Kind.SKIP:
+            yield match
         offset = match.end()
-    return tokens
-
-
-def is_call(tokens: Sequence[SelectorToken], index: int) -> bool:
-    """Return whether the token at `index` is the name of a called function."""
-    following = tokens[index + 1].text if index + 1 < len(tokens) else ""
-    return tokens[index].kind == "name" and following == "("
-
-
-def _follows_dot(tokens: Sequence[SelectorToken], index: int) -> bool:
-    return index > 0 and tokens[index - 1].text == "."
-
-
-def _is_macro(tokens: Sequence[SelectorToken], index: int) -> bool:
-    """Return whether the token at `index` calls a CEL macro, as in `list.exists(...)`."""
-    return _follows_dot(tokens, index) and tokens[index].text in _MACROS and is_call(tokens, index)
 
 
 def find_loop_variables(tokens: Sequence[SelectorToken]) -> frozenset[str]:
     """Return the loop variables of macros, such as `x` in `items.all(x, x > 1)`."""
-    macros = (index for index in range(len(tokens) - 2) if _is_macro(tokens, index))
-    return frozenset(tokens[index + 2].text for index in macros)  # skip the name and `(`
+    triples = zip(tokens, tokens[1:], tokens[2:], strict=False)
+    return frozenset(
+        argument.text
+        for function, _parenthesis, argument in triples
+        if function.is_member and function.is_call and function.text in _MACROS
+    )
 
 
 def find_used_fields(
@@ -136,36 +169,36 @@ def find_used_fields(
 ) -> dict[str, FieldMask]:
     """Return a mask of the used fields for each of `names` that appears in the selector."""
     field_masks: dict[str, FieldMask] = {}
-    for index, token in enumerate(tokens):
-        if token.kind == "name" and token.text in names and not _follows_dot(tokens, index):
+    remaining = deque(tokens)
+    while remaining:
+        token = remaining.popleft()
+        if token.kind is _Kind.NAME and token.text in names and not token.is_member:
             mask = field_masks.setdefault(token.text, FieldMask())
-            for key in _read_accessed_keys(tokens, index + 1):
+            for key in _read_accessed_keys(iter(remaining)):
                 mask = mask.children.setdefault(key, FieldMask())
             mask.selects_all = True
     return field_masks
 
 
-def _read_accessed_keys(tokens: Sequence[SelectorToken], index: int) -> Iterator[str]:
-    """Yield the chain of keys that starts at token `index`.
+def _read_accessed_keys(tokens: Iterator[SelectorToken]) -> Iterator[str]:
+    """Yield the chain of keys at the start of `tokens`. A method call or a computed key ends it.
 
-    For `.config["zones"].size()`, yield `config` and `zones`. The chain ends at a method call or a
-    computed key.
+    >>> list(_read_accessed_keys(iter(tokenize('.config["zones"].size()'))))
+    ['config', 'zones']
     """
-    while True:
-        match [token.text for token in tokens[index : index + 3]]:
-            case [".", _, "("]:
+    while (operator := next(tokens, None)) and (key := next(tokens, None)):
+        if operator.text == "." and key.kind is _Kind.NAME and not key.is_call:
+            yield key.text
+        elif operator.text == "[" and _is_plain_string(key):
+            closing = next(tokens, None)
+            if closing is None or closing.text != "]":
                 return
-            case [".", name, *_] if tokens[index + 1].kind == "name":
-                yield name
-                index += 2
-            case ["[", key, "]"] if tokens[index + 1].kind == "string" and _is_plain_string(key):
-                yield key[1:-1]
-                index += 3
-            case _:
-                return
+            yield key.text[1:-1]
+        else:
+            return
 
 
-def _is_plain_string(literal: str) -> bool:
-    """Return whether a CEL string literal has no prefix, escapes or triple quotes."""
-    quote = literal[0]
-    return quote in "\"'" and "\\" not in literal and literal[1:2] != quote
+def _is_plain_string(token: SelectorToken) -> bool:
+    """Return whether a token is a non-empty string without a prefix, escapes or triple quotes."""
+    text = token.text
+    return text.startswith(('"', "'")) and "\\" not in text and not text.startswith(('""', "''"))

@@ -28,7 +28,6 @@ from foretell.inventory.selector_fields import (
     SelectorToken,
     find_loop_variables,
     find_used_fields,
-    is_call,
     tokenize,
 )
 from foretell.inventory.validation import suggest
@@ -257,8 +256,8 @@ def _check_names(text: str, program: "cel.Program", tokens: Sequence[SelectorTok
 def _redirect_matches_calls(text: str, tokens: Sequence[SelectorToken]) -> str:
     """Rename calls of CEL's `matches` so that they use Foretell's implementation."""
     # Go backward, so that a replacement doesn't shift the offsets of the remaining tokens.
-    for index, token in reversed(list(enumerate(tokens))):
-        if token.text == "matches" and is_call(tokens, index):
+    for token in reversed(tokens):
+        if token.text == "matches" and token.is_call:
             text = text[: token.offset] + _RE2_MATCHES + text[token.offset + len(token.text) :]
     return text
 
