@@ -1,4 +1,4 @@
-"""Find the YAML files of an inventory that is given as files and directories."""
+"""Find and read the files of an inventory that is given as files and directories."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -6,6 +6,7 @@ from pathlib import Path
 from foretell.errors import InvalidRequest
 
 YAML_EXTENSIONS = (".yaml", ".yml")
+_MAX_FILE_BYTES = 16 * 1024 * 1024
 
 
 def find_inventory_files(paths: Sequence[Path]) -> list[Path]:
@@ -16,6 +17,21 @@ def find_inventory_files(paths: Sequence[Path]) -> list[Path]:
 def has_inventory(directory: Path) -> bool:
     """Return whether the directory contains a file that `load_inventory` would read."""
     return any(_walk_inventory_directory(directory))
+
+
+def read_any_file(path: Path) -> str:
+    """Return a file's text, wherever its path or a link leads. Raises InvalidRequest.
+
+    For a path that an inventory names, use `rule_files.FilesOnDisk`, which checks it.
+    """
+    try:
+        if path.stat().st_size > _MAX_FILE_BYTES:
+            raise InvalidRequest(f"{path} is larger than {_MAX_FILE_BYTES:,} bytes; split it")
+        return path.read_text("utf-8")
+    except UnicodeDecodeError as error:
+        raise InvalidRequest(f"{path} isn't UTF-8 text (byte {error.start})") from error
+    except OSError as error:
+        raise InvalidRequest(f"cannot read {path}: {error.strerror}") from error
 
 
 def _find_yaml_files(path: Path) -> list[Path]:

@@ -26,9 +26,9 @@ from foretell.inventory.load.agent_checks import (
 from foretell.inventory.load.build import build_inventory
 from foretell.inventory.load.check import TargetsBySlug, find_targets, find_warnings
 from foretell.inventory.load.errors import find_problems
-from foretell.inventory.load.files import YAML_EXTENSIONS, find_inventory_files
+from foretell.inventory.load.files import YAML_EXTENSIONS, find_inventory_files, read_any_file
 from foretell.inventory.load.parsed import ParsedInventory
-from foretell.inventory.load.rule_files import FilesInMemory, FilesOnDisk, RuleFiles, read_text
+from foretell.inventory.load.rule_files import FilesInMemory, FilesOnDisk, RuleFiles
 from foretell.inventory.load.schema import (
     OLD_DIRECTORY_VARIABLE,
     OLD_STACK_PATHS_KEY,
@@ -127,7 +127,7 @@ def load_inventory(
     Subdirectories are included, hidden ones aren't. With `agents`, the configs of job agents are
     checked too. Raises InvalidRequest; its `problems` give the file and line of each error.
     """
-    contents = {str(file): read_text(file) for file in find_inventory_files(paths)}
+    contents = {str(file): read_any_file(file) for file in find_inventory_files(paths)}
     roots = [path if path.is_dir() else path.parent for path in paths]
     return parse_inventory(contents, agents=agents, rule_files=FilesOnDisk(roots))
 

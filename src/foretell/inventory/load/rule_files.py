@@ -14,12 +14,13 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from foretell.errors import InvalidRequest
+from foretell.inventory.load.files import read_any_file
 from foretell.system.tree import is_inside_any
 
-_MAX_FILE_BYTES: Final = 16 * 1024 * 1024
 _POLICY_RULE: Final = re.compile(
     r"^(?:deny|violation|warn)(?:_\w+)?(?:\[| contains )", re.MULTILINE
 )
+"""The head of a rule that Conftest evaluates: `deny[msg]`, or `warn_size contains msg`."""
 
 
 class RuleFiles(Protocol):
@@ -40,7 +41,7 @@ class FilesOnDisk:
 
     def read(self, path: str) -> str:
         self._require_inside(path)
-        return read_text(Path(path))
+        return read_any_file(Path(path))
 
     def list_paths(self, directory: str) -> Sequence[str]:
         self._require_inside(directory)
@@ -111,6 +112,8 @@ def read_conftest_directory(
 def _is_test(path: str, text: str) -> bool:
     """Return whether a file is named like a test, and has no `deny` or `warn` rule of its own.
 
+    The name alone isn't enough: dropping a policy about load tests would lose its denials.
+
     >>> _is_test("limits_test.rego", "test_limits if { count(deny) == 1 }")
     True
     >>> _is_test("load_test.rego", "deny contains message if { ... }")
@@ -123,15 +126,3 @@ def _resolve(inventory_file: str, path: str) -> str:
     if posixpath.isabs(path):
         raise InvalidRequest("expected a path relative to this file")
     return posixpath.normpath(posixpath.join(posixpath.dirname(inventory_file), path))
-
-
-def read_text(path: Path) -> str:
-    """Return the text of an inventory file or a rule. Raises InvalidRequest."""
-    try:
-        if path.stat().st_size > _MAX_FILE_BYTES:
-            raise InvalidRequest(f"{path} is larger than {_MAX_FILE_BYTES:,} bytes; split it")
-        return path.read_text("utf-8")
-    except UnicodeDecodeError as error:
-        raise InvalidRequest(f"{path} isn't UTF-8 text (byte {error.start})") from error
-    except OSError as error:
-        raise InvalidRequest(f"cannot read {path}: {error.strerror}") from error
