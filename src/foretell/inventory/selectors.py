@@ -33,7 +33,7 @@ from foretell.inventory.selector_fields import (
 from foretell.inventory.validation import suggest
 from foretell.model.target import SelectorMatcher, is_target_list
 from foretell.system.isolation.process import ProcessError
-from foretell.system.isolation.sandbox import Isolation, ThreadIsolation, reject_expensive_input
+from foretell.system.isolation.sandbox import Isolation, reject_expensive_input
 from foretell.system.isolation.sandbox_pool import ChildDied
 from foretell.text.patterns import has_match
 
@@ -73,10 +73,10 @@ _SYNTAX_ERROR: Final = re.compile(r"ERROR: <input>:(\d+):(\d+): (?:Syntax error:
 
 
 class Selectors:
-    """Checks and evaluates selectors in `isolation`. The default, a thread, has no limits."""
+    """Checks and evaluates selectors in `isolation`. A `ThreadIsolation` has no limits."""
 
-    def __init__(self, isolation: Isolation | None = None) -> None:
-        self._isolation = isolation or ThreadIsolation()
+    def __init__(self, isolation: Isolation) -> None:
+        self._isolation = isolation
 
     async def check(self, text: str) -> None:
         """Raise InvalidRequest for a selector that doesn't compile or uses an unknown key."""

@@ -76,7 +76,7 @@ class EngineHarness:
     agents: FakeAgents = field(default_factory=lambda: FakeAgents(ScriptedAgent()))
     validator: Validator = field(default_factory=ScriptedValidator)
     reporters: list[Reporter] = field(default_factory=list)
-    selectors: Selectors = field(default_factory=Selectors)
+    selectors: Selectors = field(default_factory=lambda: Selectors(ThreadIsolation()))
     limits: PlanLimits = field(default_factory=PlanLimits)
     clock: ManualClock = field(default_factory=ManualClock)
     workspace: Workspace = field(
@@ -141,7 +141,7 @@ class EngineHarness:
         runner = PlanRunner(
             agents=self.agents,
             validator=self.validator,
-            selectors=Selectors(),
+            selectors=Selectors(ThreadIsolation()),
             clock=clock,
             secrets=SecretResolver({}, None),
             concurrency=asyncio.Semaphore(4),

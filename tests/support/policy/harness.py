@@ -124,7 +124,9 @@ class PolicyHarness:
     async def submit(self, config: Mapping[str, Any], resources: str = "") -> Plan:
         request = PlanRequest("v2", config=config, resource_selector=resources)
         submission = Submission(WORKSPACE.id, DeploymentId(_make_id(1)), request)
-        return await submit(self.store, Selectors(), self.clock, LIMITS, submission=submission)
+        return await submit(
+            self.store, Selectors(ThreadIsolation()), self.clock, LIMITS, submission=submission
+        )
 
     def make_tasks(self) -> Tasks:
         return Tasks(
@@ -132,7 +134,7 @@ class PolicyHarness:
             FakeAgents(ConfigDrivenAgent()),
             self.validator,
             [],
-            Selectors(),
+            Selectors(ThreadIsolation()),
             SecretResolver({}, []),
             self.clock,
             isolation=ThreadIsolation(),
@@ -159,12 +161,12 @@ class PolicyApi:
         self.app = create_app(
             Services(
                 store=harness.store,
-                selectors=Selectors(),
+                selectors=Selectors(ThreadIsolation()),
                 validator=harness.validator,
                 clock=harness.clock,
                 limits=LIMITS,
                 agents=FakeAgents(ScriptedAgent()),
-                repositories=RepositoryDeployments(Selectors()),
+                repositories=RepositoryDeployments(Selectors(ThreadIsolation())),
                 isolation=ThreadIsolation(),
             )
         )

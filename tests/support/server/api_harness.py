@@ -213,13 +213,13 @@ async def make_api_harness(
     app = create_app(
         Services(
             store=store,
-            selectors=Selectors(),
+            selectors=Selectors(ThreadIsolation()),
             validator=FakeValidator(),
             clock=clock,
             limits=limits or PlanLimits(),
             agents=SingleAgentRegistry(agent),
             webhook_secret=webhook_secret,
-            repositories=RepositoryDeployments(Selectors()),
+            repositories=RepositoryDeployments(Selectors(ThreadIsolation())),
             isolation=ThreadIsolation(),
         )
     )
@@ -249,7 +249,7 @@ async def run_worker(api: ApiHarness, **overrides: Any) -> AsyncIterator[None]:
         SingleAgentRegistry(api.agent),
         FakeValidator(),
         [],
-        Selectors(),
+        Selectors(ThreadIsolation()),
         SecretResolver({}, []),
         api.clock,
         isolation=ThreadIsolation(),

@@ -33,6 +33,7 @@ from foretell.model.result import Done, Kind, KindResult, Outcome
 from foretell.model.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.server.store.postgres import PostgresStore, open_store
 from foretell.server.web.app import add_pages
+from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.testing.scripted import ScriptedAgent
 from tests.support.engine.fakes import ScriptedValidator
 from tests.support.server.api_harness import (
@@ -175,11 +176,13 @@ class Fleet:
         submission = Submission(
             workspace.id, _make_id("storefront"), PlanRequest(tag, **request), key
         )
-        return await submit(api.store, Selectors(), api.clock, PlanLimits(), submission=submission)
+        return await submit(
+            api.store, Selectors(ThreadIsolation()), api.clock, PlanLimits(), submission=submission
+        )
 
     async def advance(self, plan: Plan, count: int | None = None) -> None:
         """Select the targets, and plan the first `count` of them, or all."""
-        store, clock, selectors = self.api.store, self.api.clock, Selectors()
+        store, clock, selectors = self.api.store, self.api.clock, Selectors(ThreadIsolation())
         agents = SingleAgentRegistry(ScriptedAgent(self._plan_target))
         await fan_out(store, agents, selectors, clock, plan_id=plan.id)
         async with store.begin() as tx:

@@ -33,6 +33,7 @@ from foretell.model.plan import (
     ResourceId,
 )
 from foretell.model.result import Outcome, Pending
+from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.testing.agents import make_context, make_side
 from foretell.testing.clock import ManualClock
 from foretell.testing.scripted import CHANGED, ScriptedAgent
@@ -68,7 +69,7 @@ class RunnerHarness:
         runner = PlanRunner(
             agents=self._agents,
             validator=self.validator,
-            selectors=Selectors(),
+            selectors=Selectors(ThreadIsolation()),
             clock=self.clock,
             secrets=SecretResolver({}, None),
             concurrency=asyncio.Semaphore(self._concurrency),
@@ -149,7 +150,9 @@ async def test_a_permanently_failing_rule_engine_is_an_error() -> None:
 async def test_a_rule_blocks_an_affected_target_that_its_agent_refuses(has_revisions: bool) -> None:
     context = make_context("agent", current=None, proposed=make_side({}))
     revisions = Revisions(Checkout("", "a"), Checkout("", "b")) if has_revisions else None
-    verdicts, _ = await PolicyGate(ScriptedValidator(), Selectors()).evaluate_outcome(
+    verdicts, _ = await PolicyGate(
+        ScriptedValidator(), Selectors(ThreadIsolation())
+    ).evaluate_outcome(
         [POLICY], replace(context, revisions=revisions), FinalStatus(Status.UNSUPPORTED), []
     )
     assert any(verdict.blocks for verdict in verdicts) is has_revisions

@@ -8,6 +8,7 @@ import pytest
 from foretell.engine.plans.repository_deployments import RepositoryDeployments
 from foretell.inventory.selectors import Selectors
 from foretell.server.store.postgres import PostgresStore
+from foretell.system.isolation.sandbox import ThreadIsolation
 from tests.support.server.api_harness import NO_WAIT, ApiHarness, make_api_harness
 from tests.support.server.webhook_harness import make_deployment
 
@@ -99,7 +100,10 @@ async def test_a_later_workspace_does_not_take_over_a_repository(api: ApiHarness
         await tx.put_items(api.workspaces["rival"].id, [taken])
     rival_path = RIVAL_PATH.replace("web", "taken")
     assert await submit_plan(api, rival_path, "rival", make_body()) == 422
-    replace_services(api, repositories=RepositoryDeployments(Selectors(), None, {"acme/*": "shop"}))
+    replace_services(
+        api,
+        repositories=RepositoryDeployments(Selectors(ThreadIsolation()), None, {"acme/*": "shop"}),
+    )
     assert await submit_plan(api, rival_path, "rival", make_body()) == 422
     assert await submit_plan(api, SHOP_PATH, "planner", make_body()) == 202
 
