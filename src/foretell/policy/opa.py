@@ -8,14 +8,10 @@ these steps, and a failure in any of them makes its verdict `errored`:
 
 1. `compile` parses it without running it, and rejects `FORBIDDEN_FUNCTIONS` such as `http.send`.
 2. `inspection.py` rejects mistakes that would make it pass silently, and reads of other packages.
-3. Only then does it run on the input, under the limits in `runtime.py`.
+3. Only then does `batches.py` run it on the input, under the limits in `runtime.py`.
 
 Conftest policies keep Conftest's semantics: a failing built-in function only makes its expression
 undefined, and without documents, nothing is evaluated.
-
-Native rules are evaluated in one OPA process, a *batch*, each in a package of its own. If the batch
-fails, for example because one rule takes too long, each is evaluated alone, so that an error in one
-rule doesn't affect the others.
 """
 
 import asyncio
@@ -26,11 +22,12 @@ from typing import Any, Final
 from foretell.errors import InvalidRequest, Problem, ToolUnusable
 from foretell.model.plan import JsonObject
 from foretell.model.verdict import Rule, Verdict, make_errored_verdicts
+from foretell.policy.batches import BatchEvaluator
 from foretell.policy.conftest_rules import ConftestRules
 from foretell.policy.input_paths import CONFTEST_HINT
 from foretell.policy.inspection import Inspection, inspect_module
 from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module, read_module
-from foretell.policy.result import RuleResult, parse_rule_result
+from foretell.policy.result import RuleResult
 from foretell.policy.runtime import (
     LIMITS,
     EvaluationFailed,
@@ -61,8 +58,7 @@ class Opa:
         self._cli = OpaCli(toolchain, limits)
         self._conftest = ConftestRules(self._cli)
         self._inspections = MemoryCache(max_results=_MAX_CACHED_RULES)
-        # Rules that failed when evaluated alone. They stay out of later batches.
-        self._failed_sources: set[str] = set()
+        self._batches = BatchEvaluator(self._cli)
 
     async def check(self, rules: Sequence[Rule]) -> Sequence[Problem]:
         """Compile the rules and return their warnings. Raises InvalidRequest listing all errors."""
@@ -95,10 +91,6 @@ class Opa:
             return Inspection(None, [RegoError(0, describe_failure(error))])
 
     async def _inspect(self, rego: str) -> Inspection:
-        # Only inspected rules are added to the set, so clearing it here keeps it bounded.
-        if len(self._failed_sources) >= _MAX_CACHED_RULES:
-            self._failed_sources.clear()
-
         try:
             module = await self.compile(rego)
         except EvaluationFailed as error:
@@ -163,63 +155,16 @@ class Opa:
     async def _evaluate_sources(
         self, sources: Iterable[str], input_json: str
     ) -> dict[str, RuleResult]:
-        """Evaluate Rego sources in one batch where possible, and return the results by source.
-
-        A source is evaluated alone if it has failed before, or if its package can't be renamed.
-        """
-        results: dict[str, RuleResult] = {}
-        shared_batch: list[Module] = []
-        batches: list[list[Module]] = []
+        """Return the results by Rego text. A source with errors isn't run."""
+        rejected = {}
+        modules = []
         for source in sorted(sources):
             inspection = await self.inspect(source)
             if inspection.module is None or inspection.errors:
-                results[source] = RuleResult(error=summarize_errors(inspection.errors))
-            elif inspection.module.can_rename_package and source not in self._failed_sources:
-                shared_batch.append(inspection.module)
+                rejected[source] = RuleResult(error=summarize_errors(inspection.errors))
             else:
-                batches.append([inspection.module])
-
-        if shared_batch:
-            batches.append(shared_batch)
-        return results | await self._evaluate_batches(batches, input_json)
-
-    async def _evaluate_batches(
-        self, batches: Iterable[Sequence[Module]], input_json: str
-    ) -> dict[str, RuleResult]:
-        batch_results = await asyncio.gather(
-            *(self._evaluate_batch(batch, input_json) for batch in batches)
-        )
-        return {source: result for results in batch_results for source, result in results.items()}
-
-    async def _evaluate_batch(
-        self, modules: Sequence[Module], input_json: str
-    ) -> dict[str, RuleResult]:
-        """Evaluate modules together. If that fails, evaluate each alone."""
-        try:
-            return await self._run_in_one_process(modules, input_json)
-        except (EvaluationFailed, ProcessError) as error:
-            if len(modules) == 1:
-                source = modules[0].text
-                self._failed_sources.add(source)
-                return {source: RuleResult(error=describe_failure(error))}
-
-        return await self._evaluate_batches([[module] for module in modules], input_json)
-
-    async def _run_in_one_process(
-        self, modules: Sequence[Module], input_json: str
-    ) -> dict[str, RuleResult]:
-        """Return the result of each module by its source. Raises if any of them fails."""
-        renamed = modules
-        if len(modules) > 1:  # OPA would merge modules that have the same package
-            renamed = [module.with_package_prefix(f"rule{n}") for n, module in enumerate(modules)]
-
-        files = assign_file_names(module.text for module in renamed)
-        query = f"[{', '.join(map(_build_query, renamed))}]"
-        (outputs,) = await self._cli.evaluate(files, query, input_json)
-        return {
-            module.text: parse_rule_result(output["deny"], output["warn"])
-            for module, output in zip(modules, outputs, strict=True)
-        }
+                modules.append(inspection.module)
+        return rejected | await self._batches.evaluate(modules, input_json)
 
 
 def _find_forbidden_calls(module: Module) -> list[RegoError]:
@@ -241,14 +186,3 @@ def _explain_compile_failure(failure: EvaluationFailed) -> Sequence[RegoError]:
 
 def _make_problem(rule: Rule, error: RegoError) -> Problem:
     return Problem(f"{rule.policy}/{rule.name}:{error.line or 1}", "rego", error.message)
-
-
-def _build_query(module: Module) -> str:
-    """Return a query for the values of the module's deny and warn rules.
-
-    Its result looks like `{"deny": {"deny_root": [["a message"]]}, "warn": {"warn": []}}`. See
-    `Module.format_rule_entry` for the outer lists.
-    """
-    deny = ", ".join(map(module.format_rule_entry, module.deny_rules))
-    warn = ", ".join(map(module.format_rule_entry, module.warn_rules))
-    return '{"deny": {' + deny + '}, "warn": {' + warn + "}}"
