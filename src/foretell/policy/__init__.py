@@ -5,7 +5,7 @@ Start reading at `opa.py`, the entry point. A rule that can't be evaluated never
 - To evaluate: `input.py` builds the rules' input from a target's results, `batches.py` groups the
   rules, `runtime.py` runs OPA with limits, and `result.py` turns its output into a verdict.
 - To find mistakes beforehand: `inspection.py` and `input_paths.py` check the references that
-  `rego.py` reads from a rule's syntax tree.
+  `rego_tree.py` reads from a rule's syntax tree into a `Module` (`rego.py`).
 - `conftest_rules.py` runs policies written for Conftest, and `suite.py` runs the tests of rules.
 - For `foretell policy`: `local_files.py` reads rules from disk, `plan_inputs.py` collects the
   inputs of a finished plan, and `examples.py` records them as test cases.

@@ -24,7 +24,8 @@ from foretell.model.change import Action
 from foretell.model.digest import digest
 from foretell.model.plan import JsonObject
 from foretell.model.result import PLAN_KIND
-from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module, RefPath, read_module
+from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module, RefPath
+from foretell.policy.rego_tree import read_module
 from foretell.policy.result import RuleResult, parse_rule_result
 from foretell.policy.runtime import (
     Dialect,

@@ -26,7 +26,8 @@ from foretell.policy.batches import BatchEvaluator
 from foretell.policy.conftest_rules import ConftestRules
 from foretell.policy.input_paths import CONFTEST_HINT
 from foretell.policy.inspection import Inspection, inspect_module
-from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module, read_module
+from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module
+from foretell.policy.rego_tree import read_module
 from foretell.policy.result import RuleResult
 from foretell.policy.runtime import (
     LIMITS,

@@ -1,34 +1,19 @@
-"""Read a Rego module's syntax tree: its package, its rules, and its references.
+"""A parsed Rego module, and the queries for its rules. `rego_tree.py` builds it from OPA's output.
 
-A *reference* is a dotted name, such as `input.plan.changes` or the function `http.send`. Other
-modules check the references of an untrusted rule before it runs: for `FORBIDDEN_FUNCTIONS`, and for
-fields that don't exist. A reference that is missed here escapes those checks. So the search visits
-every node of the tree, whatever its type.
-
-The tree is JSON from OPA. To see one, run `opa parse --format=json FILE`. `input.a[_]` becomes:
-
-    {"type": "ref", "value": [{"type": "var", "value": "input"},
-                              {"type": "string", "value": "a"},
-                              {"type": "var", "value": "$0"}]}
-
-This module reduces that to the *path* `("input", "a", _ANY_INDEX)`. The tree has no line numbers,
-so `Module.find_line` searches the text.
+A *reference* is a dotted name, such as `input.plan.changes` or the function `http.send`. Its *path*
+is a tuple of segments: `input.a[_]` is `("input", "a", ANY_INDEX)`.
 """
 
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Final
 
 Segment = str | int | None
-"""One step of a path: the key for `.name`, `_ANY_INDEX` for `[_]` or `[3]`, and None for `[x]`."""
+"""One step of a path: the key for `.name`, `ANY_INDEX` for `[_]` or `[3]`, and None for `[x]`."""
 RefPath = tuple[Segment, ...]
-_ANY_INDEX: Final = 0
-_UNKNOWN_PATH: Final[RefPath] = ()
-"""The path of a value that isn't a reference, such as a literal or the result of a call."""
-_Bindings = Mapping[str, RefPath]
-"""The variables in scope, each with the path of its value."""
+ANY_INDEX: Final = 0
 
 FORBIDDEN_FUNCTIONS: Final = {
     "http.send": "rules can't access the network",
@@ -39,6 +24,7 @@ FORBIDDEN_FUNCTIONS: Final = {
 
 _DENY: Final = re.compile(r"(deny|violation)(_[a-zA-Z0-9]+)*")
 _WARN: Final = re.compile(r"warn(_[a-zA-Z0-9]+)*")
+"""Conftest's names for rules: `deny` and `warn_no_limits`, but not `deny_` or `warning`."""
 _PACKAGE: Final = re.compile(r"\A(?>\s|#[^\n]*\n)*+package\s+")
 """The start of a module up to its package name. Only whitespace and comments may come before."""
 
@@ -121,7 +107,16 @@ class Module:
         return f"{json.dumps(rule)}: [x | x := {self.format_rule_reference(rule)}]"
 
     def find_line(self, reference: Reference) -> int:
-        """Return the number of the first line that contains the whole reference, or 0."""
+        r"""Return the number of the first line that contains the whole reference, or 0.
+
+        OPA's syntax tree has no line numbers, so this searches the text.
+
+        >>> text = '# input.a[_]\nmy.input.a[_]\ninput["a"][i]'
+        >>> module = Module(text, ("data", "main"), [], [], [], replaces_input=False)
+        >>> path = ("input", "a", ANY_INDEX)
+        >>> module.find_line(Reference(path, path, variable_path_length=1))
+        3
+        """
         first, *segments = reference.literal_path
         pattern = re.escape(str(first)) + "".join(map(_make_segment_pattern, segments))
         for number, line in enumerate(self.text.split("\n"), 1):
@@ -137,192 +132,3 @@ def _make_segment_pattern(segment: Segment) -> str:
         key = re.escape(segment)
         return rf"(?:\.{key}|\[[\"`]{key}[\"`]\])"
     return r"\[[^\]]*\]"
-
-
-@dataclass(frozen=True, slots=True)
-class _VariableDeclaration:
-    """Local variables that a function's arguments, `every`, `some` or `:=` declare.
-
-    Attributes:
-        pattern: The syntax tree of one variable, or of several as in `[key, value]`.
-        value_path: The path of the value that they get.
-    """
-
-    pattern: Any
-    value_path: RefPath = _UNKNOWN_PATH
-
-
-def read_module(tree: Mapping[str, Any], text: str) -> Module:
-    """Build a Module from a syntax tree. Raises RecursionError if it's nested too deeply."""
-    imports: dict[str, RefPath] = {}
-    references = []
-    for statement in tree.get("imports", []):
-        path = _read_path(statement["path"])
-        imports[statement.get("alias") or str(path[-1])] = path
-        references.append(Reference(literal_path=path, path=path, variable_path_length=1))
-
-    rules = tree.get("rules", [])
-    references += _read_references(rules, imports)
-
-    heads = [rule["head"] for rule in rules]
-    rule_names = [head["ref"][0]["value"] for head in heads if "args" not in head]
-    function_names = [head["ref"][0]["value"] for head in heads if "args" in head]
-    non_test_rules = [
-        rule for rule in rules if not rule["head"].get("name", "").startswith("test_")
-    ]
-    return Module(
-        text=text,
-        package=tuple(part["value"] for part in tree["package"]["path"]),
-        rules=list(dict.fromkeys(rule_names)),
-        functions=function_names,
-        references=references,
-        replaces_input=_replaces_input(non_test_rules),
-    )
-
-
-def _read_references(node: Any, bindings: _Bindings) -> Iterator[Reference]:
-    """Yield the references in a node and in all of its descendants."""
-    if isinstance(node, list):
-        for child in node:
-            yield from _read_references(child, bindings)
-    elif isinstance(node, dict) and "body" in node:
-        yield from _read_body(node, bindings)
-    elif isinstance(node, dict):
-        if node.get("type") == "ref" and (path := _read_path(node)):
-            yield _expand_variable(path, bindings)
-
-        # A call is under "terms" if it's a whole expression, and under "value" if it's nested.
-        if path := _read_object_get(node.get("terms") or node.get("value")):
-            yield _make_implied_reference(path, bindings)
-
-        for child in node.values():
-            yield from _read_references(child, bindings)
-
-
-def _read_object_get(call: Any) -> RefPath:
-    """Return the path `a.b.key` for the call `object.get(a.b, "key", …)`, and otherwise ()."""
-    match call:
-        case [function, parent, {"type": "string", "value": key}, _default]:
-            path = _read_path(parent)
-            return (*path, key) if path and _read_path(function) == ("object", "get") else ()
-        case _:
-            return ()
-
-
-def _read_body(node: Mapping[str, Any], bindings: _Bindings) -> Iterator[Reference]:
-    """Yield the references in a rule, comprehension or `every`. Each opens a new variable scope."""
-    declarations = _list_declarations(node)
-
-    # Local variables hide outer ones of the same name, in the whole body.
-    scope = dict(bindings)
-    for declaration in declarations:
-        scope |= dict.fromkeys(_find_bound_variables(declaration.pattern), _UNKNOWN_PATH)
-
-    # Bind them in source order, because one can build on another: `a := input.a; b := a.b`.
-    for declaration in declarations:
-        path = declaration.value_path
-        if path == _UNKNOWN_PATH:
-            continue
-        pattern = declaration.pattern
-        if isinstance(pattern, dict) and pattern["type"] == "var":
-            scope[pattern["value"]] = _expand_variable(path, scope).path
-        if path[-1] == _ANY_INDEX:
-            yield _make_implied_reference(path, scope)
-
-    for key, child in node.items():
-        is_outside_scope = key in ("domain", "else")  # `every x in DOMAIN`, and an `else` branch
-        yield from _read_references(child, bindings if is_outside_scope else scope)
-
-
-def _list_declarations(node: Mapping[str, Any]) -> list[_VariableDeclaration]:
-    """Return the declarations of a rule, comprehension or `every`, in source order."""
-    function_args = node.get("head", {}).get("args")
-    declarations = [_VariableDeclaration(function_args)]
-    if "domain" in node:  # every key, value in domain { … }
-        declarations.append(_VariableDeclaration([node["key"], node["value"]]))
-    for expression in node["body"]:
-        declarations += _read_declarations(expression["terms"])
-    return declarations
-
-
-def _read_declarations(terms: Any) -> list[_VariableDeclaration]:
-    """Return the declarations in the `terms` of one expression."""
-    match terms:
-        # some key, value in collection
-        case {"symbols": [{"type": "call", "value": [_operator, *keys, value, collection]}]}:
-            path = _read_path(collection)
-            element_path = (*path, _ANY_INDEX) if path else _UNKNOWN_PATH
-            return [_VariableDeclaration(keys), _VariableDeclaration(value, element_path)]
-        # some x, y
-        case {"symbols": symbols}:
-            return [_VariableDeclaration(symbols)]
-        # pattern := value
-        case [{"type": "ref", "value": [{"value": "assign"}]}, pattern, value]:
-            return [_VariableDeclaration(pattern, _read_path(value))]
-        case _:
-            return []
-
-
-def _find_bound_variables(pattern: Any) -> Iterator[str]:
-    """Yield the variable names in the syntax tree of a pattern such as `[key, value]`."""
-    match pattern:
-        case {"type": "var", "value": name}:
-            yield name
-        case {"type": "ref"}:
-            pass  # a reference reads variables, and declares none
-        case {"value": [*children]} | [*children]:
-            for child in children:
-                yield from _find_bound_variables(child)
-        case _:
-            pass
-
-
-def _read_path(term: Any) -> RefPath:
-    """Return the path of a reference, or () for any other term."""
-    match term:
-        case {"type": "var", "value": name}:
-            return (name,)
-        case {"type": "ref", "value": [{"type": "var", "value": name}, *segments]}:
-            return (name, *map(_read_segment, segments))
-        case _:
-            return ()
-
-
-def _read_segment(term: Any) -> Segment:
-    """Return one segment of a reference: its key, `_ANY_INDEX`, or None if it's computed."""
-    match term:
-        case {"type": "string", "value": key}:
-            return str(key)
-        case {"type": "number"}:
-            return _ANY_INDEX
-        case {"type": "var", "value": name} if name.startswith("$"):  # the wildcard `_`
-            return _ANY_INDEX
-        case _:
-            return None
-
-
-def _expand_variable(path: RefPath, bindings: _Bindings) -> Reference:
-    """Replace the variable at the start of `path` with the path that it's bound to."""
-    variable, *segments = path
-    prefix = bindings.get(str(variable), (variable,))
-    expanded = (*prefix, *segments) if prefix else _UNKNOWN_PATH
-    return Reference(literal_path=path, path=expanded, variable_path_length=len(prefix))
-
-
-def _make_implied_reference(path: RefPath, bindings: _Bindings) -> Reference:
-    """Return a reference whose last segment isn't written as part of it.
-
-    `some x in input.a` reads `input.a[_]`, and `object.get(input.a, "b", 0)` reads `input.a.b`.
-    In both cases, `find_line` must search for `input.a`.
-    """
-    return replace(_expand_variable(path, bindings), literal_path=path[:-1])
-
-
-def _replaces_input(node: Any) -> bool:
-    """Return whether the node has `with input as …`. Then the fields of `input` are unknown."""
-    if isinstance(node, list):
-        return any(map(_replaces_input, node))
-    if not isinstance(node, dict):
-        return False
-    targets = (_read_path(entry["target"])[:1] for entry in node.get("with", ()))
-    return ("input",) in targets or any(map(_replaces_input, node.values()))
