@@ -29,11 +29,16 @@ _MAX_LINKS = 40
 _MAX_SEARCHED_BYTES = 1024**2
 _VARIABLE_START = re.compile(r"[{$*?%\[]")
 """The first character of a variable or a wildcard, as in `${ENV}`, `{{ env }}` or `*.yaml`."""
-_PATH_TO_PARENT = re.compile(rb"\.(?<![\w.-]\.)\.(?:/[\w.@+\x80-\xff-]+)*(?![\w.-])[{$*%]?")
-"""Matches a path such as `../base`, and the start of a variable in its last name.
-
-See `list_paths_to_parents` for examples.
-"""
+_PATH_TO_PARENT = re.compile(
+    rb"""
+    \. (?<![\w.-]\.) \.           # `..`, unless it continues a word, as in `1..5`
+    (?: / [\w.@+\x80-\xff-]+ )*   # the names after it
+    (?![\w.-])                    # nothing else may continue it, as in `...`
+    [{$*%]?                       # the start of a variable in the last name
+    """,
+    re.VERBOSE,
+)
+"""A path such as `../base`. See `list_paths_to_parents` for examples."""
 
 
 class FrozenCheckout:
@@ -151,16 +156,22 @@ class Reads:
                 If so, it doesn't run again for this key. If it raises, its reads still count.
         """
         reads_by_step = self._checkout.reads_by_step
-        step_reads = reads_by_step.get(key) or Reads(self._checkout)
+        if key in reads_by_step:
+            self._include(reads_by_step[key])
+            return
+
+        step_reads = Reads(self._checkout)
         try:
-            if key not in reads_by_step:
-                is_reusable = step(step_reads)
-                if is_reusable:
-                    reads_by_step[key] = step_reads
+            is_reusable = step(step_reads)
         finally:
-            self.paths |= step_reads.paths
-            self.searched |= step_reads.searched
-            self.excluded |= step_reads.excluded
+            self._include(step_reads)
+        if is_reusable:
+            reads_by_step[key] = step_reads
+
+    def _include(self, other: "Reads") -> None:
+        self.paths |= other.paths
+        self.searched |= other.searched
+        self.excluded |= other.excluded
 
     def list_files(self, directory: str) -> Sequence[str]:
         """Record that a directory is searched, and return the files and links below it."""
