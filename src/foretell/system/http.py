@@ -306,8 +306,7 @@ class HttpClient:
 def _make_httpx_client(options: HttpOptions) -> httpx.AsyncClient:
     tls = options.tls or _load_tls_context(options.ca_file)
     transport = options.transport
-    is_restricted = options.network.private_hosts is not None
-    if transport is None and is_restricted:
+    if transport is None and options.network.is_restricted:
         transport = _RestrictedTransport(options.network, tls)
 
     return httpx.AsyncClient(

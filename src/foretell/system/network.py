@@ -76,6 +76,11 @@ class Network:
             return cls(private_hosts=None, uses_proxy=True)
         return cls(private_hosts=(*settings.private_hosts, *hosts), uses_proxy=settings.use_proxy)
 
+    @property
+    def is_restricted(self) -> bool:
+        """Whether connections are checked at all."""
+        return self.private_hosts is not None
+
     async def choose_proxy(self, url: Url) -> str:
         """Return the environment's proxy for an http(s) URL, or "" for a direct connection.
 
@@ -141,7 +146,7 @@ class Network:
         Same as `process.run`, but if the tool failed because a server isn't allowed or can't be
         found, it raises InvalidRequest or Unavailable.
         """
-        if self.private_hosts is None:
+        if not self.is_restricted:
             return await run(argv, limits=limits, env=env, cwd=cwd, stdin=stdin)
 
         async with open_socks_proxy(self.resolve) as proxy:

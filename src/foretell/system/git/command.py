@@ -148,7 +148,7 @@ class Remote:
             env = {**env, "GIT_SSL_CAINFO": ca_file}
 
         scheme = self.url.scheme
-        is_restricted = self.network.private_hosts is not None
+        is_restricted = self.network.is_restricted
         proxy = await self.network.choose_proxy(self.url) if scheme in HTTP_SCHEMES else ""
         if proxy:
             # Behind the user's proxy, we can't check the address that a redirect leads to.
