@@ -104,6 +104,12 @@ def list_attributes(blocks: Iterable[HclBlock]) -> Iterator[tuple[str, Node]]:
         yield from list_attributes(block.blocks)
 
 
+def collect_locals(file: HclBlock) -> dict[str, Node]:
+    """Return the expressions in all `locals` blocks of a file, by name."""
+    blocks = (block for block in file.blocks if block.type == "locals")
+    return {name: node for block in blocks for name, node in block.attributes.items()}
+
+
 def remove_comment_lines(text: str) -> str:
     """Blank out lines that are only a comment.
 

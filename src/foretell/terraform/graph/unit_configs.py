@@ -33,6 +33,7 @@ from foretell.terraform.graph.paths import DECLARED_PATH
 from foretell.terraform.graph.states import TREE, make_tree_path
 from foretell.terraform.graph.syntax import (
     HclBlock,
+    collect_locals,
     get_text,
     list_attributes,
     list_children,
@@ -173,15 +174,10 @@ class UnitConfigLoader:
     def _make_scope(
         self, path: str, directory: str, body: HclBlock, includes: "_Includes"
     ) -> Evaluator:
-        local_expressions: dict[str, Node] = {}
-        for block in body.blocks:
-            if block.type == "locals":
-                local_expressions.update(block.attributes)
-
         return Evaluator(
             names={"include": includes.exposed, "values": self._read_values_file(directory)},
             directory=make_tree_path(directory),
-            local_expressions=local_expressions,
+            local_expressions=collect_locals(body),
             functions=self._make_functions(path, directory, includes),
         )
 

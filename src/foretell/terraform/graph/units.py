@@ -15,7 +15,7 @@ Source: Terragrunt's reference, "Blocks" and "Functions".
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Final
@@ -26,9 +26,7 @@ from foretell.terraform.graph.expressions import UNKNOWN, is_known
 from foretell.terraform.graph.states import TREE, merge_output_names
 from foretell.terraform.graph.syntax import (
     HclBlock,
-    get_text,
     list_attributes,
-    list_children,
     remove_comment_lines,
 )
 from foretell.terraform.graph.unit_configs import (
@@ -39,6 +37,7 @@ from foretell.terraform.graph.unit_configs import (
     UnitConfigLoader,
 )
 from foretell.terraform.graph.unit_paths import TextTree, UnitPathResolver, find_paths_in_text
+from foretell.terraform.graph.unit_secrets import classify_inputs
 from foretell.text.nested import find_strings
 from foretell.text.paths import join, list_parents
 
@@ -50,8 +49,6 @@ _PLAN_COMMANDS: Final = {"terragrunt-read-config", "init-from-module", "init", "
 """The `commands` of the hooks that run during a plan."""
 _REMOTE_SOURCE: Final = re.compile(r"\w[\w+]*+:|[\w.-]++@|\w[\w-]*+\.[\w.-]++/")
 """The start of a source like `git::https://…`, `git@host:…` or `github.com/…`."""
-_SECRET_SOURCES: Final = ("sops_decrypt_file", "--terragrunt-quiet")
-"""The second is the option that keeps the output of `run_cmd` out of Terragrunt's log."""
 _DEPENDENCY_USE: Final = re.compile(
     r"\bdependency\b(?![ \t]++[\w\"])"  # not a block's header, and not prose
     r"(?>\.([\w-]++)(?>\.outputs\.([\w-]++))?+)?+"  # as much of `.NAME.outputs.OUTPUT` as follows
@@ -186,7 +183,12 @@ class _UnitReader:
             self._read_settings(config)
             self._read_terraform_block(config)
         texts = [loader.tree.read_text(path) or "" for path in sorted(loader.reads.configs)]
-        self._find_secret_inputs(merged_configs)  # needs `unit.inputs`
+        secrecy = classify_inputs(
+            merged=[config.body for config in merged_configs],
+            loaded=[config.body for config in loader.list_loaded()],
+        )
+        self.unit.has_secret_inputs = secrecy.has_secrets
+        self.unit.public_inputs = secrecy.public
 
         # Files from `read_terragrunt_config` aren't merged, but can have dependencies too.
         for config in loader.list_loaded():
@@ -242,24 +244,6 @@ class _UnitReader:
             self.unit.plan_programs.add(name)
         if "apply" in commands or not is_known(value):
             self.unit.apply_hooks.add(name)
-
-    def _find_secret_inputs(self, merged_configs: Sequence[UnitConfig]) -> None:
-        secret_words = _find_secret_words(self.loader.list_loaded())
-        self.unit.has_secret_inputs = "inputs" in secret_words
-
-        public: set[str] = set()
-        secret: set[str] = set()
-        for config in merged_configs:
-            for name, node in _list_input_parts(config.body.attributes.get("inputs")):
-                is_secret = _mentions_any(get_text(node), secret_words)
-                if name is None:
-                    if is_secret:  # a whole map, which may override any earlier input
-                        public.clear()
-                elif is_secret:
-                    secret.add(name)
-                else:
-                    public.add(name)
-        self.unit.public_inputs = public - secret
 
     def _read_dependencies(self, config: UnitConfig, texts: Sequence[str]) -> None:
         """Record the dependencies in one file. Their outputs may be used in any of `texts`."""
@@ -355,48 +339,3 @@ def _list_path_expressions(body: HclBlock) -> list[Node]:
     in_blocks = [node for name, node in list_attributes(blocks) if name != "source"]
     at_top = [node for name, node in body.attributes.items() if name != "download_dir"]
     return in_blocks + at_top
-
-
-def _find_secret_words(configs: Iterable[UnitConfig]) -> set[str]:
-    """Return the _SECRET_SOURCES, and the locals and attributes that may be derived from them.
-
-    With `vault = sops_decrypt_file(…)` and `inputs = { a = local.vault }`, that adds `vault` and
-    `inputs`. Only names are compared, across all files, so the result may have too many.
-    """
-    definitions = []
-    for config in configs:
-        nodes = (*config.scope.local_expressions.items(), *config.body.attributes.items())
-        definitions += [(name, get_text(node)) for name, node in nodes]
-        # Other files can use all locals of this one at once, as in `merge(local.env.locals)`.
-        definitions += [("locals", name) for name in config.scope.local_expressions]
-
-    words = set(_SECRET_SOURCES)
-    while True:
-        derived = {name for name, source in definitions if _mentions_any(source, words)}
-        if derived <= words:
-            return words
-        words |= derived
-
-
-def _mentions_any(source: str, words: set[str]) -> bool:
-    return not words.isdisjoint(re.findall(r"[\w-]+", source))
-
-
-def _list_input_parts(node: Node | None) -> Iterator[tuple[str | None, Node]]:
-    """Split an expression into its outermost object elements and the tokens between them.
-
-    `merge(local.a, { b = 1 })` yields the tokens `merge`, `local` and `a` without a key, and then
-    `1` with the key `b`.
-    """
-    if node is None:
-        return
-
-    children = list_children(node)
-    if node.type == "object_elem":
-        key, value = children
-        yield get_text(key).strip('"'), value
-    elif not children:
-        yield None, node
-    else:
-        for child in children:
-            yield from _list_input_parts(child)
