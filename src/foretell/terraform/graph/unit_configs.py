@@ -167,6 +167,16 @@ class UnitConfigLoader:
             self.reads.is_template = _uses_values(text)
         return config
 
+    def load_with_includes(self, unit_file: str) -> list[UnitConfig]:
+        """Return the valid files that Terragrunt merges: the included ones, then `unit_file`."""
+        main = self.load(unit_file, self.unit_directory)
+        keys = ((path, self.unit_directory) for path in sorted(self.reads.includes))
+        return [config for config in (*map(self.loaded.get, keys), main) if config]
+
+    def list_texts(self) -> list[str]:
+        """Return the text of each file that is loaded so far, even if it's invalid."""
+        return [self.tree.read_text(path) or "" for path in sorted(self.reads.configs)]
+
     def list_loaded(self) -> list[UnitConfig]:
         """Return the valid files that are loaded so far."""
         return [config for config in self.loaded.values() if config]

@@ -9,26 +9,24 @@ So `unit_configs.py` evaluates the files, and this module collects the results i
     dependency "vpc" { config_path = "../vpc" }
     inputs = { id = dependency.vpc.outputs.id }               dependencies: live/vpc, output `id`
 
-A missed path hides a change, so an unknown value stands for all of its candidates.
+A *stack file*, `terragrunt.stack.hcl`, generates units from *templates*: the directories in the
+`source` of its `unit` and `stack` blocks. Foretell can't plan those, but reports their changes.
+
+A missed path hides a change, so an unknown value stands for all of its candidates. In values,
+UNKNOWN marks a part that can't be evaluated, and TREE is the absolute path of the repository.
 Source: Terragrunt's reference, "Blocks" and "Functions".
 """
 
 import posixpath
-import re
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
-from functools import lru_cache
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from tree_sitter import Node
 
-from foretell.terraform.graph.expressions import UNKNOWN, is_known
-from foretell.terraform.graph.states import TREE, merge_output_names
-from foretell.terraform.graph.syntax import (
-    HclBlock,
-    list_attributes,
-    remove_comment_lines,
-)
+from foretell.terraform.graph.expressions import UNKNOWN
+from foretell.terraform.graph.states import TREE
+from foretell.terraform.graph.syntax import HclBlock, list_attributes
 from foretell.terraform.graph.unit_configs import (
     CONFIG_FILE,
     MAX_CONFIGS,
@@ -36,28 +34,23 @@ from foretell.terraform.graph.unit_configs import (
     UnitConfig,
     UnitConfigLoader,
 )
+from foretell.terraform.graph.unit_dependencies import read_dependencies
 from foretell.terraform.graph.unit_paths import TextTree, UnitPathResolver, find_paths_in_text
 from foretell.terraform.graph.unit_secrets import classify_inputs
-from foretell.text.nested import find_strings
+from foretell.terraform.graph.unit_settings import (
+    read_hooks,
+    read_settings,
+    read_source,
+    select_local_sources,
+)
 from foretell.text.paths import join, list_parents
 
 UNIT_FILE: Final = CONFIG_FILE
 UNIT_FILES: Final = (UNIT_FILE, "terragrunt.stack.hcl", "terragrunt.hcl.json")
 """The files that make a directory a unit. Foretell can only plan a unit with just the first."""
-_HOOKS: Final = ("before_hook", "after_hook", "error_hook")
-_PLAN_COMMANDS: Final = {"terragrunt-read-config", "init-from-module", "init", "plan"}
-"""The `commands` of the hooks that run during a plan."""
-_REMOTE_SOURCE: Final = re.compile(r"\w[\w+]*+:|[\w.-]++@|\w[\w-]*+\.[\w.-]++/")
-"""The start of a source like `git::https://…`, `git@host:…` or `github.com/…`."""
-_DEPENDENCY_USE: Final = re.compile(
-    r"\bdependency\b(?![ \t]++[\w\"])"  # not a block's header, and not prose
-    r"(?>\.([\w-]++)(?>\.outputs\.([\w-]++))?+)?+"  # as much of `.NAME.outputs.OUTPUT` as follows
-)
-_NOT_SPELLED_OUT: Final = ""
-"""The name or the output in a `_DEPENDENCY_USE` that lacks it, and so may mean any."""
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class Unit:
     """Everything that the unit in `directory` may use. Paths start at the repository's top.
 
@@ -117,216 +110,97 @@ def read_unit(
 
     name = names[-1]  # an unsupported file takes precedence, so that it gets reported
     file = join(directory, name)
-    resolver = UnitPathResolver(tree)
-    loader = UnitConfigLoader(tree, resolver, directory, environment or {})
+    loader = UnitConfigLoader(tree, UnitPathResolver(tree), directory, environment or {})
     try:
-        unit = _UnitReader(loader, resolver, Unit(directory)).read(file)
+        unit = _evaluate_unit(loader, file)
     except RecursionError:  # from a chain of locals or includes, or from a decoded file
         problem = f"{file} has values or includes that are nested too deeply: flatten them"
         return Unit(directory, configs={file}, paths={WHOLE_REPOSITORY}, problem=problem)
 
     if loader.has_skipped_files:  # they may read anything, and may allow mock outputs
-        unit.paths.add(WHOLE_REPOSITORY)
-        unit.problem = (
+        problem = (
             f"{file} may load more than {MAX_CONFIGS} Terragrunt files: "
             "use fewer, or give `include` and `read_terragrunt_config` fixed paths"
         )
+        unit = replace(unit, paths=unit.paths | {WHOLE_REPOSITORY}, problem=problem)
     if name != UNIT_FILE:
-        unit.problem = f"Foretell doesn't plan {name}"
+        unit = replace(unit, problem=f"Foretell doesn't plan {name}")
     return unit
 
 
-def find_read_outputs(texts: Iterable[str], name: str) -> frozenset[str] | None:
-    """Return the outputs of a dependency that the texts read, or None if they may read any.
+def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
+    directory = loader.unit_directory
+    merged = loader.load_with_includes(file)
+    settings = read_settings(merged)
+    hooks = read_hooks(merged)
+    source = read_source(merged)
+    sources = set(loader.resolver.resolve(directory, source.local_paths))
 
-    >>> find_read_outputs(["id = dependency.vpc.outputs.id"], "vpc")
-    frozenset({'id'})
-    >>> find_read_outputs(['dependency "vpc" {}', "id = dependency.dns.outputs.id"], "vpc")
-    frozenset()
-    >>> find_read_outputs(["inputs = dependency.vpc.outputs"], "vpc") is None
-    True
-    >>> find_read_outputs(["id = dependency[local.name].outputs.id"], "vpc") is None
-    True
-    """
-    outputs = frozenset(
-        output
-        for text in texts
-        for dependency, output in _list_dependency_uses(text)
-        if dependency in (name, _NOT_SPELLED_OUT)
+    # These include the files that the settings above have read with `read_terragrunt_config`.
+    loaded = loader.list_loaded()
+    secrecy = classify_inputs(
+        merged=[config.body for config in merged], loaded=[config.body for config in loaded]
     )
-    return None if _NOT_SPELLED_OUT in outputs else outputs
+    dependencies = read_dependencies(
+        loaded, loader.list_texts(), loader.resolver, unit_directory=directory
+    )
+
+    named = _find_named_paths(merged, loader.resolver, start_directories={directory, *sources})
+    is_unit_file = posixpath.basename(file) == UNIT_FILE
+    templates = _Templates() if is_unit_file else _read_templates(loader, file)
+
+    reads = loader.reads  # only complete now, because each evaluation above can add to them
+    return Unit(
+        directory,
+        configs=reads.configs,
+        includes=reads.includes | templates.directories,
+        paths=reads.paths | named.paths | templates.includable_files,
+        markers=reads.markers,
+        sources=sources | templates.sources,
+        has_remote_source=source.may_be_remote,
+        states=named.states,
+        dependencies=dependencies,
+        generated_files=settings.generated_files,
+        remote_state=settings.remote_state,
+        inputs=settings.inputs,
+        has_secret_inputs=secrecy.has_secrets,
+        public_inputs=secrecy.public,
+        variables=reads.variables,
+        has_exclude=any(config.select("exclude") for config in merged),
+        executable=settings.executable,
+        plan_programs={*hooks.plan, "run_cmd"} if reads.has_run_cmd else hooks.plan,
+        apply_hooks=hooks.apply,
+        is_template=reads.is_template,
+    )
 
 
-@lru_cache(maxsize=MAX_CONFIGS)
-def _list_dependency_uses(text: str) -> set[tuple[str, str]]:
-    """Return the dependency's name and the output of each use."""
-    return set(_DEPENDENCY_USE.findall(remove_comment_lines(text)))
+@dataclass(frozen=True, slots=True)
+class _NamedPaths:
+    """The local `states` and the other `paths` that strings in a unit's files may name."""
+
+    paths: set[str]
+    states: set[str]
 
 
-@dataclass(slots=True)
-class _UnitReader:
-    """Fills in `unit` from the blocks and attributes of its files."""
-
-    loader: UnitConfigLoader
-    resolver: UnitPathResolver
-    unit: Unit
-
-    def read(self, file: str) -> Unit:
-        loader = self.loader
-        directory = self.unit.directory
-        main = loader.load(file, directory)
-        included = [loader.loaded.get((path, directory)) for path in sorted(loader.reads.includes)]
-        # The unit's own file comes last, so that its settings override the included ones.
-        merged_configs = [config for config in (*included, main) if config]
-
-        for config in merged_configs:
-            self._read_settings(config)
-            self._read_terraform_block(config)
-        texts = [loader.tree.read_text(path) or "" for path in sorted(loader.reads.configs)]
-        secrecy = classify_inputs(
-            merged=[config.body for config in merged_configs],
-            loaded=[config.body for config in loader.list_loaded()],
-        )
-        self.unit.has_secret_inputs = secrecy.has_secrets
-        self.unit.public_inputs = secrecy.public
-
-        # Files from `read_terragrunt_config` aren't merged, but can have dependencies too.
-        for config in loader.list_loaded():
-            self._read_dependencies(config, texts)
-        for config in merged_configs:
-            self._read_named_paths(config)  # needs `unit.sources`
-        if posixpath.basename(file) != UNIT_FILE:
-            self._read_templates(main)
-
-        self._add_recorded_reads()  # last, because each step above can record more
-        return self.unit
-
-    def _read_settings(self, config: UnitConfig) -> None:
-        unit = self.unit
-        attributes = config.body.attributes
-        scope = config.scope
-
-        unit.has_exclude |= bool(config.select("exclude"))
-        if binary := attributes.get("terraform_binary"):
-            unit.executable = str(scope.evaluate(binary))
-        for value in config.list_values(attributes.get("inputs")):
-            if isinstance(value, dict):
-                unit.inputs |= value
-        for block in config.select("generate"):
-            unit.generated_files.update(config.list_strings(block.attributes.get("path")))
-
-        # `remote_state` can be an attribute or a block.
-        remote_states = [scope.evaluate(attributes.get("remote_state"))]
-        remote_states += map(scope.evaluate_attributes, config.select("remote_state"))
-        for remote_state in remote_states:
-            if isinstance(remote_state, dict):
-                unit.remote_state = remote_state
-                unit.generated_files.update(find_strings(remote_state.get("generate")))
-
-    def _read_terraform_block(self, config: UnitConfig) -> None:
-        unit = self.unit
-        for block in config.select("terraform"):
-            if sources := config.list_strings(block.attributes.get("source")):
-                local_sources = _select_local(sources)
-                unit.has_remote_source = local_sources != sources or not is_known(sources)
-                without_query = (source.partition("?")[0] for source in local_sources)
-                unit.sources = set(self.resolver.resolve(unit.directory, without_query))
-
-            for child in block.blocks:
-                if child.type in _HOOKS:
-                    self._read_hook(config, child)
-
-    def _read_hook(self, config: UnitConfig, hook: HclBlock) -> None:
-        name = " ".join((hook.type, *hook.labels))
-        value = config.scope.evaluate(hook.attributes.get("commands"), default=[])
-        commands = set(find_strings(value))
-        if commands & _PLAN_COMMANDS or not is_known(value):
-            self.unit.plan_programs.add(name)
-        if "apply" in commands or not is_known(value):
-            self.unit.apply_hooks.add(name)
-
-    def _read_dependencies(self, config: UnitConfig, texts: Sequence[str]) -> None:
-        """Record the dependencies in one file. Their outputs may be used in any of `texts`."""
-        dependencies = self.unit.dependencies
-        for block in config.select("dependency", "dependencies"):
-            if config.scope.evaluate(block.attributes.get("enabled")) is False:
-                continue
-
-            # A `dependencies` block has no label. It sets an order, but provides no outputs.
-            outputs = find_read_outputs(texts, block.labels[0]) if block.labels else frozenset()
-            node = block.attributes.get("config_path") or block.attributes.get("paths")
-            unit_files = [
-                name if name.endswith(UNIT_FILE) else f"{name}/{UNIT_FILE}"
-                for name in config.list_strings(node)
-            ]
-            for unit_file in self.resolver.resolve(config.directory, unit_files):
-                directory = posixpath.dirname(unit_file)
-                if directory != self.unit.directory:
-                    earlier = dependencies.get(directory, frozenset())
-                    dependencies[directory] = merge_output_names(outputs, earlier)
-
-    def _read_named_paths(self, config: UnitConfig) -> None:
-        """Record the paths in inputs, hooks, arguments and generated files."""
-        names: set[str] = set()
+def _find_named_paths(
+    configs: Iterable[UnitConfig], resolver: UnitPathResolver, start_directories: Iterable[str]
+) -> _NamedPaths:
+    """Search inputs, hooks, arguments and generated files, as in `"-var-file=../a.tfvars"`."""
+    names: set[str] = set()
+    for config in configs:
         for node in _list_path_expressions(config.body):
             for text in config.list_strings(node):
                 if TREE in text or ".." in text:
                     names.update(name.replace("*", UNKNOWN) for name in find_paths_in_text(text))
 
-        # A state with a relative path would be in Terragrunt's cache, not in the repository.
-        states = {name for name in names if name.endswith(".tfstate")}
-        absolute_states = (name for name in states if name.startswith(TREE))
-        self.unit.states.update(self.resolver.resolve("", absolute_states))
+    # A state with a relative path would be in Terragrunt's cache, not in the repository.
+    states = {name for name in names if name.endswith(".tfstate")}
+    absolute_states = (name for name in states if name.startswith(TREE))
 
-        for directory in (self.unit.directory, *self.unit.sources):
-            self.unit.paths.update(self.resolver.resolve(directory, names - states))
-
-    def _read_templates(self, stack_config: UnitConfig | None) -> None:
-        """Record what the units of a stack file may read, so that a change to it is reported.
-
-        A `terragrunt.stack.hcl` generates units from *templates*, the directories in the `source`
-        of its `unit` and `stack` blocks. Those units may include any `.hcl` file of a parent.
-        """
-        for parent in list_parents(self.unit.directory):
-            files = self.resolver.resolve(parent, [f"./{UNKNOWN}.hcl"])
-            self.unit.paths.update(file for file in files if posixpath.dirname(file) == parent)
-        if stack_config is None:
-            return
-
-        visited = self.loader.reads.includes
-        for block in stack_config.select("unit", "stack"):
-            sources = _select_local(stack_config.list_strings(block.attributes.get("source")))
-            for directory in set(self.resolver.resolve(stack_config.directory, sources)) - visited:
-                visited.add(directory)
-                self._read_template(directory)
-
-    def _read_template(self, directory: str) -> None:
-        for name in UNIT_FILES:
-            template = self.loader.load(join(directory, name), directory)
-            if template is None:
-                continue
-
-            # `_read_terraform_block` replaces the sources, but those of all templates count.
-            earlier_sources = set(self.unit.sources)
-            self._read_terraform_block(template)
-            self.unit.sources |= earlier_sources | {directory}
-            self._read_templates(template)
-
-    def _add_recorded_reads(self) -> None:
-        unit = self.unit
-        reads = self.loader.reads
-        unit.configs = reads.configs
-        unit.includes = reads.includes
-        unit.paths |= reads.paths
-        unit.markers = reads.markers
-        unit.variables = reads.variables
-        unit.is_template = reads.is_template
-        if reads.has_run_cmd:
-            unit.plan_programs.add("run_cmd")
-
-
-def _select_local(sources: Iterable[str]) -> list[str]:
-    return [source for source in sources if not _REMOTE_SOURCE.match(source)]
+    paths: set[str] = set()
+    for directory in start_directories:
+        paths.update(resolver.resolve(directory, names - states))
+    return _NamedPaths(paths, states=set(resolver.resolve("", absolute_states)))
 
 
 def _list_path_expressions(body: HclBlock) -> list[Node]:
@@ -339,3 +213,54 @@ def _list_path_expressions(body: HclBlock) -> list[Node]:
     in_blocks = [node for name, node in list_attributes(blocks) if name != "source"]
     at_top = [node for name, node in body.attributes.items() if name != "download_dir"]
     return in_blocks + at_top
+
+
+@dataclass(frozen=True, slots=True)
+class _Templates:
+    """The paths that the units of a stack file may read, so that a change to one is reported.
+
+    Attributes:
+        directories: The directories that the stack file names as templates.
+        sources: Those of them that have a valid unit file, and the root modules in these files.
+        includable_files: The `.hcl` files in parent directories, which generated units may include.
+    """
+
+    directories: set[str] = field(default_factory=set)
+    sources: set[str] = field(default_factory=set)
+    includable_files: set[str] = field(default_factory=set)
+
+
+def _read_templates(loader: UnitConfigLoader, stack_file: str) -> _Templates:
+    """Load the templates of a stack file. A template can be a stack file itself."""
+    resolver = loader.resolver
+    unit_directory = loader.unit_directory
+    directories: set[str] = set()
+    sources: set[str] = set()
+
+    stack_config = loader.load(stack_file, unit_directory)
+    pending = [stack_config] if stack_config else []
+    while pending:
+        new_directories = _list_template_directories(pending.pop(), resolver) - directories
+        directories |= new_directories
+        for directory in new_directories:
+            configs = (loader.load(join(directory, name), directory) for name in UNIT_FILES)
+            for template in filter(None, configs):
+                pending.append(template)
+                sources.add(directory)
+                sources.update(
+                    resolver.resolve(unit_directory, read_source([template]).local_paths)
+                )
+
+    includable_files: set[str] = set()
+    for parent in list_parents(unit_directory):
+        files = resolver.resolve(parent, [f"./{UNKNOWN}.hcl"])
+        includable_files.update(file for file in files if posixpath.dirname(file) == parent)
+    return _Templates(directories, sources, includable_files)
+
+
+def _list_template_directories(config: UnitConfig, resolver: UnitPathResolver) -> set[str]:
+    blocks = config.select("unit", "stack")
+    names = [
+        name for block in blocks for name in config.list_strings(block.attributes.get("source"))
+    ]
+    return set(resolver.resolve(config.directory, select_local_sources(names)))

@@ -19,7 +19,7 @@ from typing import Final
 
 from foretell.errors import AgentRejected
 from foretell.terraform.graph.syntax import HclBlock, parse_file
-from foretell.terraform.graph.units import find_read_outputs
+from foretell.terraform.graph.unit_dependencies import find_read_outputs
 
 _MOCK_COMMANDS: Final = "mock_outputs_allowed_terraform_commands"
 _NO_COMMAND: Final = '["none"]'
