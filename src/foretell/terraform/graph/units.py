@@ -2,7 +2,7 @@
 
 A *unit* is a directory with a `terragrunt.hcl`, and Foretell treats it as one stack. Terragrunt
 can't list a unit's reads safely, because even parsing runs the configuration's commands (ADR 36).
-So `unit_configs.py` evaluates the files, and this module collects the results in a `Unit`:
+So `unit_loader.py` evaluates the files, and this module collects the results in a `Unit`:
 
     include { path = find_in_parent_folders("root.hcl") }     includes: live/root.hcl
     terraform { source = "../../modules//app" }               sources: modules/app
@@ -27,14 +27,9 @@ from tree_sitter import Node
 from foretell.terraform.graph.expressions import UNKNOWN
 from foretell.terraform.graph.states import TREE
 from foretell.terraform.graph.syntax import HclBlock, list_attributes
-from foretell.terraform.graph.unit_configs import (
-    CONFIG_FILE,
-    MAX_CONFIGS,
-    WHOLE_REPOSITORY,
-    UnitConfig,
-    UnitConfigLoader,
-)
+from foretell.terraform.graph.unit_configs import CONFIG_FILE, MAX_CONFIGS, UnitConfig
 from foretell.terraform.graph.unit_dependencies import read_dependencies
+from foretell.terraform.graph.unit_loader import WHOLE_REPOSITORY, UnitConfigLoader
 from foretell.terraform.graph.unit_paths import TextTree, UnitPathResolver, find_paths_in_text
 from foretell.terraform.graph.unit_secrets import classify_inputs
 from foretell.terraform.graph.unit_settings import (
