@@ -5,13 +5,13 @@ with their values.
 """
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.secrets.masking import MASK, mask_credentials
-from foretell.secrets.names import DEFAULT_NAMES, SecretNames
+from foretell.secrets.names import SecretNames
 from foretell.text.wording import pluralize, shorten
 
 MAX_CHARS: Final = 1500
@@ -19,11 +19,11 @@ _MAX_WARNINGS: Final = 5
 _MAX_WARNING_CHARS: Final = 250
 _WARNINGS_IN_PLAN: Final = ("Check block assertion failed",)
 """Warnings to skip, because the plan's JSON reports them too."""
-NO_ALIASES: Final[Mapping[Path, str]] = {}
 _BOX: Final = re.compile(r"(?m)^[╷│╵] ?|\x1b\[[0-9;]*m")
 """The frame around an error, and color codes."""
 _SOURCE_EXCERPT: Final = re.compile(
-    r"(?m)^(?: +\d+:|\d{4,}:| +[├│]).*\n?|^ *with\s+\S+ (?:as|set to) (?s:.*?)(?:\.$|\Z)"
+    r"(?m)^(?: +\d+:|\d{4,}:| +[├│]).*\n?"  # a numbered line of code, or a value below it
+    r"|^ *with\s+\S+ (?:as|set to) (?s:.*?)(?:\.$|\Z)"  # Terragrunt's values, up to a final period
 )
 """The code that an error quotes, such as `  12:   name = var.db`, and the values below it.
 
@@ -46,7 +46,9 @@ _TERRAGRUNT_SUMMARY: Final = re.compile(r"(?ms)^(?:error|\d+ errors) occurred:$.
 _NO_OUTPUTS: Final = re.compile(r"(?<!\S)(\S+) is a dependency of \S+ but detected no outputs")
 """This error of Terragrunt is replaced, because it recommends `mock_outputs`."""
 _ASSIGNMENT: Final = re.compile(
-    r"""([A-Za-z_][\w.-]{0,100})(["']?(?:\s*[=:]\s*|\s+is\s+))("[^"\n]*"|[^\s"',;=]{0,100}\d\S*)"""
+    r"([A-Za-z_][\w.-]{0,100})"  # a name
+    r"""(["']?(?:\s*[=:]\s*|\s+is\s+))"""  # its closing quote, if any, and `=`, `:` or `is`
+    r"""("[^"\n]*"|[^\s"',;=]{0,100}\d\S*)"""  # a quoted value, or a word with a digit
 )
 _TRANSIENT_ERROR: Final = re.compile(
     r"(?i)connection (?:refused|reset)|no such host|i/o timeout|TLS handshake timeout"
@@ -84,20 +86,16 @@ _ADVICE: Final[tuple[tuple[str, str], ...]] = (
 def make_error(
     command: str,
     output: str,
-    path_aliases: Mapping[Path, str],
     *,
-    mask: Callable[[str], str] = str,
-    secret_names: SecretNames = DEFAULT_NAMES,
+    mask: Callable[[str], str],
+    secret_names: SecretNames,
+    directories: Collection[Path] = (),
 ) -> AgentError:
     """Return the error for a failed command: AgentUnavailable if a retry may help.
 
-    Args:
-        command: A name for the message, such as "terraform init".
-        path_aliases: Shorter names for local directories. With "", paths become relative.
-        mask: Masks the known secrets in a text. The default masks nothing.
-        secret_names: Recognizes the variables that hold secrets.
+    `command` is a name such as "terraform init". See `read_diagnostics` for the other arguments.
     """
-    text = read_diagnostics(output, path_aliases, mask, secret_names)
+    text = read_diagnostics(output, mask=mask, secret_names=secret_names, directories=directories)
     message = f"{command} failed: {text or 'no reason given'}"
     if _STATE_LOCK_ERROR in output:
         return AgentUnavailable(f"{message}\nanother run has locked the state; trying again")
@@ -111,19 +109,31 @@ def make_error(
 
 def read_diagnostics(
     output: str,
-    path_aliases: Mapping[Path, str] = NO_ALIASES,
-    mask: Callable[[str], str] = str,
-    secret_names: SecretNames = DEFAULT_NAMES,
+    *,
+    mask: Callable[[str], str],
+    secret_names: SecretNames,
+    directories: Collection[Path] = (),
 ) -> str:
-    """Return the errors in `output`, without boxes, quoted code, warnings, local paths or secrets.
+    r"""Return the errors in `output`, without boxes, quoted code, warnings, local paths or secrets.
 
-    The text is cut at `MAX_CHARS`. See `make_error` for the parameters.
+    The text is cut at `MAX_CHARS`.
+
+    Args:
+        mask: Masks the known secrets in a text.
+        secret_names: Recognizes the variables that hold secrets.
+        directories: Paths in these local directories become relative.
+
+    >>> output = '│ Error: Bad pin 1234\n│   on a.tf line 3:\n│    3: pin = "1234"\n'
+    >>> def mask(text):
+    ...     return text.replace("1234", MASK)
+    >>> read_diagnostics(output, mask=mask, secret_names=SecretNames())
+    'Bad pin ***\n  on a.tf line 3:'
     """
     text = _BOX.sub("", output)
     text = _SOURCE_EXCERPT.sub("", text)
     text = _PREAMBLE.sub("", text)
     text = _INVALID_KEYWORD.sub(MASK, text)
-    text = _shorten_paths(text, path_aliases)
+    text = _make_paths_relative(text, directories)
     text = _select_errors(text)
 
     # Mask before cutting the text, because half of a secret wouldn't be recognized.
@@ -145,7 +155,7 @@ def format_warnings(
     for warning in warnings:
         summary, _, details = _SOURCE_EXCERPT.sub("", warning).partition("\n")
         # Join the lines before masking, because Terraform also wraps them within a secret.
-        text = read_diagnostics(" ".join(details.split()), NO_ALIASES, mask, secret_names)
+        text = read_diagnostics(" ".join(details.split()), mask=mask, secret_names=secret_names)
         if not summary.startswith(_WARNINGS_IN_PLAN):
             lines.append(shorten(f"warning: {mask(summary)}: {text}", _MAX_WARNING_CHARS))
 
@@ -154,12 +164,10 @@ def format_warnings(
     return [*lines[:_MAX_WARNINGS], pluralize(len(lines) - _MAX_WARNINGS, "more warning")]
 
 
-def _shorten_paths(text: str, path_aliases: Mapping[Path, str]) -> str:
-    # Start with the longest path, so that the alias of a parent doesn't replace a part of it.
-    for path in sorted(path_aliases, key=lambda path: -len(str(path))):
-        alias = path_aliases[path]
-        text = text.replace(f"{path}/", f"{alias}/" if alias else "")
-        text = text.replace(str(path), alias or ".")
+def _make_paths_relative(text: str, directories: Collection[Path]) -> str:
+    # Start with the longest directory, so that a parent doesn't replace only a part of it.
+    for directory in sorted(map(str, directories), key=len, reverse=True):
+        text = text.replace(f"{directory}/", "").replace(directory, ".")
     return text
 
 
@@ -178,9 +186,9 @@ def _select_errors(text: str) -> str:
 def _mask_assignments(text: str, secret_names: SecretNames) -> str:
     """Mask the values of variables with secret names. An unquoted value needs to have a digit.
 
-    >>> _mask_assignments('var.password is "word", token=abc123', DEFAULT_NAMES)
+    >>> _mask_assignments('var.password is "word", token=abc123', SecretNames())
     'var.password is ***, token=***'
-    >>> _mask_assignments('the token is expired, region = "eu"', DEFAULT_NAMES)
+    >>> _mask_assignments('the token is expired, region = "eu"', SecretNames())
     'the token is expired, region = "eu"'
     """
 

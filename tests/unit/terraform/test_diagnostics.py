@@ -1,12 +1,14 @@
 """Errors of terraform and tofu as one message."""
 
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.secrets.names import SecretNames
-from foretell.terraform.diagnostics import MAX_CHARS, make_error, read_diagnostics
+from foretell.terraform import diagnostics
+from foretell.terraform.diagnostics import MAX_CHARS
 
 FRAMED_OUTPUT = """\
 ╷
@@ -25,9 +27,12 @@ FRAMED_OUTPUT = """\
 """
 WORKING_DIRECTORY = Path("/var/cache/foretell/terraform/plans/i-1-abc/tree/infra")
 
+make_error = partial(diagnostics.make_error, mask=str, secret_names=SecretNames())
+read_diagnostics = partial(diagnostics.read_diagnostics, mask=str, secret_names=SecretNames())
+
 
 def test_frames_and_warnings_are_removed() -> None:
-    message = read_diagnostics(FRAMED_OUTPUT, {})
+    message = read_diagnostics(FRAMED_OUTPUT)
     assert message.startswith("Missing required argument\n")
     assert "Nobody needs this" not in message
     assert "│" not in message
@@ -47,7 +52,7 @@ def test_errors_of_the_configuration_come_before_those_of_init() -> None:
 def test_errors_contain_no_local_paths() -> None:
     message = read_diagnostics(
         f"Error: can't open {WORKING_DIRECTORY}/main.tf in {WORKING_DIRECTORY}",
-        {WORKING_DIRECTORY: ""},
+        directories=[WORKING_DIRECTORY],
     )
     assert message == "can't open main.tf in ."
 
@@ -64,7 +69,7 @@ def test_errors_contain_no_local_paths() -> None:
     ],
 )
 def test_secrets_in_quoted_lines_are_masked(line: str) -> None:
-    assert "hunter2" not in read_diagnostics(f"Error: no\n{line}\n", {})
+    assert "hunter2" not in read_diagnostics(f"Error: no\n{line}\n")
 
 
 @pytest.mark.parametrize(
@@ -84,18 +89,18 @@ def test_quoted_code_and_its_values_are_left_out(excerpt: str) -> None:
 
 def test_other_lines_stay_readable() -> None:
     for line in ('size = "large"', "the token is expired", "invalid token: expired"):
-        assert line in read_diagnostics(f"Error: no\n{line}\n", {})
+        assert line in read_diagnostics(f"Error: no\n{line}\n")
 
 
 def test_known_secrets_are_masked() -> None:
     message = read_diagnostics(
-        "Error: bad pin 1234 here", {}, lambda text: text.replace("1234", "***")
+        "Error: bad pin 1234 here", mask=lambda text: text.replace("1234", "***")
     )
     assert message == "bad pin *** here"
 
 
 def test_the_first_error_is_kept_if_there_are_many() -> None:
-    message = read_diagnostics("Error: the cause\n" + "Error: an effect\n" * 10_000, {})
+    message = read_diagnostics("Error: the cause\n" + "Error: an effect\n" * 10_000)
     assert message.startswith("the cause")
     assert len(message) <= MAX_CHARS + 2
 
@@ -111,7 +116,7 @@ def test_the_first_error_is_kept_if_there_are_many() -> None:
     ],
 )
 def test_temporary_errors_are_retryable(output: str) -> None:
-    assert isinstance(make_error("tofu init", output, {}), AgentUnavailable)
+    assert isinstance(make_error("tofu init", output), AgentUnavailable)
 
 
 @pytest.mark.parametrize(
@@ -125,20 +130,20 @@ def test_temporary_errors_are_retryable(output: str) -> None:
     ],
 )
 def test_permanent_errors_have_advice(output: str, advice: str) -> None:
-    error = make_error("terraform plan", output, {})
+    error = make_error("terraform plan", output)
     assert isinstance(error, AgentRejected)
     assert error.message.startswith("terraform plan failed: ")
     assert advice in error.message
 
 
 def test_an_error_without_output_says_so() -> None:
-    assert make_error("tofu plan", "", {}).message == "tofu plan failed: no reason given"
+    assert make_error("tofu plan", "").message == "tofu plan failed: no reason given"
 
 
 def test_configured_names_decide_what_is_masked() -> None:
     output = 'Error: no\npin = "4711"\ntoken = "word"\n'
     error = make_error(
-        "terraform plan", output, {}, secret_names=SecretNames(mask=("pin",), show=("token",))
+        "terraform plan", output, secret_names=SecretNames(mask=("pin",), show=("token",))
     )
     assert error.message.endswith('pin = ***\ntoken = "word"')
 

@@ -81,7 +81,7 @@ class PlanLog:
     errors: tuple[str, ...] = ()
     excerpt: str = ""
 
-    def describe_failure(self, names: SecretNames, mask: Callable[[str], str] = str) -> str:
+    def describe_failure(self, names: SecretNames, mask: Callable[[str], str]) -> str:
         """Return why the plan failed, or "". `mask` masks the known secrets in a text."""
         text = "; ".join(self.errors[:_MAX_ERRORS]) or _extract_error(mask(self.excerpt))
         return read_diagnostics(text, mask=mask, secret_names=names)

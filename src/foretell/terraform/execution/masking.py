@@ -127,7 +127,8 @@ class Masker:
 
         # Mask first: `read_diagnostics` removes and cuts text, which could leave half of a secret.
         masked = secrets.mask_text(output)
-        return read_diagnostics(masked, secret_names=rules.names).replace(MASK, SENSITIVE)
+        errors = read_diagnostics(masked, mask=lambda text: text, secret_names=rules.names)
+        return errors.replace(MASK, SENSITIVE)
 
 
 def find_sensitive_strings(value: Any, flags: SensitiveFlags) -> Iterator[str]:

@@ -311,7 +311,7 @@ class PlanCommands:
         return make_error(
             command,
             failure.output,
-            dict.fromkeys(paths, ""),
             mask=lambda text: secrets.mask_text(self._mask(text)),
             secret_names=self._secret_names,
+            directories=paths,
         )

@@ -79,15 +79,9 @@ def test_plain_lines_between_events_are_ignored() -> None:
 def test_only_errors_of_a_plain_text_log_are_shown_without_colors() -> None:
     noise = b"\x02" + b"x" * 9000 + b"\n"
     log = parse_plan_log(noise + b"\x1b[31m\x1b[1mError: \x1b[0mno value for x\n\x03")
-    assert log.describe_failure(SecretNames()) == "no value for x"
-    assert (
-        len(
-            parse_plan_log(noise + b"Operation failed: exit 1\n\x03").describe_failure(
-                SecretNames()
-            )
-        )
-        < 2100
-    )
+    assert log.describe_failure(SecretNames(), mask=str) == "no value for x"
+    log = parse_plan_log(noise + b"Operation failed: exit 1\n\x03")
+    assert len(log.describe_failure(SecretNames(), mask=str)) < 2100
 
 
 @pytest.mark.parametrize(
@@ -96,14 +90,14 @@ def test_only_errors_of_a_plain_text_log_are_shown_without_colors() -> None:
 def test_values_with_secret_names_are_masked_in_errors(quoted: str) -> None:
     event = {"type": "diagnostic", "diagnostic": {"severity": "error", "summary": quoted}}
     for content in (make_log(event), f"Error: Bad\n{quoted}\n".encode()):
-        assert "S3cr3t" not in parse_plan_log(content).describe_failure(SecretNames())
+        assert "S3cr3t" not in parse_plan_log(content).describe_failure(SecretNames(), mask=str)
 
 
 def test_diagnostics_are_shown_without_their_snippet() -> None:
     error = {"severity": "error", "summary": "Bad", "detail": "why", "snippet": {"code": "pw"}}
     warning = {"severity": "warning", "summary": "Hm"}
     events = [{"type": "diagnostic", "diagnostic": diagnostic} for diagnostic in (warning, error)]
-    assert parse_plan_log(make_log(*events)).describe_failure(SecretNames()) == "Bad: why"
+    assert parse_plan_log(make_log(*events)).describe_failure(SecretNames(), mask=str) == "Bad: why"
 
 
 @pytest.mark.parametrize(
@@ -125,4 +119,4 @@ def test_invalid_events_are_ignored(event: dict[str, Any]) -> None:
 
 def test_configured_names_are_masked_in_a_failure() -> None:
     log = parse_plan_log(b'Error: Invalid value\nvar.door_pin is "4711"\n')
-    assert "var.door_pin is ***" in log.describe_failure(SecretNames(mask=("*pin",)))
+    assert "var.door_pin is ***" in log.describe_failure(SecretNames(mask=("*pin",)), mask=str)
