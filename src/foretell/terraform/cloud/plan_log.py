@@ -39,29 +39,40 @@ _LOG_END_MARKER: Final = b"\x03"
 _MAX_MESSAGE_LENGTH: Final = 2000
 _MAX_EXCERPT_CHARS: Final = 65_536
 _MAX_ERRORS: Final = 5
-
-_NO_CHANGE_ACTIONS: Final = frozenset({"noop", "read"})
-_ACTIONS: Final = {
-    "create": Action.ADD,
-    "update": Action.MODIFY,
-    "delete": Action.DELETE,
-    "replace": Action.REPLACE,
-}
-_ACTION_PHRASES: Final = {
-    "create": "will be created",
-    "update": "will be updated",
-    "delete": "will be destroyed",
-    "replace": "will be replaced",
-    "remove": "will be forgotten",
-    "move": "will be moved",
-    "import": "will be imported",
-}
 LOG_NOTE: Final = "only addresses and counts are shown, from the log of the run"
 
 
 @dataclass(frozen=True, slots=True)
+class _ReportedAction:
+    """How a report shows an action of the log.
+
+    Attributes:
+        notes: Names the action if neither `action` nor `is_forgotten` does.
+        is_forgotten: The object is dropped from the state, but not destroyed.
+    """
+
+    phrase: str
+    action: Action = Action.NO_OP
+    notes: tuple[str, ...] = ()
+    is_forgotten: bool = False
+
+
+_REPORTED_ACTIONS: Final = {
+    "create": _ReportedAction("will be created", Action.ADD),
+    "update": _ReportedAction("will be updated", Action.MODIFY),
+    "delete": _ReportedAction("will be destroyed", Action.DELETE),
+    "replace": _ReportedAction("will be replaced", Action.REPLACE),
+    "remove": _ReportedAction("will be forgotten", is_forgotten=True),
+    "move": _ReportedAction("will be moved", notes=("move",)),
+    "import": _ReportedAction("will be imported", notes=("import",)),
+}
+_IGNORED_ACTIONS: Final = frozenset({"noop", "read"})
+"""Any other action is a change, even if it isn't in `_REPORTED_ACTIONS`."""
+
+
+@dataclass(frozen=True, slots=True)
 class LoggedChange:
-    """One change in the log. The action `remove` drops an object from the state, but keeps it."""
+    """One change in the log, such as the `create` of `aws_vpc.a`. The address isn't masked."""
 
     address: str
     type: str
@@ -143,7 +154,7 @@ def _read_changes(events: list[Mapping[str, Any]]) -> Iterator[LoggedChange]:
             continue
 
         action = change.get("action")
-        if not isinstance(action, str) or action in _NO_CHANGE_ACTIONS:
+        if not isinstance(action, str) or action in _IGNORED_ACTIONS:
             continue
 
         resource = change.get("resource")
@@ -174,7 +185,7 @@ def _read_errors(events: list[Mapping[str, Any]]) -> Iterator[str]:
 
 def make_log_result(log: PlanLog, plan: RunPlan, secrets: InvocationSecrets) -> PlanResult:
     """Return a result with only addresses and counts: the rest of a log may contain secrets."""
-    resources = tuple(_make_resource_changes(log, secrets))
+    resources = tuple(_make_resource_change(change, secrets) for change in log.changes)
     text = "".join(change.after for change in resources)
     result = KindResult(
         kind=PLAN_KIND,
@@ -182,7 +193,7 @@ def make_log_result(log: PlanLog, plan: RunPlan, secrets: InvocationSecrets) -> 
         proposed=text,
         has_changes=_has_changes(log, plan),
         diff="".join(change.diff for change in resources) or None,
-        additions=len(resources),
+        additions=sum(change.additions for change in resources),
         resources=resources,
     )
 
@@ -205,20 +216,20 @@ def _has_changes(log: PlanLog, plan: RunPlan) -> bool | None:
     return plan.has_changes
 
 
-def _make_resource_changes(log: PlanLog, secrets: InvocationSecrets) -> Iterator[ResourceChange]:
-    """Yield changes whose diff is a single added line, such as `# aws_vpc.a will be created`."""
-    for change in log.changes:
-        address = secrets.mask(change.address)
-        line = f"# {address} {_ACTION_PHRASES.get(change.action, change.action)}\n"
-        is_forgotten = change.action == "remove"
-        yield ResourceChange(
-            kind=change.type,
-            name=address,
-            action=_ACTIONS.get(change.action, Action.NO_OP),
-            after=line,
-            diff=f"+{line}",
-            additions=1,
-            notes=() if change.action in _ACTIONS or is_forgotten else (change.action,),
-            is_forgotten=is_forgotten,
-            result_kind=PLAN_KIND,
-        )
+def _make_resource_change(change: LoggedChange, secrets: InvocationSecrets) -> ResourceChange:
+    """Return a change whose diff is a single added line, such as `# aws_vpc.a will be created`."""
+    unknown_action = _ReportedAction(phrase=change.action, notes=(change.action,))
+    reported = _REPORTED_ACTIONS.get(change.action, unknown_action)
+    address = secrets.mask(change.address)
+    line = f"# {address} {reported.phrase}\n"
+    return ResourceChange(
+        kind=change.type,
+        name=address,
+        action=reported.action,
+        after=line,
+        diff=f"+{line}",
+        additions=1,  # counts lines of the diff, so it's also 1 for a deletion
+        notes=reported.notes,
+        is_forgotten=reported.is_forgotten,
+        result_kind=PLAN_KIND,
+    )
