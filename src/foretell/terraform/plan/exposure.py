@@ -3,8 +3,15 @@
 An *opening* is a phrase such as "opens port 22 to the internet" or "allows every principal".
 `findings.py` compares the openings before and after a change as text, and reports the new ones.
 
-The checks cover firewalls, network allow lists, public-access settings and IAM policies of AWS,
-Google Cloud and Azure. `resource_types.py` has the attribute names of each provider.
+The checks cover firewalls, network allow lists, public-access settings and IAM policies, with the
+tables in `resource_types.py`. One check handles the firewall rules of all three clouds, by trying
+the attribute names of each:
+
+                    nested rules     not an inbound permission    ports
+    AWS             ingress          type = "egress"              from_port, to_port
+    Google Cloud    (none)           direction = "EGRESS"         ports, in `allow` blocks
+    Azure           security_rule    direction = "Outbound",      destination_port_range(s)
+                                     access = "Deny"
 """
 
 import re
@@ -28,9 +35,8 @@ from foretell.text.exact_json import parse_json_container
 from foretell.text.nested import find_maps, find_strings
 
 _EVERYWHERE: Final = frozenset({"0.0.0.0/0", "::/0", "*", "Internet"})
+"""The sources that match any address. The last two are Azure's."""
 _WHOLE_ADDRESS_RANGES: Final = (("0.0.0.0", "255.255.255.255"), ("0.0.0.1", "255.255.255.255"))
-_FIREWALL_TYPE: Final = re.compile(r"security_(?:group|rule)|firewall$")
-"""Matches types such as `aws_security_group_rule` and `google_compute_firewall`."""
 _WEB_PORTS: Final = frozenset({"80", "443"})
 """Web servers are meant to be public, so these ports aren't reported."""
 _ALL_PORTS: Final = "*"
@@ -48,7 +54,7 @@ def list_openings(resource_type: str, values: Any) -> Iterator[str]:
     if not isinstance(values, dict):
         return
 
-    if _FIREWALL_TYPE.search(resource_type) and "egress" not in resource_type:
+    if _is_network_firewall(resource_type):
         # The resource is either a single rule, or a group with rules in nested blocks.
         nested_rules = list_values(values, "ingress") or list_values(values, "security_rule")
         for rule in (values, *nested_rules):
@@ -65,14 +71,34 @@ def list_openings(resource_type: str, values: Any) -> Iterator[str]:
         yield from _describe_policy(policy)
 
 
+def _is_network_firewall(resource_type: str) -> bool:
+    """Return whether a type may have inbound rules with sources and ports.
+
+    >>> inbound = "aws_security_group", "azurerm_network_security_rule", "google_compute_firewall"
+    >>> all(map(_is_network_firewall, inbound))
+    True
+    >>> _is_network_firewall("aws_vpc_security_group_egress_rule")
+    False
+    """
+    if "egress" in resource_type:
+        return False
+    is_security_group = "security_group" in resource_type or "security_rule" in resource_type
+    return is_security_group or resource_type.endswith("firewall")
+
+
 def _accepts_any_address(resource_type: str, values: Mapping[str, Any]) -> bool:
-    """Return whether a service's allowed networks or address range include every address."""
+    """Return whether a Google Cloud service or an Azure database lets in every address.
+
+    >>> addresses = {"start_ip_address": "0.0.0.0", "end_ip_address": "255.255.255.255"}
+    >>> _accepts_any_address("azurerm_mssql_firewall_rule", addresses)
+    True
+    """
     if path := ALLOWED_NETWORKS.get(resource_type):
         return not _EVERYWHERE.isdisjoint(find_strings(list_values(values, path)))
-    return resource_type.endswith("firewall_rule") and any(
-        (values.get(start), values.get(end)) in _WHOLE_ADDRESS_RANGES
-        for start, end in ADDRESS_RANGES
-    )
+    if not resource_type.endswith("firewall_rule"):
+        return False
+    ranges = ((values.get(start), values.get(end)) for start, end in ADDRESS_RANGES)
+    return any(addresses in _WHOLE_ADDRESS_RANGES for addresses in ranges)
 
 
 def _describe_firewall_rule(rule: Any) -> Iterator[str]:
@@ -99,6 +125,7 @@ def _allows_traffic_from_everywhere(rule: Mapping[str, Any]) -> bool:
 
 def _list_port_ranges(block: Mapping[str, Any]) -> list[str]:
     """Return ranges such as "22", "8000-8080" or `_ALL_PORTS`. ICMP, as in ping, has none."""
+    # `aws_vpc_security_group_ingress_rule` calls it `ip_protocol`.
     protocol = str(block.get("protocol") or block.get("ip_protocol")).lower()
     if protocol.startswith("icmp"):
         return []
@@ -138,7 +165,11 @@ def _convert_statement(block: Any) -> dict[str, Any]:
 
 
 def _describe_policy(policy: Any) -> Iterator[str]:
-    # Any map in the policy may be a binding or a statement.
+    """Treat each map in a policy as a possible binding of Google Cloud or statement of AWS.
+
+    >>> list(_describe_policy({"Effect": "Allow", "Action": "s3:*", "Principal": "*"}))
+    ['allows `s3:*`', 'allows every principal']
+    """
     for node in find_maps(policy):
         yield from _describe_google_binding(node)
         yield from _describe_aws_statement(node)

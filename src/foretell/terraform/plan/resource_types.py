@@ -181,11 +181,13 @@ ALLOWED_NETWORKS: Final[Mapping[str, str]] = {
 ADDRESS_RANGES: Final = (("start_ip_address", "end_ip_address"), ("start_ip", "end_ip"))
 """The first and the last address that a firewall rule of an Azure database lets in."""
 FIREWALL_SOURCES: Final = (
-    *("cidr_blocks", "ipv6_cidr_blocks", "cidr_ipv4", "cidr_ipv6", "source_ranges"),
-    *("source_address_prefix", "source_address_prefixes"),
+    *("cidr_blocks", "ipv6_cidr_blocks", "cidr_ipv4", "cidr_ipv6"),  # AWS
+    "source_ranges",  # Google Cloud
+    *("source_address_prefix", "source_address_prefixes"),  # Azure
 )
 """The attributes of a firewall rule that hold the addresses that it lets in."""
 FIREWALL_PORTS: Final = ("ports", "destination_port_range", "destination_port_ranges")
+"""The first is Google Cloud's, and the others are Azure's. AWS has `from_port` and `to_port`."""
 POLICY_TEXTS: Final = (
     *("access_policies", "access_policy", "assume_role_policy", "inline_policy"),
     *("inline_policy.policy", "policy", "policy_data", "policy_document", "resource_policy"),
