@@ -7,8 +7,8 @@ from typing import Final
 from foretell.terraform.execution.result import MAX_TAIL_BYTES, ApplyCounts, Drift, PlanSummary
 from foretell.terraform.plan.counts import MAX_RESOURCES
 from foretell.terraform.plan.hash import hash_plan
+from foretell.terraform.plan.labels import format_actions
 from foretell.terraform.plan.plan import Change, ParsedPlan
-from foretell.terraform.plan.plan_text import format_actions
 from foretell.terraform.plan.verdict import count_changes
 
 Mask = Callable[[str], str]

@@ -36,5 +36,6 @@ Format it:
     report           JSON, Markdown and HTML rows for `foretell tfplan show`.
     plan_text        Text in the style of `terraform plan`. It uses `attributes`,
                      `value_changes`, `elements` and `values`.
+    ordering         Sorts and groups the changes, for all of these formats.
     labels           The address and the notes of one change, for all of these formats.
 """

@@ -33,8 +33,9 @@ from foretell.terraform.plan.hash import (
     select_hashed_changes,
     serialize_change,
 )
+from foretell.terraform.plan.labels import format_actions
+from foretell.terraform.plan.ordering import make_natural_sort_key
 from foretell.terraform.plan.plan import Change, ParsedPlan
-from foretell.terraform.plan.plan_text import format_actions, make_natural_sort_key
 from foretell.terraform.plan.redaction import DEFAULT_RULES, MaskingRules, collect_secrets
 from foretell.text.wording import shorten
 

@@ -56,6 +56,21 @@ def format_block_header(change: Change) -> str:
     return f'{kind} "{escape_text(change.type)}" "{escape_text(change.name)}" {{'
 
 
+def format_actions(change: Change, separator: str = ", ") -> str:
+    """Return all actions of a change, such as `replace` or `update, import, move`.
+
+    `separator` only joins the entries of Terraform's `actions` list. With "+", the result may be
+    `create+forget, move`.
+    """
+    action = "replace" if change.is_replace else separator.join(map(escape_text, change.actions))
+    actions = [] if change.is_no_op else [action]
+    if change.is_imported:
+        actions.append("import")
+    if change.is_moved:
+        actions.append("move")
+    return ", ".join(actions) or "none"
+
+
 def describe_import(change: Change) -> str:
     """Return the id or identity of the imported object."""
     source = change.importing if isinstance(change.importing, dict) else {}

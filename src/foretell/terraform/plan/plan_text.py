@@ -1,7 +1,7 @@
 """Write a masked plan as text, in the style of `terraform plan`.
 
 Unlike Terraform, the text starts with the riskiest changes, and shows an update that many resources
-share only once. `format_plan_lines` lists the sections. One resource looks like this:
+share only once (see `ordering.py`). `format_plan_lines` lists the sections. A resource looks like:
 
       # aws_instance.web must be replaced
       # (cannot be updated in place)
@@ -9,28 +9,19 @@ share only once. `format_plan_lines` lists the sections. One resource looks like
           ~ ami = "ami-1" -> "ami-2" # forces replacement
         }
 
-The first half of the module formats the sections. The second half, from `list_shown_changes`, sorts
-and groups the changes, also for the other reports. A change's "impact" is its class of risk, such
-as a deletion or a change of metadata (see `model/impact.py`).
-
 Every string from the plan must go through `escape_text` or a function that calls it, such as
 `format_address`. Otherwise a newline in a `for_each` key could forge a line of the text.
 """
 
-import re
-from collections import Counter
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from foretell.errors import InvalidRequest
-from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.change_summary import describe_outliers
-from foretell.model.impact import RANKS, determine_impact
 from foretell.terraform.plan.attributes import (
     NO_DIFFERENCE_NOTE,
     find_tag_only_changes,
     format_block_body,
-    is_metadata_only,
     is_update_without_difference,
     list_attributes,
     list_changed_paths,
@@ -42,40 +33,24 @@ from foretell.terraform.plan.labels import (
     format_block_header,
     list_action_notes,
 )
+from foretell.terraform.plan.ordering import (
+    group_moves,
+    group_resources,
+    have_identical_diffs,
+    list_changed_outputs,
+    make_action_sort_key,
+    make_impact_sort_key,
+)
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.value_changes import make_comment_line
-from foretell.terraform.plan.values import (
-    Line,
-    escape_text,
-)
+from foretell.terraform.plan.values import Line, escape_text
 from foretell.terraform.plan.verdict import PlanCategory, PlanVerdict
 from foretell.text.wording import join_names, pluralize
 
 SIMILAR_UPDATES_PREFIX: Final = "the same for "
 """Starts the comment below a shared diff, which lists the group's other resources."""
-_DIGITS: Final = re.compile(r"(\d+)")
-_ADDRESS_SEGMENT: Final = re.compile(r'(?:[^.\[]|\["(?:[^"\\]|\\.)*"\]|\[\d+\])+')
-_ACTION_RANKS: Final = {
-    ("delete",): 0,
-    ("delete", "create"): 1,
-    ("create", "delete"): 1,
-    ("create", "forget"): 3,
-    ("forget", "create"): 3,
-    ("update",): 4,
-    ("create",): 5,
-    ("forget",): 6,
-    ("no-op",): 7,
-    ("read",): 8,
-}
-_UNKNOWN_ACTION_RANK: Final = 2
-"""Actions that Foretell doesn't recognize come right after replacements."""
 _MAX_LISTED: Final = 20
 _MAX_SIMILAR_LISTED: Final = 5
-_GROUPING_THRESHOLD: Final = 3
-"""If more resources than this get the same update, the text shows the diff only once.
-
-Resources that only change tags, with identical diffs, are grouped however few they are.
-"""
 _SIGNS: Final = {
     ("delete", "create"): "-/+",
     ("create", "delete"): "+/-",
@@ -159,7 +134,7 @@ def list_replacements(plan: ParsedPlan) -> list[tuple[str, str]]:
     if len(shown) <= 1:
         return []
 
-    replaced = sorted((change for change in shown if change.is_replace), key=_make_impact_sort_key)
+    replaced = sorted((change for change in shown if change.is_replace), key=make_impact_sort_key)
     entries = [
         (format_address(change), ", ".join(list_action_notes(change)))
         for change in replaced[:_MAX_LISTED]
@@ -228,7 +203,7 @@ def _format_similar_updates(
     note = f"the same change on {len(changes)} resources"
     if find_tag_only_changes(first):
         note = f"only these tags change, on {len(changes)} resources"
-        if not _have_identical_diffs(changes):
+        if not have_identical_diffs(changes):
             note += ". Values are from the first resource"
 
     yield from _format_heading(first, _ACTION_PHRASES[first.actions])
@@ -327,7 +302,7 @@ def _format_drift(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[Iterable[L
         )
         return
 
-    for change in sorted(drifted, key=_make_action_sort_key):
+    for change in sorted(drifted, key=make_action_sort_key):
         if change.is_no_op:
             yield _format_heading(change, "has moved")
         else:
@@ -364,178 +339,3 @@ def format_counts(verdict: PlanVerdict) -> str:
     if counts.actions:
         parts.append(f"{pluralize(counts.actions, 'action')} to invoke")
     return f"Plan: {', '.join(parts)}."
-
-
-def format_actions(change: Change, separator: str = ", ") -> str:
-    """Return all actions of a change, such as `replace` or `update, import, move`.
-
-    `separator` only joins the entries of Terraform's `actions` list. With "+", the result may be
-    `create+forget, move`.
-    """
-    action = "replace" if change.is_replace else separator.join(map(escape_text, change.actions))
-    actions = [] if change.is_no_op else [action]
-    if change.is_imported:
-        actions.append("import")
-    if change.is_moved:
-        actions.append("move")
-    return ", ".join(actions) or "none"
-
-
-def list_shown_changes(plan: ParsedPlan) -> list[Change]:
-    """Return the changes to show: resources, then outputs. Destructive ones come first."""
-    return [*list_changed_resources(plan), *list_changed_outputs(plan)]
-
-
-def list_changed_resources(plan: ParsedPlan) -> list[Change]:
-    """Return the changed resources, highest impact first.
-
-    At equal impact, bulk updates (the same attributes on many resources) come last.
-    """
-    changes = [change for change in plan.changes if change.is_shown]
-    # A `Change` contains dicts, so it can't be a key itself.
-    changed_paths = {id(change): list_changed_paths(change) for change in changes}
-    counts = Counter(paths for paths in changed_paths.values() if paths)
-
-    def sort_key(change: Change) -> tuple[int, bool, object]:
-        resource_count = counts[changed_paths[id(change)]]
-        return _make_impact_sort_key(change, is_bulk_update=resource_count > _GROUPING_THRESHOLD)
-
-    return sorted(changes, key=sort_key)
-
-
-def list_changed_outputs(plan: ParsedPlan) -> list[Change]:
-    """Return the changed outputs."""
-    changed = [output for output in plan.outputs if not output.is_no_op]
-    return sorted(changed, key=_make_action_sort_key)
-
-
-def determine_resource_impact(change: Change) -> Impact:
-    """Return the impact of a change, based on its action and resource type.
-
-    Unknown actions and removals from the state (`forget`) get the impact `Impact.RECREATION`.
-    """
-    if not change.has_known_actions or "forget" in change.actions:
-        return Impact.RECREATION
-    if change.mode == "output" or change.is_no_op or change.actions == ("read",):
-        return Impact.NONE
-    if is_metadata_only(change, list_changed_paths(change)):
-        return Impact.METADATA
-
-    # A routine replacement, such as that of an ECS task definition, only publishes a new version.
-    is_deletion = "delete" in change.actions and not change.is_routine
-    action = Action.DELETE if is_deletion else Action.MODIFY
-    return determine_impact(ResourceChange(change.type, change.name, action))
-
-
-def group_resources(plan: ParsedPlan) -> list[list[Change]]:
-    """Group resources with the same update. Sort by impact, then single resources before groups.
-
-    Every changed resource is in exactly one group, which may have no other member.
-    """
-    ordered = list_changed_resources(plan)
-    similar_changes: dict[Hashable, list[Change]] = {}
-    for change in ordered:
-        similar_changes.setdefault(_make_similarity_key(change), []).append(change)
-
-    groups: list[list[Change]] = []
-    for changes in similar_changes.values():
-        if _can_share_one_diff(changes):
-            groups.append(changes)
-        else:
-            groups.extend([change] for change in changes)
-
-    positions = {id(change): index for index, change in enumerate(ordered)}
-
-    def sort_key(group: list[Change]) -> tuple[int, bool, int]:
-        first = group[0]
-        return RANKS[determine_resource_impact(first)], len(group) > 1, positions[id(first)]
-
-    return sorted(groups, key=sort_key)
-
-
-def _can_share_one_diff(similar_changes: Sequence[Change]) -> bool:
-    if len(similar_changes) > _GROUPING_THRESHOLD:
-        return True
-    is_tag_only = bool(find_tag_only_changes(similar_changes[0]))
-    return is_tag_only and _have_identical_diffs(similar_changes)
-
-
-def _make_similarity_key(change: Change) -> Hashable:
-    """Return a key that is equal for resources that are updated in the same way.
-
-    For an update that only changes tags, the tags' values and the resource's type don't matter.
-    """
-    if change.actions != ("update",) or change.is_moved or change.is_imported:
-        return id(change)  # unique, so the change is never grouped
-    return find_tag_only_changes(change) or (change.type, _list_changed_lines(change))
-
-
-def _have_identical_diffs(changes: Sequence[Change]) -> bool:
-    """Return whether all resources have exactly the same changed lines."""
-    diffs = set()
-    for change in changes:
-        diffs.add(tuple(line for line in _list_changed_lines(change) if line.sign))
-    return len(diffs) == 1
-
-
-def _list_changed_lines(change: Change) -> tuple[Line, ...]:
-    changed = [attribute for attribute in list_attributes(change) if attribute.differs]
-    return tuple(format_block_body(changed, collapse_unknown=False))
-
-
-def _make_impact_sort_key(
-    change: Change, *, is_bulk_update: bool = False
-) -> tuple[int, bool, object]:
-    """Return a sort key: highest impact first, then bulk updates after individual ones."""
-    return RANKS[determine_resource_impact(change)], is_bulk_update, _make_action_sort_key(change)
-
-
-def _make_action_sort_key(change: Change) -> tuple[int, list[tuple[int, int, str]], str]:
-    """Return a key that sorts by action, then by address.
-
-    The order is: delete, replace, unknown, create with forget, update, create, forget, move or
-    import, read.
-    """
-    return (
-        _ACTION_RANKS.get(change.actions, _UNKNOWN_ACTION_RANK),
-        make_natural_sort_key(change.address),
-        change.deposed,
-    )
-
-
-def make_natural_sort_key(address: str) -> list[tuple[int, int, str]]:
-    """Sort key for addresses: index 2 comes before index 10."""
-    key = []
-    for part in _DIGITS.split(address):
-        if part.isdecimal():
-            digits = part.lstrip("0")  # not int(), which rejects very long numbers
-            key.append((0, len(digits), digits))
-        elif part:
-            key.append((1, 0, part))
-    return key
-
-
-def group_moves(moves: list[Change]) -> dict[tuple[str, str], list[Change]]:
-    """Group moves by the part of the address that changes, such as a renamed module.
-
-    For example, `module.a.x.y` -> `module.b.x.y` has the key ("module.a", "module.b"). In a key,
-    "" stands for the root module.
-    """
-    groups: dict[tuple[str, str], list[Change]] = {}
-    for move in moves:
-        old = split_address(move.previous_address)
-        new = split_address(move.address)
-        while old and new and old[-1] == new[-1]:
-            old.pop()
-            new.pop()
-        groups.setdefault((".".join(old), ".".join(new)), []).append(move)
-    return groups
-
-
-def split_address(address: str) -> list[str]:
-    """Split an address at its dots, except for dots in index keys.
-
-    >>> split_address('module.dns["a.test"].x.y[0]')
-    ['module', 'dns["a.test"]', 'x', 'y[0]']
-    """
-    return _ADDRESS_SEGMENT.findall(address)

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
+from foretell.terraform.plan.ordering import group_moves
 from foretell.terraform.plan.plan import Change
-from foretell.terraform.plan.plan_text import group_moves
 from foretell.terraform.plan.resource_types import NAME_SCOPES, UNIQUE_NAMES
 from foretell.terraform.plan.value_changes import is_reformatted
 

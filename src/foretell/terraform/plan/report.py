@@ -19,20 +19,21 @@ from foretell.report.markdown.table import format_change_table
 from foretell.report.sections.findings import describe_findings
 from foretell.report.sections.object_table import ChangeRow
 from foretell.terraform.plan.attributes import list_changed_paths
-from foretell.terraform.plan.labels import format_address, list_change_notes
+from foretell.terraform.plan.labels import format_actions, format_address, list_change_notes
+from foretell.terraform.plan.ordering import (
+    determine_resource_impact,
+    group_resources,
+    list_changed_outputs,
+    list_shown_changes,
+)
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.plan_text import (
     SIMILAR_UPDATES_PREFIX,
-    determine_resource_impact,
-    format_actions,
     format_counts,
     format_plan_lines,
     format_plan_text,
-    group_resources,
     is_move_only,
-    list_changed_outputs,
     list_replacements,
-    list_shown_changes,
 )
 from foretell.terraform.plan.result import make_resource_change
 from foretell.terraform.plan.values import Line

@@ -30,13 +30,9 @@ from foretell.terraform.plan.attributes import list_attributes
 from foretell.terraform.plan.findings import list_findings
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.labels import describe_reason, format_address, list_change_notes
+from foretell.terraform.plan.ordering import list_changed_outputs, list_changed_resources
 from foretell.terraform.plan.plan import ActionInvocation, Change, Deferred, FailedCheck, ParsedPlan
-from foretell.terraform.plan.plan_text import (
-    format_plan_text,
-    format_update,
-    list_changed_outputs,
-    list_changed_resources,
-)
+from foretell.terraform.plan.plan_text import format_plan_text, format_update
 from foretell.terraform.plan.redaction import (
     DEFAULT_RULES,
     MaskingRules,
