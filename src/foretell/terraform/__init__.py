@@ -7,7 +7,8 @@ them, and `terragrunt/` prepares Terragrunt's units.
 
 These packages share the modules in this directory. The main ones are:
 
-    stack          The files that a root module reads, and their clean copy.
+    stack          The files that a root module reads, and their clean copy. `stack_search`
+                   finds them.
     repositories   The commit to plan, and whether it's allowed.
     cli            The installed executables and their versions.
     driver         The commands, such as `init` and `plan`.

@@ -20,7 +20,7 @@ TOOL = """
 import asyncio, sys
 from pathlib import Path
 from foretell.terraform.local.running_plans import create_working_directory
-from foretell.terraform.stack import read_stack
+from foretell.terraform.stack_search import read_stack
 from datetime import timedelta
 from foretell.system.isolation.process import Limits, run
 from foretell.system.isolation.sandbox import FunctionSandbox

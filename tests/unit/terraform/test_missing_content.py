@@ -6,7 +6,7 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.terraform.missing_content import require_content
-from foretell.terraform.stack import read_stack
+from foretell.terraform.stack_search import read_stack
 
 
 def check(tree: Path, missing: str, expression: str) -> None:

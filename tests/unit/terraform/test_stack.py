@@ -6,7 +6,7 @@ import pytest
 
 from foretell.terraform.installation import LOCK_FILE, read_installation
 from foretell.terraform.plan.approval import StackSetup, StateBackend, compute_approval, make_scope
-from foretell.terraform.stack import read_stack
+from foretell.terraform.stack_search import read_stack
 from tests.support.terraform.plan_samples import KEY, change, plan
 
 OTHERS = (

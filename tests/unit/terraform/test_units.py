@@ -13,7 +13,8 @@ from foretell.terraform.graph.expressions import Evaluator
 from foretell.terraform.graph.syntax import parse_file
 from foretell.terraform.graph.unit_configs import MAX_CONFIGS
 from foretell.terraform.graph.units import Unit
-from foretell.terraform.stack import Stack, read_stack
+from foretell.terraform.stack import Stack
+from foretell.terraform.stack_search import read_stack
 from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit
 from foretell.terraform.terragrunt.rewrite import rewrite_config
 

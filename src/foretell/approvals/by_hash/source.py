@@ -28,7 +28,8 @@ from foretell.system.tree import find_work_tree, is_inside_any
 from foretell.terraform.graph.units import UNIT_FILES
 from foretell.terraform.local.config import INPUT_PREFIX
 from foretell.terraform.plan.approval import StateBackend
-from foretell.terraform.stack import DATA_DIR, Stack, is_generated, read_stack
+from foretell.terraform.stack import DATA_DIR, Stack, is_generated
+from foretell.terraform.stack_search import read_stack
 from foretell.text.wording import join_names
 
 

@@ -30,7 +30,8 @@ from foretell.system.tree import safe_join
 from foretell.terraform.cloud.terraformignore import IGNORE_FILE, TerraformIgnore, read_ignore_file
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.missing_content import require_content
-from foretell.terraform.stack import digest_entry, read_stack
+from foretell.terraform.stack import digest_entry
+from foretell.terraform.stack_search import read_stack
 
 MAX_BYTES: Final = 100 * 1024**2
 """Limit of the packed archive, which is kept in memory for all targets of a plan."""

@@ -47,7 +47,8 @@ from foretell.terraform.plan.stack_result import (
     destroys_objects,
     list_common_changes,
 )
-from foretell.terraform.stack import Stack, read_stack
+from foretell.terraform.stack import Stack
+from foretell.terraform.stack_search import read_stack
 
 
 class _NoBase(Enum):

@@ -32,7 +32,8 @@ from foretell.terraform.local.config import CONFIG, TerraformConfig, VariableCon
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.plan_key import check_key
 from foretell.terraform.repositories import Repositories, RepositoryLocation
-from foretell.terraform.stack import Stack, read_stack
+from foretell.terraform.stack import Stack
+from foretell.terraform.stack_search import read_stack
 from foretell.text.nested import find_maps
 
 _PUBLIC_BACKEND_SETTINGS = ("bucket", "key", "prefix", "path", "region", "container_name")

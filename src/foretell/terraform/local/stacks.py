@@ -36,11 +36,8 @@ from foretell.terraform.local.target_stack import (
     read_interface,
     read_target_stack,
 )
-from foretell.terraform.stack import (
-    is_generated,
-    read_module_files,
-    read_stack,
-)
+from foretell.terraform.stack import is_generated, read_module_files
+from foretell.terraform.stack_search import read_stack
 
 _ROOT_FILES: Final = ("terragrunt.hcl", "terraform.tfstate")
 _HAS_BACKEND: Final = re.compile(r'\b(?:backend|cloud)(?:" *+:|(?: ++"?\w++"?)? *+\{)')

@@ -17,7 +17,7 @@ from foretell.terraform.local import environment as plan_environment
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.transfer import PlanTransfer
 from foretell.terraform.plan.stack_result import StackOutcome
-from foretell.terraform.stack import read_stack
+from foretell.terraform.stack_search import read_stack
 from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.support.terraform.faults import KEY, SECRET, write_fake
 

@@ -16,7 +16,7 @@ from foretell.terraform.local.running_plans import (
     create_working_directory,
     list_plan_directories,
 )
-from foretell.terraform.stack import read_stack
+from foretell.terraform.stack_search import read_stack
 
 TOFU = TerraformCli(Path("/usr/bin/tofu"), "tofu", "1.12.6")
 PROVIDER = "registry.test/acme/nothing/1.0.0/linux_amd64/provider"
