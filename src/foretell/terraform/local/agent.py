@@ -41,9 +41,10 @@ from foretell.terraform.graph.states import REMOTE_STATE
 from foretell.terraform.isolation import NOT_ISOLATED
 from foretell.terraform.local.config import CONFIG, TerraformConfig, protect_vars
 from foretell.terraform.local.environment import is_isolation_available
+from foretell.terraform.local.plan_slots import PlanSlots
 from foretell.terraform.local.providers import ProviderCache
 from foretell.terraform.local.result import report_outcome
-from foretell.terraform.local.running_plans import PlanSlots, RunningPlans
+from foretell.terraform.local.running_plans import RunningPlans
 from foretell.terraform.local.runs import StackRunner
 from foretell.terraform.local.schedule import StackSchedule, UpstreamUnavailableError
 from foretell.terraform.local.settings import TerraformSettings

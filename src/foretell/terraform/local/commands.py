@@ -96,7 +96,7 @@ def write_planned_states(directory: WorkingDirectory, upstreams: Sequence[Planne
         state_file = directory.module / locate_planned_state(outputs)
         state_file.write_text(outputs.state, encoding="utf-8")
 
-    tree = (directory.root / "tree").resolve()
+    tree = directory.tree.resolve()
     for module in list_module_directories(directory.module, directory.data_dir, directory.root):
         blocks = parse_module(read_module_files(tree, str(module))).select("data", REMOTE_STATE)
         if blocks:
@@ -156,7 +156,7 @@ class PlanCommands:
             "GIT_SSH_COMMAND": "ssh -o BatchMode=yes",
             **environment.variables,
             "TMPDIR": str(directory.tmp),
-            DIRECTORY_VARIABLE: str(directory.root.parent),
+            DIRECTORY_VARIABLE: str(directory.plan_directory),
             # Relative, because it's part of `path.module`, which must be the same in each plan.
             "TF_DATA_DIR": DATA_DIR,
         }
@@ -305,7 +305,7 @@ class PlanCommands:
         read_values = [output.value for plan in plans for output in list_read_outputs(plan)]
         secrets.collect(read_values, True)
 
-        paths = [directory.tmp, directory.module, directory.root / "tree", directory.root]
+        paths = [directory.tmp, directory.module, directory.tree, directory.root]
         if unit:
             paths.append(unit.root)
         return make_error(

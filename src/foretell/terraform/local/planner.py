@@ -118,7 +118,7 @@ def _copy_state(stack: Stack, backend: StateBackend, directory: WorkingDirectory
     """Copy a state from the repository to the working directory. Call this only after `init`."""
     if file := find_state_file(stack, backend):
         name = posixpath.join(stack.module, backend.relative_state_path)
-        copy = safe_join(directory.root / "tree", name)
+        copy = safe_join(directory.tree, name)
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(file, copy)
 

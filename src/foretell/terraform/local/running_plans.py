@@ -1,7 +1,7 @@
-"""Give each plan its own directory, limit parallel plans, and stop canceled ones.
+"""Track the running plans, stop canceled ones, and clean up after dead processes.
 
 Several Foretell processes can share a machine, and any of them may have to stop or clean up a plan
-of another one. They coordinate through the plan's directory:
+of another one. They coordinate through the *plan directory*:
 
     INVOCATION-RANDOM/
     ├── (lock file)    locked while the process that created the directory is alive
@@ -13,9 +13,8 @@ Terraform can write to `work/`, so the lock file and the stop request are outsid
 
 import asyncio
 import fcntl
-import os
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Coroutine, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
@@ -31,82 +30,17 @@ from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.stack import DATA_DIR, Stack
 from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit
 
-MEMORY_PER_PLAN_BYTES: Final = 1024**3
-"""Memory that a plan may need: Terraform and one large provider."""
-_PLANS_PER_CORE: Final = 2  # plans wait for APIs half of the time
-_MEMINFO: Final = Path("/proc/meminfo")
-_CGROUP: Final = Path("/sys/fs/cgroup")
 DIRECTORY_VARIABLE: Final = "FORETELL_PLAN_DIRECTORY"
-"""Marks the processes of a plan. Its value is the plan's directory."""
+"""Marks the processes of a plan. Its value is the plan directory."""
 _STOP_FILE: Final = "stop"
 STOP_POLL_INTERVAL: Final = timedelta(seconds=1)
 """How often a plan checks whether another process asked it to stop."""
 T = TypeVar("T")
 
 
-class PlanSlots:
-    """Limit how many plans run at once, by CPU cores and free memory. The minimum is one."""
-
-    def __init__(
-        self, limit: int = 0, measure_memory: Callable[[], int | None] | None = None
-    ) -> None:
-        self._limit = limit or (os.cpu_count() or 1) * _PLANS_PER_CORE
-        self._measure_memory = measure_memory or measure_available_memory
-        self._running = 0
-        self._slot_released = asyncio.Condition()
-
-    @asynccontextmanager
-    async def acquire(self) -> AsyncIterator[None]:
-        """Wait for a slot, first come, first served."""
-        async with self._slot_released:
-            await self._slot_released.wait_for(self._has_free_slot)
-            self._running += 1
-        try:
-            yield
-        finally:
-            await asyncio.shield(self._release())
-
-    async def _release(self) -> None:
-        async with self._slot_released:
-            self._running -= 1
-            self._slot_released.notify_all()
-
-    def _has_free_slot(self) -> bool:
-        if self._running == 0:
-            return True
-        if self._running >= self._limit:
-            return False
-        available = self._measure_memory()
-        # Reserve memory for the running plans too: they may not have allocated it yet.
-        return available is None or available >= MEMORY_PER_PLAN_BYTES * (self._running + 1)
-
-
-def measure_available_memory() -> int | None:
-    """Return the free bytes of the machine or container, whichever is less; None if unknown."""
-    sizes = (_read_machine_free_bytes(), _read_container_free_bytes())
-    return min((size for size in sizes if size is not None), default=None)
-
-
-def _read_machine_free_bytes() -> int | None:
-    try:
-        lines = _MEMINFO.read_text().splitlines()
-    except OSError:
-        return None
-    kilobytes = [line.split()[1] for line in lines if line.startswith("MemAvailable:")]
-    return int(kilobytes[0]) * 1024 if kilobytes else None
-
-
-def _read_container_free_bytes() -> int | None:
-    try:
-        limit, used = ((_CGROUP / name).read_text() for name in ("memory.max", "memory.current"))
-        return int(limit) - int(used)
-    except (OSError, ValueError):  # no cgroup v2, or the limit is "max"
-        return None
-
-
 @dataclass(frozen=True, slots=True)
 class WorkingDirectory:
-    """The directory of one plan, deleted afterward. It contains secrets in clear text.
+    """The directory in which one plan runs, deleted afterward. It has secrets in clear text.
 
     Attributes:
         module: The copy of the root module. `init` writes its lock file there.
@@ -118,6 +52,16 @@ class WorkingDirectory:
     module: Path
     tmp: Path
     unit: UnitCopy | None = None
+
+    @property
+    def plan_directory(self) -> Path:
+        """The parent of `root`, with the lock file and the stop request."""
+        return self.root.parent
+
+    @property
+    def tree(self) -> Path:
+        """The copy of the stack. For a Terragrunt stack, a link to it."""
+        return self.root / "tree"
 
     @property
     def data_dir(self) -> Path:
@@ -145,10 +89,6 @@ class WorkingDirectory:
             if path.name.endswith(CONFIGURATION_SUFFIXES) and path.is_file():
                 yield path.read_text(encoding="utf-8", errors="replace")
 
-    def is_stop_requested(self) -> bool:
-        """Return whether another process asked this plan to stop."""
-        return (self.root.parent / _STOP_FILE).exists()
-
 
 @contextmanager
 def create_working_directory(
@@ -170,25 +110,25 @@ def create_working_directory(
         yield directory
 
 
-def remove_if_orphaned(root: Path, *, request_stop: bool = True) -> bool:
-    """Remove a plan's directory if its process is dead, and kill its leftover children.
+def _remove_if_orphaned(plan_directory: Path, *, request_stop: bool) -> bool:
+    """Remove a plan directory if its process is dead, and kill its leftover children.
 
     If that process is alive and `request_stop` is set, ask it to stop the plan. Return whether the
     directory was removed.
     """
     try:
-        with open(root / OWNER_LOCK_FILE, "w") as lock_file:
+        with open(plan_directory / OWNER_LOCK_FILE, "w") as lock_file:
             fcntl.flock(lock_file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         if request_stop:
-            (root / _STOP_FILE).touch()
+            (plan_directory / _STOP_FILE).touch()
         return False
     except FileNotFoundError:
         return False
 
-    process_tree.kill_by_env_var(DIRECTORY_VARIABLE, str(root.resolve()))
-    process_tree.remove_directory(root)
-    return not root.exists()
+    process_tree.kill_by_env_var(DIRECTORY_VARIABLE, str(plan_directory.resolve()))
+    process_tree.remove_directory(plan_directory)
+    return not plan_directory.exists()
 
 
 def list_plan_directories(
@@ -198,13 +138,13 @@ def list_plan_directories(
     if not base_dir.is_dir():
         return
 
-    for root in base_dir.glob("*-*"):
+    for path in base_dir.glob("*-*"):
         try:
-            is_old = now_s - root.stat().st_mtime >= older_than_s
+            is_old = now_s - path.stat().st_mtime >= older_than_s
         except FileNotFoundError:
             continue
         if is_old:
-            yield root.name.rpartition("-")[0], root
+            yield path.name.rpartition("-")[0], path
 
 
 class RunningPlans:
@@ -239,7 +179,7 @@ class RunningPlans:
         """
         await self._cancel_tasks(invocation_id)
         for directory in self._base_dir.glob(f"{_quote_id(invocation_id)}-*"):
-            await asyncio.to_thread(remove_if_orphaned, directory)
+            await asyncio.to_thread(_remove_if_orphaned, directory, request_stop=True)
 
     async def _cancel_tasks(self, invocation_id: InvocationId) -> None:
         if tasks := set(self._tasks.get(invocation_id, ())):
@@ -262,7 +202,7 @@ class RunningPlans:
             request_stop = name in expired_names and name not in running_names
             # A directory without the lock file is still being created.
             if request_stop or (path / OWNER_LOCK_FILE).exists():
-                removed += remove_if_orphaned(path, request_stop=request_stop)
+                removed += _remove_if_orphaned(path, request_stop=request_stop)
         return removed
 
     @asynccontextmanager
@@ -288,7 +228,7 @@ class RunningPlans:
     async def _watch_for_stop(
         self, directory: WorkingDirectory, invocation_id: InvocationId
     ) -> None:
-        while not directory.is_stop_requested():
+        while not (directory.plan_directory / _STOP_FILE).exists():
             await asyncio.sleep(STOP_POLL_INTERVAL.total_seconds())
         await self._cancel_tasks(invocation_id)
 

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from foretell.terraform.local.running_plans import (
+from foretell.terraform.local.plan_slots import (
     MEMORY_PER_PLAN_BYTES,
     PlanSlots,
     measure_available_memory,
