@@ -30,12 +30,19 @@ from msgspec import structs
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.scratch import make_staging_dir, make_tool_tmp_dir
+from foretell.terraform.driver import Terraform
+from foretell.terraform.execution.after_init import finish_setup
 from foretell.terraform.execution.apply_inputs import ApprovedApply
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import RootModule, RunControl, Runner, RunRequest
-from foretell.terraform.execution.progress import ApplyProgress
 from foretell.terraform.execution.result import ErrorKind, RunError, RunResult, make_result
-from foretell.terraform.execution.review import ApprovalReviewer, UnapprovedPlan, list_changed_files
+from foretell.terraform.execution.review import (
+    ApprovalMissing,
+    ApprovalReview,
+    HashMismatch,
+    UnapprovedPlan,
+    list_changed_files,
+)
 from foretell.terraform.execution.state import (
     WORKSPACES_DIR,
     get_data_dir,
@@ -50,7 +57,6 @@ from foretell.terraform.isolation import (
     list_git_directories,
 )
 from foretell.terraform.missing_content import require_content
-from foretell.terraform.plan.approval import StackSetup
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.remainder import ChangePattern, make_patterns
 from foretell.terraform.stack import DATA_DIR
@@ -119,25 +125,25 @@ async def apply_approved(
         else:
             control.log(f"warning: {NOT_ISOLATED}")
 
-        reviewer = ApprovalReviewer(
-            apply, masker, unit, log=control.log, cache_dir=settings.cache_dir
-        )
-        request = _prepare_request(apply, reviewer, work)
+        async def start_review(terraform: Terraform) -> ApprovalReview:
+            installation = await finish_setup(apply, unit, masker, terraform)
+            return ApprovalReview(
+                apply=apply,
+                installation=installation,
+                terraform=terraform,
+                masker=masker,
+                log=control.log,
+                cache_dir=settings.cache_dir,
+            )
+
+        request = replace(_prepare_request(apply, work), start_review=start_review)
         runner = Runner(
             request, root, masker, control, plan_key=apply.plan_key, plan_directory=work
         )
         result = await runner.execute()
         if unit:
-            result = _correct_unit_result(result, unit, reviewer.installation, masker)
-
-        return ApplyOutcome(
-            result,
-            differences=reviewer.differences,
-            plan=reviewer.refused_plan,
-            unapproved=reviewer.unapproved,
-            completed=runner.completed,
-            remaining=_list_remaining(reviewer.announced_plan, result, runner.progress, apply),
-        )
+            result = _correct_unit_result(result, unit, masker)
+        return _make_outcome(apply, runner, result)
 
 
 def _prepare_root_module(apply: ApprovedApply, work: Path, tmp: Path) -> RootModule:
@@ -198,9 +204,9 @@ def _confine(apply: ApprovedApply, settings: AgentSettings, work: Path, tmp: Pat
     return allow_writing(confinement, [apply.directory, data_dir.resolve()])
 
 
-def _prepare_request(apply: ApprovedApply, reviewer: ApprovalReviewer, work: Path) -> RunRequest:
-    """Return the request with the reviewer, and write a merged stack's backend file to `work`."""
-    request = replace(apply.request, reviewer=reviewer, verify_empty_plan=True)
+def _prepare_request(apply: ApprovedApply, work: Path) -> RunRequest:
+    """Return the request for `Runner`, and write a merged stack's backend file to `work`."""
+    request = replace(apply.request, verify_empty_plan=True)
     if not (apply.merged and apply.merged.backend_config):
         return request
 
@@ -209,9 +215,7 @@ def _prepare_request(apply: ApprovedApply, reviewer: ApprovalReviewer, work: Pat
     return replace(request, backend_config=(str(file),))
 
 
-def _correct_unit_result(
-    result: RunResult, unit: UnitCopy, installation: StackSetup, masker: Masker
-) -> RunResult:
+def _correct_unit_result(result: RunResult, unit: UnitCopy, masker: Masker) -> RunResult:
     """Mask a unit's secrets in the error, or add an error that Terragrunt has ignored."""
     masker.add_secrets(unit.read_secrets())
     if error := result.error:
@@ -219,22 +223,34 @@ def _correct_unit_result(
         return structs.replace(result, error=structs.replace(error, tail=masked))
 
     # `changes` is None if Terraform never printed "Apply complete!".
-    if result.changes is None and installation.apply_hooks:
+    if result.changes is None and unit.unit.apply_hooks:
         message = "the apply didn't complete, and the unit's `errors` block ignored that"
         return structs.replace(result, error=RunError(ErrorKind.STEP, "apply", message))
     return result
 
 
-def _list_remaining(
-    plan: ParsedPlan | None, result: RunResult, progress: ApplyProgress, apply: ApprovedApply
-) -> tuple[ChangePattern, ...]:
-    """Return the changes of `plan` that a failed apply didn't complete.
+def _make_outcome(apply: ApprovedApply, runner: Runner, result: RunResult) -> ApplyOutcome:
+    outcome = ApplyOutcome(result, completed=runner.completed)
+    match runner.failure:
+        case HashMismatch(plan=plan, differences=differences):
+            return replace(outcome, plan=plan, differences=differences)
+        case ApprovalMissing(unapproved=unapproved):
+            return replace(outcome, unapproved=unapproved)
+        case _ if apply.merged:
+            return replace(outcome, remaining=_list_remaining(runner, result, apply.plan_key))
+        case _:
+            return outcome
+
+
+def _list_remaining(runner: Runner, result: RunResult, key: bytes) -> tuple[ChangePattern, ...]:
+    """Return the approved changes that a failed apply didn't complete.
 
     If that is unknown, return none, so that each remaining change needs a new approval.
     """
+    plan = runner.approved_plan
     if plan is None or result.error is None:
         return ()
-    completed = progress.list_completed(plan, result.error.tail)
+    completed = runner.progress.list_completed(plan, result.error.tail)
     if completed is None:
         return ()
-    return make_patterns(plan, apply.plan_key, completed)
+    return make_patterns(plan, key, completed)

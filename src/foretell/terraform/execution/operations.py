@@ -7,7 +7,7 @@
     refresh    init, apply -refresh-only
     drift      init, apply -refresh-only, plan -refresh=false
 
-The check is a `Reviewer` (for `foretell apply`), or else an expected plan hash, or else a guard
+The check is a `PlanReview` (for `foretell apply`), or else an expected plan hash, or else a guard
 against deletions (both for the operator's Jobs). Two invariants hold:
 
 - With a check, `apply` gets only the plan file that passed it. Terraform doesn't plan again, and
@@ -17,7 +17,7 @@ against deletions (both for the operator's Jobs). Two invariants hold:
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -97,23 +97,17 @@ class RootModule:
     confinement: Confinement | None = None
 
 
-class Reviewer(Protocol):
-    """Decides whether a plan is applied, in place of the comparison with `expect_plan`.
+class PlanReview(Protocol):
+    """Decides whether a plan is applied, in place of the comparison with `expect_plan`."""
 
-    `Runner` calls each method once, in this order, and stops at the first exception.
-    """
-
-    async def prepare(self, terraform: Terraform) -> Terraform:
-        """Finish the setup after `init`, and return the driver that plans."""
+    def make_planning_driver(self) -> Terraform:
+        """Return the driver that plans."""
 
     def complete(self, plan: ParsedPlan, plan_file: Path) -> ParsedPlan:
         """Return the plan with the changes that Terraform makes without listing them."""
 
-    async def check(self, plan: ParsedPlan, plan_file: Path) -> None:
-        """Raise RunFailed unless the plan may be applied."""
-
-    def permit(self, terraform: Terraform) -> Terraform:
-        """Return the driver that applies the checked plan. It may have more access to files."""
+    async def approve(self, plan: ParsedPlan, plan_file: Path) -> Terraform:
+        """Return the driver that applies, which may access more files, or raise RunFailed."""
 
 
 class Operation(StrEnum):
@@ -136,11 +130,12 @@ class RunRequest:
         apply_options: Options only for `apply PLAN_FILE`.
         early_variables: The `-var` and `-var-file` options that OpenTofu needs in other commands.
         force_unlock: The id of a state lock to release first, or "".
-        expect_plan: The approved plan hash, or "". Ignored if there is a `reviewer`.
+        expect_plan: The approved plan hash, or "". Ignored if there is a review.
         guard_deletes: Whether to refuse a plan that deletes or replaces a resource. Ignored if
-            there is a `reviewer` or an `expect_plan`.
+            there is a review or an `expect_plan`.
         inputs_hash: The hash of the module's inputs in this run, or "".
         allow_deletes_hash: The `inputs_hash` for which deletions were approved, or "".
+        start_review: Awaited with the driver right after `init`.
         verify_empty_plan: Whether to read the plan file even if `plan` exits with 0, which normally
             means no changes. The GitHub Action `setup-terraform` installs a wrapper that exits
             with 0 despite changes.
@@ -157,13 +152,13 @@ class RunRequest:
     guard_deletes: bool = False
     inputs_hash: str = ""
     allow_deletes_hash: str = ""
-    reviewer: Reviewer | None = None
+    start_review: Callable[[Terraform], Awaitable[PlanReview]] | None = None
     verify_empty_plan: bool = False
 
     @property
     def checks_plan_before_apply(self) -> bool:
         """Return whether the plan is checked before it's applied."""
-        has_check = bool(self.expect_plan or self.reviewer or self.guard_deletes)
+        has_check = bool(self.expect_plan or self.start_review or self.guard_deletes)
         return self.operation is Operation.APPLY and has_check
 
     @property
@@ -188,6 +183,8 @@ class Runner:
     Attributes:
         progress: The steps that Terraform has reported, with unmasked addresses.
         completed: The completed changes for display, masked, such as `aws_instance.web (creation)`.
+        approved_plan: The unmasked plan, once a review has approved it.
+        failure: The exception that ended the run, if any.
     """
 
     def __init__(
@@ -220,17 +217,19 @@ class Runner:
         self._result = make_result(request.operation)
         self.progress = ApplyProgress()
         self.completed: list[str] = []
+        self.approved_plan: ParsedPlan | None = None
+        self.failure: RunFailed | None = None
 
     async def execute(self) -> RunResult:
         """Run all steps and return the result, even if a step fails."""
         runtime = Runtime(self._terraform.command, await self._terraform.read_version())
         try:
-            await self._initialize()
-            await self._run_operation()
+            review = await self._initialize()
+            await self._run_operation(review)
         except CommandFailed as failure:
-            self._result = replace(self._result, error=self._make_failure(failure).error)
+            self.failure = self._make_failure(failure)
         except RunFailed as failure:
-            self._result = replace(self._result, error=failure.error)
+            self.failure = failure
         finally:
             with suppress(OSError):  # the configuration's code may have put a directory there
                 self._plan_file.unlink()
@@ -238,25 +237,30 @@ class Runner:
         steps = tuple(
             RunnerStep(step.name, step.exit_code, step.seconds) for step in self._terraform.steps
         )
-        return replace(self._result, runtime=runtime, steps=steps)
+        error = self.failure.error if self.failure else None
+        return replace(self._result, runtime=runtime, steps=steps, error=error)
 
-    async def _initialize(self) -> None:
-        """Run `init`, then `force-unlock` if requested. To plan or apply, also run `validate`."""
+    async def _initialize(self) -> PlanReview | None:
+        """Run the steps before the operation itself, and return the request's review, if any."""
         await self._terraform.init(self._request.backend_config)
-        if self._request.reviewer:
-            self._terraform = await self._request.reviewer.prepare(self._terraform)
+        review = None
+        if self._request.start_review:
+            review = await self._request.start_review(self._terraform)
+            self._terraform = review.make_planning_driver()
+
         if lock_id := self._request.force_unlock:
             await self._terraform.force_unlock(lock_id)
         if self._request.operation in (Operation.PLAN, Operation.APPLY):
             await self._terraform.validate()
+        return review
 
-    async def _run_operation(self) -> None:
+    async def _run_operation(self, review: PlanReview | None) -> None:
         options = "-auto-approve", *self._request.plan_options
         match self._request.operation:
             case Operation.PLAN:
                 self._record_plan(await self._make_plan())
             case Operation.APPLY if self._request.checks_plan_before_apply:
-                await self._check_plan_and_apply()
+                await self._check_plan_and_apply(review)
             case Operation.APPLY | Operation.DESTROY as command:
                 await self._apply_or_destroy(command, *options)
             case Operation.REFRESH:
@@ -267,16 +271,22 @@ class Runner:
                 drift = summarize_drift(plan, self._masker.mask_address)
                 self._result = replace(self._result, drift=drift)
 
-    async def _check_plan_and_apply(self) -> None:
+    async def _check_plan_and_apply(self, review: PlanReview | None) -> None:
         """Plan, check the plan, and apply that plan file. Each failed check raises RunFailed."""
         request = self._request
         plan = await self._make_plan()
-        if request.reviewer:
-            plan = request.reviewer.complete(plan, self._plan_file)
+        if review:
+            plan = review.complete(plan, self._plan_file)
         actual_hash = self._record_plan(plan)
 
-        if request.reviewer or request.expect_plan:
-            await self._check_approval(plan, actual_hash)
+        if review:
+            self._terraform = await review.approve(plan, self._plan_file)
+            self.approved_plan = plan
+        elif request.expect_plan and actual_hash != request.expect_plan:
+            message = f"approved {request.expect_plan}, but the plan is now {actual_hash}"
+            raise RunFailed(ErrorKind.PLAN_CHANGED, message)
+
+        if review or request.expect_plan:
             _reject_provider_actions(plan)
             self._log("Applying approved plan")
         elif not request.allows_deletes:  # The only remaining check is `guard_deletes`.
@@ -289,15 +299,6 @@ class Runner:
         else:
             await self._apply_or_destroy("apply", *request.apply_options, str(self._plan_file))
 
-    async def _check_approval(self, plan: ParsedPlan, actual_hash: str) -> None:
-        """Raise RunFailed if the plan isn't approved. If it is, switch to the applying driver."""
-        if reviewer := self._request.reviewer:
-            await reviewer.check(plan, self._plan_file)
-            self._terraform = reviewer.permit(self._terraform)
-        elif actual_hash != self._request.expect_plan:
-            message = f"approved {self._request.expect_plan}, but the plan is now {actual_hash}"
-            raise RunFailed(ErrorKind.PLAN_CHANGED, message)
-
     def _reject_deletions(self, plan: ParsedPlan) -> None:
         if deletions := [change for change in plan.changes if "delete" in change.actions]:
             raise RunFailed(
@@ -309,9 +310,9 @@ class Runner:
         summary = summarize_plan(plan, self._plan_key, self._masker.mask_address)
         self._result = replace(self._result, plan=summary)
 
-        # With a reviewer, don't log the hash: `foretell apply` would accept it as an approval,
+        # With a review, don't log the hash: `foretell apply` would accept it as an approval,
         # although nobody has reviewed this plan.
-        label = "Plan computed:" if self._request.reviewer else f"Plan computed: {summary.hash}"
+        label = "Plan computed:" if self._request.start_review else f"Plan computed: {summary.hash}"
         self._log(f"{label}\n  {describe_counts(to_builtins(summary))}")
         return summary.hash
 

@@ -1,6 +1,6 @@
 """Decide whether the plan that `foretell apply` has just made may be applied.
 
-The invariant: `ApprovalReviewer.check` returns only if the plan is approved, no rule blocks it, and
+The invariant: `ApprovalReview.approve` returns only if the plan is approved, no rule blocks it, and
 it runs no provisioners or hooks unless the user allows those. The one exception is a merged stack
 whose plan changes nothing. A refusal's message omits the plan's hash, which would approve it.
 
@@ -12,17 +12,17 @@ Terms:
   `foretell tfplan`, covers only the changes.
 - A *fingerprint* has a digest for each change and each part of the scope, so two of them show what
   differs between two plans.
-
-`apply_inputs.py` describes the two ways to approve: by hash, and by pull request.
+- A plan is approved either *by hash*, which the user passes, or by pull request. In that case the
+  stack is *merged*, and its *permit* lists the approved plans (see `apply_inputs.py`).
 """
 
 import hmac
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from foretell.errors import AgentRejected, InvalidRequest
+from foretell.errors import InvalidRequest
 from foretell.model.verdict import Verdict
 from foretell.terraform.driver import Terraform
 from foretell.terraform.execution import state
@@ -31,7 +31,7 @@ from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import RunFailed
 from foretell.terraform.execution.result import ErrorKind
 from foretell.terraform.fingerprints import load_fingerprint
-from foretell.terraform.installation import read_installation, read_lineage
+from foretell.terraform.installation import read_lineage
 from foretell.terraform.isolation import confine_apply
 from foretell.terraform.plan.approval import (
     Scope,
@@ -57,7 +57,6 @@ from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.remainder import matches_patterns
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.stack_result import add_encryption_change
-from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy
 
 _ALLOW_PROVISIONERS: Final = (
     "Nothing was applied. Review their current code, then add --allow-provisioners. In the action "
@@ -76,6 +75,23 @@ class UnapprovedPlan:
     digests: PlanDigests
     plan: ParsedPlan
     installation: StackSetup
+
+
+class ApprovalMissing(RunFailed):
+    """The permit of a merged stack doesn't cover its plan."""
+
+    def __init__(self, unapproved: UnapprovedPlan) -> None:
+        super().__init__(ErrorKind.PLAN_CHANGED, "the plan isn't approved")
+        self.unapproved = unapproved
+
+
+class HashMismatch(RunFailed):
+    """The unmasked `plan` doesn't have the approved hash. `differences` are safe to show."""
+
+    def __init__(self, plan: ParsedPlan, differences: Sequence[str]) -> None:
+        super().__init__(ErrorKind.PLAN_CHANGED, "the plan differs from the approved one")
+        self.plan = plan
+        self.differences = differences
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -101,50 +117,29 @@ def list_changed_files(apply: ApprovedApply, cache_dir: Path) -> list[str]:
     return list(map(str, compare_scopes(select_file_scope(approved), current)))
 
 
-@dataclass(slots=True, repr=False)
-class ApprovalReviewer:
-    """The `operations.Reviewer` of one apply. `Runner` calls the public methods in their order.
+@dataclass(frozen=True, slots=True, repr=False)
+class ApprovalReview:
+    """The `operations.PlanReview` of one apply.
 
     Attributes:
-        unit: Set if the stack is a Terragrunt unit.
-        installation: The backend, providers and modules. `prepare` sets it for the later methods.
-        refused_plan: Set by `check` if the plan doesn't match the approved hash.
-        differences: How `refused_plan` differs from the approved plan.
-        unapproved: Set by `check` if the permit of a merged stack doesn't cover the plan.
-        announced_plan: Set by `check` if the permit covers the plan, and its apply was announced.
+        installation: The backend, providers and modules, as they were before the plan.
+        terraform: The driver that has run `init`.
     """
 
     apply: ApprovedApply
+    installation: StackSetup
+    terraform: Terraform
     masker: Masker
-    unit: UnitCopy | None
     log: Callable[[str], None]
     cache_dir: Path
 
-    installation: StackSetup = field(init=False, default_factory=StackSetup)
-    refused_plan: ParsedPlan | None = field(init=False, default=None)
-    differences: Sequence[str] = field(init=False, default=())
-    unapproved: UnapprovedPlan | None = field(init=False, default=None)
-    announced_plan: ParsedPlan | None = field(init=False, default=None)
-
-    async def prepare(self, terraform: Terraform) -> Terraform:
-        """Record what `init` has installed, select the state, and return the driver that plans."""
-        # Read this before `plan`, whose code can change the files.
-        self.installation = self._read_installation(terraform)
-        if self.unit:
-            await self._evaluate_unit(self.unit, terraform)
-
-        backend = self.installation.backend
-        state_directory = state.find_state_directory(backend, self.apply.directory)
-        if self.apply.merged:
-            await self._select_merged_state(self.apply.merged, terraform, state_directory)
-        elif self.apply.stack and backend.relative_state_path:
-            await state.use_state_of_work_tree(terraform, backend, self.apply.directory)
-
-        if state_directory:
-            # A local state is read-only until `permit`, so the plan can't lock it. The apply locks
-            # it, and refuses the plan file if the state has changed in between.
-            return replace(terraform, lock_timeout=None)
-        return terraform
+    def make_planning_driver(self) -> Terraform:
+        """Return the driver that plans."""
+        if self._find_state_directory():
+            # A local state is read-only until the approval, so the plan can't lock it. The apply
+            # locks it, and refuses the plan file if the state has changed in between.
+            return replace(self.terraform, lock_timeout=None)
+        return self.terraform
 
     def complete(self, plan: ParsedPlan, plan_file: Path) -> ParsedPlan:
         """Add a change for new settings of the state's encryption, which OpenTofu doesn't plan."""
@@ -163,72 +158,23 @@ class ApprovalReviewer:
             return completed
         return plan
 
-    async def check(self, plan: ParsedPlan, plan_file: Path) -> None:
-        """Raise RunFailed unless the plan may be applied."""
+    async def approve(self, plan: ParsedPlan, plan_file: Path) -> Terraform:
+        """Return the driver that applies, which can write a local state, or raise RunFailed."""
         if self.apply.merged:
             await self._check_merged(self.apply.merged, plan, plan_file)
-            return
+        else:
+            self._check_hash(plan, plan_file)
+            await self._check_rules(plan, overridden_denials=())
+            self._check_provisioners(plan)
 
-        self._check_hash(plan, plan_file)
-        await self._check_rules(plan, overridden_denials=())
-        self._check_provisioners(plan)
-
-    def permit(self, terraform: Terraform) -> Terraform:
-        """Return the driver that applies. Unlike the one that plans, it can write a local state."""
-        limits = terraform.limits
+        limits = self.terraform.limits
         if limits.confinement:
-            backend = self.installation.backend
-            state_directory = state.find_state_directory(backend, self.apply.directory)
-            limits = replace(limits, confinement=confine_apply(limits.confinement, state_directory))
-        return replace(terraform, limits=limits, lock_timeout=self.apply.request.lock_timeout)
+            confinement = confine_apply(limits.confinement, self._find_state_directory())
+            limits = replace(limits, confinement=confinement)
+        return replace(self.terraform, limits=limits)
 
-    # Before the plan
-
-    def _read_installation(self, terraform: Terraform) -> StackSetup:
-        data_dir = state.get_data_dir(terraform.directory, terraform.environment)
-        if self.apply.merged:
-            workspace = self.apply.merged.workspace
-        else:
-            workspace = state.find_workspace(data_dir, terraform.environment)
-
-        # In a confined copy, all modules have to be inside. Otherwise they may be anywhere.
-        confinement = terraform.limits.confinement
-        top = confinement.work if confinement and self.apply.stack else None
-        try:
-            return read_installation(terraform.directory, data_dir, workspace, top or Path("/"))
-        except AgentRejected as error:
-            raise RunFailed(ErrorKind.BLOCKED, error.message) from error
-
-    async def _evaluate_unit(self, unit: UnitCopy, terraform: Terraform) -> None:
-        """Add a Terragrunt unit's setup to `installation`, and its secrets to the masker."""
-        try:
-            await unit.evaluate(terraform)
-            unit.check_module()
-            self.installation = unit.complete_setup(self.installation)
-        except AgentRejected as error:
-            step = EXCLUDED if error.reason == EXCLUDED else None
-            raise RunFailed(ErrorKind.BLOCKED, error.message, step) from error
-
-        self.masker.add_secrets(unit.read_secrets())
-        if not self.installation.backend.type:
-            message = "the unit has no backend, so its state would be lost: add `remote_state`"
-            raise RunFailed(ErrorKind.BLOCKED, message)
-
-    async def _select_merged_state(
-        self, merged: MergedStack, terraform: Terraform, state_directory: Path | None
-    ) -> None:
-        if self.installation.backend.relative_state_path:
-            message = (
-                "the state is a file in the checkout, which this job would lose: add a backend"
-            )
-            raise RunFailed(ErrorKind.BLOCKED, message)
-        if not merged.workspace:
-            return
-
-        if refusal := merged.ambiguity_if_no_state:  # Never create the workspace of a guess.
-            await state.select_existing_workspace(terraform, merged.workspace, refusal)
-        else:
-            await state.select_or_create_workspace(terraform, merged.workspace, state_directory)
+    def _find_state_directory(self) -> Path | None:
+        return state.find_state_directory(self.installation.backend, self.apply.directory)
 
     # Approval by hash
 
@@ -243,9 +189,7 @@ class ApprovalReviewer:
 
         if not self._is_approved_hash(hash_plan(plan, key)):
             current = make_fingerprint(plan, key, self.masker.rules, scope)
-            self.differences = list(self._list_differences(current))
-            self.refused_plan = plan
-            raise RunFailed(ErrorKind.PLAN_CHANGED, "the plan differs from the approved one")
+            raise HashMismatch(plan, differences=list(self._list_differences(current)))
 
         # The plain hash matches, but it may have been made for another state.
         if self.apply.plan_hash != EMPTY_HASH:
@@ -282,10 +226,8 @@ class ApprovalReviewer:
         # The approval comes last, so that nobody is asked to approve a plan that is blocked anyway.
         match = self._match_permit(merged.permit, plan, plan_file)
         if match.covering is None:
-            self.unapproved = UnapprovedPlan(match.current, plan, self.installation)
-            raise RunFailed(ErrorKind.PLAN_CHANGED, "the plan isn't approved")
+            raise ApprovalMissing(UnapprovedPlan(match.current, plan, self.installation))
         await merged.permit.announce(match.covering)
-        self.announced_plan = plan
 
     def _list_overridden_denials(
         self, permit: ApplyPermit, plan: ParsedPlan, plan_file: Path
