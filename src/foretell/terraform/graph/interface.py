@@ -51,6 +51,7 @@ _UNUSUAL_REFERENCE: Final = re.compile(rf'\b{REMOTE_STATE}(?!"|\.[\w-]|[ \t]++["
 _HCP_OUTPUTS: Final = "tfe_outputs"
 _LOCAL_SOURCE: Final = re.compile(r'\bsource *+= *+"(\.\.?/[^"\n]*+)"')
 _MAX_MODULE_CALLS: Final = 2000
+"""Also the largest `count` whose instances are evaluated one by one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -382,7 +383,7 @@ def _find_used_outputs(module: ParsedModule, name: str) -> frozenset[str] | None
     all_outputs = rf"data\.{data_source}{_INSTANCE_KEY}\.outputs"
     for alias, node in module.local_expressions.items():
         if re.fullmatch(all_outputs, get_text(node)) and None in uses:
-            uses.remove(None)
+            uses.remove(None)  # only one: the local's own definition
             uses += _list_uses(rf"\blocal\.{re.escape(alias)}(?![\w-]){_OUTPUT_NAME}", module.text)
 
     return None if None in uses else frozenset(filter(None, uses))

@@ -89,7 +89,7 @@ def locate_planned_state(outputs: PlannedOutputs) -> str:
 def write_planned_states(directory: WorkingDirectory, upstreams: Sequence[PlannedOutputs]) -> None:
     """Make each `terraform_remote_state` of the upstreams read their planned outputs."""
     files = {outputs.address: locate_planned_state(outputs) for outputs in upstreams}
-    if len(files) < len(set(upstreams)):
+    if len(files) < len(set(upstreams)):  # different outputs for one address
         raise AgentRejected("two stacks that this one reads share a state: check their backends")
 
     for outputs in upstreams:

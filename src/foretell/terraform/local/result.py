@@ -67,7 +67,8 @@ async def report_outcome(
         files = await check_out_tree(context, context.side, prepared.config, tools)
 
     warnings = []
-    ran_next_to_key = prepared.config.plan_key is not None and not omitted_keys
+    ran_in_this_job = not omitted_keys
+    ran_next_to_key = ran_in_this_job and prepared.config.plan_key is not None
     if ran_next_to_key and not await is_isolation_available(tools):
         warnings.append(NOT_ISOLATED)
 

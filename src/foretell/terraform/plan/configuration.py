@@ -12,6 +12,7 @@ from foretell.terraform.plan.plan import ParsedPlan, list_child_objects
 from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 
 _INSTANCE_KEY: Final = re.compile(r'\[(?:\d+|"(?:[^"\\]|\\.)*")\]')
+"""`[0]`, or `["eu"]` with any escapes."""
 
 
 def find_provisioned_changes(plan: ParsedPlan, *, has_removed_provisioner: bool) -> list[str]:
