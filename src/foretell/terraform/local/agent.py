@@ -49,9 +49,7 @@ from foretell.terraform.local.runs import StackRunner
 from foretell.terraform.local.schedule import StackSchedule, UpstreamUnavailableError
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.local.side import (
-    WITHOUT_CREDENTIALS,
-    WITHOUT_KEY,
-    WITHOUT_KEY_OR_CREDENTIALS,
+    Omit,
     prepare_side,
     reject_forge_tokens,
     reject_readable_plan_key,
@@ -228,8 +226,8 @@ class TerraformAgent(Agent):
         is_saving_job = settings.in_pipeline and settings.get(TerraformSettings).save_terraform
         if is_saving_job:
             reject_readable_plan_key(context.side, tools)
-        omitted_keys = WITHOUT_KEY if is_saving_job else ()
-        prepared = await prepare_side(context, context.side, tools, omitted_keys)
+        omit = Omit.PLAN_KEY if is_saving_job else Omit.NOTHING
+        prepared = await prepare_side(context, context.side, tools, omit)
         references = prepared.secrets  # without the upstreams' secrets
         prepared = replace(prepared, secrets=references | effect.secrets)
 
@@ -272,13 +270,13 @@ class TerraformAgent(Agent):
         if claims_unaffected and target.is_changed:
             raise AgentRejected("the stack changes, but the job that runs Terraform didn't plan it")
 
-        done = await report_outcome(context, outcome, self._tools, WITHOUT_CREDENTIALS)
+        done = await report_outcome(context, outcome, self._tools, Omit.CREDENTIALS)
         return replace(done, changed_files=target.changed_files)
 
     async def _check_out_without_secrets(self, context: DispatchContext) -> Stack:
         """Return the stack as both jobs can read it, although they have different secrets."""
         prepared = await prepare_side(
-            context, context.side, self._tools, WITHOUT_KEY_OR_CREDENTIALS
+            context, context.side, self._tools, Omit.PLAN_KEY | Omit.CREDENTIALS
         )
         with mask_errors(prepared.config_secrets):
             return await self.runner.check_out(context, prepared)

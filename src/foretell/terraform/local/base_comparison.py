@@ -33,7 +33,7 @@ from foretell.terraform.local.commands import PlanCommands, PlanEnvironment
 from foretell.terraform.local.environment import make_environment
 from foretell.terraform.local.planner import StackPlanner, find_state_file
 from foretell.terraform.local.side import (
-    WITHOUT_KEY_OR_ENV,
+    Omit,
     PreparedSide,
     check_out_stack,
     check_out_tree,
@@ -141,7 +141,7 @@ class BaseComparer:
         context = self.context
         tools = self._tools
         try:
-            prepared = await prepare_side(context, side, tools, WITHOUT_KEY_OR_ENV)
+            prepared = await prepare_side(context, side, tools, Omit.PLAN_KEY | Omit.ENV)
             tree = (await check_out_tree(context, side, prepared.config, tools)).root
         except AgentRejected:
             # On a server, the deployed version doesn't have to name a commit.
@@ -209,7 +209,8 @@ class BaseComparer:
         if not await isolation.run(destroys_objects, head_run.document):
             return frozenset()
 
-        config = (await prepare_side(context, base_side, self._tools, WITHOUT_KEY_OR_ENV)).config
+        prepared = await prepare_side(context, base_side, self._tools, Omit.PLAN_KEY | Omit.ENV)
+        config = prepared.config
         base_stack = await check_out_stack(context, base_side, config, self._tools)
 
         # The base is planned with the head's variables and tools, so it must need the same ones.
@@ -238,7 +239,7 @@ async def changes_encryption(context: DispatchContext, stack: Stack, tools: Agen
         return False
 
     try:
-        config = (await prepare_side(context, base_side, tools, WITHOUT_KEY_OR_ENV)).config
+        config = (await prepare_side(context, base_side, tools, Omit.PLAN_KEY | Omit.ENV)).config
         base_stack = await check_out_stack(context, base_side, config, tools)
     except AgentRejected:  # the base doesn't have this stack
         return False

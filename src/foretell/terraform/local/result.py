@@ -8,7 +8,6 @@ The config and the stack are read again here, because another CI job may have ma
 """
 
 import asyncio
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from foretell.engine.agent.errors import mask_errors
@@ -25,6 +24,7 @@ from foretell.terraform.fingerprints import save_fingerprint
 from foretell.terraform.isolation import NOT_ISOLATED
 from foretell.terraform.local.environment import is_isolation_available
 from foretell.terraform.local.side import (
+    Omit,
     PreparedSide,
     check_out_stack,
     check_out_tree,
@@ -49,25 +49,24 @@ async def report_outcome(
     context: DispatchContext,
     outcome: StackOutcome,
     tools: AgentTools,
-    omitted_keys: Sequence[str] = (),
+    omit: Omit = Omit.NOTHING,
 ) -> Done:
     """Return the masked result.
 
     Args:
-        omitted_keys: The config keys whose secrets this job lacks. They are given only if another
-            job ran Terraform.
+        omit: The secrets that this job lacks, if another job ran Terraform.
     """
     if outcome.run is None:
         return _report_without_plan(outcome)
 
-    prepared = await prepare_side(context, context.side, tools, omitted_keys)
+    prepared = await prepare_side(context, context.side, tools, omit)
     with mask_errors(prepared.config_secrets):
         stack = await check_out_stack(context, context.side, prepared.config, tools)
         plan_result = await _make_result(context, prepared, stack, outcome.run, tools=tools)
         files = await check_out_tree(context, context.side, prepared.config, tools)
 
     warnings = []
-    ran_in_this_job = not omitted_keys
+    ran_in_this_job = omit is Omit.NOTHING
     ran_next_to_key = ran_in_this_job and prepared.config.plan_key is not None
     if ran_next_to_key and not await is_isolation_available(tools):
         warnings.append(NOT_ISOLATED)

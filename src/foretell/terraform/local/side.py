@@ -12,8 +12,9 @@ Terraform runs code of the pull request, so this module limits the variables tha
 """
 
 import shlex
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from enum import Flag, auto
 from pathlib import Path
 
 from foretell.engine.agent.errors import mask_errors
@@ -39,11 +40,19 @@ from foretell.text.nested import find_maps
 _PUBLIC_BACKEND_SETTINGS = ("bucket", "key", "prefix", "path", "region", "container_name")
 """Other settings can be credentials, or URLs that contain credentials."""
 
-# Values for the `omitted_keys` of `prepare_side`. A job may lack the secrets behind these keys.
-WITHOUT_KEY = ("planKey",)
-WITHOUT_KEY_OR_ENV = ("planKey", "env")
-WITHOUT_CREDENTIALS = ("env", "backendConfig")
-WITHOUT_KEY_OR_CREDENTIALS = ("planKey", "env", "backendConfig")
+
+class Omit(Flag):
+    """The parts of a config whose secrets aren't read, because the job may lack them.
+
+    With `ENV`, no environment variable is read. `config.env` stays, because an approval covers the
+    literal values in it.
+    """
+
+    NOTHING = 0
+    PLAN_KEY = auto()
+    ENV = auto()
+    BACKEND_CONFIG = auto()
+    CREDENTIALS = ENV | BACKEND_CONFIG
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,38 +141,26 @@ class PreparedSide:
 
 
 async def prepare_side(
-    context: DispatchContext, side: Side, tools: AgentTools, omitted_keys: Collection[str] = ()
+    context: DispatchContext, side: Side, tools: AgentTools, omit: Omit = Omit.NOTHING
 ) -> PreparedSide:
-    """Resolve a side's config, and read its environment variables. Raises AgentError.
-
-    Args:
-        omitted_keys: Config keys whose secrets aren't read; see the `WITHOUT_…` constants. If `env`
-            is one, `variables` is empty, but `config.env` stays: an approval covers the literal
-            values in it.
-    """
+    """Resolve a side's config, and read its environment variables. Raises AgentError."""
     secret_files = tuple(_list_secret_files(side))
-    dropped_keys = set(omitted_keys) - {"env"}
-    kept = {key: value for key, value in side.agent_config.items() if key not in dropped_keys}
     with mask_errors():
-        side = replace(side, agent_config=protect_vars(kept))
-        resolved = await CONFIG.resolve(side, tools, context.workspace_id)
+        resolved = await CONFIG.resolve(_select_config(side, omit), tools, context.workspace_id)
 
-    settings = tools.settings
     with mask_errors(resolved.secrets):
         config = CONFIG.read(resolved.value)
+        environment_name = str(side.environment.get("name"))
+        entries = [] if Omit.ENV in omit else config.list_variables(environment_name)
+        allowed = _get_allowed_variables(tools.settings)
         secret_names = get_name_patterns(context.compare)
-        allowed = None if settings.is_local else settings.get(TerraformSettings).terraform_env
-        environment = str(side.environment.get("name"))
-        entries = [] if "env" in omitted_keys else config.list_variables(environment)
         selected = select_env_variables(entries, tools.secrets, allowed, secret_names)
 
     # A server has many repositories, which must not share a key.
-    default_key = read_repository_key(settings) if settings.is_local else None
-    if config.plan_key is None and "planKey" not in omitted_keys:
+    default_key = read_repository_key(tools.settings) if tools.settings.is_local else None
+    if config.plan_key is None and Omit.PLAN_KEY not in omit:
         config = config.model_copy(update={"plan_key": default_key})
-    for name, value in selected.variables.items():
-        if any(key and key in value for key in (config.plan_key, default_key)):
-            raise AgentRejected(f"env: {name} has the plan key, which Terraform must not get")
+    _reject_copies_of_keys(selected.variables, keys=(config.plan_key, default_key))
 
     return PreparedSide(
         config=config,
@@ -172,6 +169,27 @@ async def prepare_side(
         secrets=resolved.secrets | selected.secrets,
         secret_files=secret_files,
     )
+
+
+def _select_config(side: Side, omit: Omit) -> Side:
+    """Return the side with only the config that is to be resolved."""
+    config = dict(side.agent_config)
+    if Omit.PLAN_KEY in omit:
+        config.pop("planKey", None)
+    if Omit.BACKEND_CONFIG in omit:
+        config.pop("backendConfig", None)
+    return replace(side, agent_config=protect_vars(config))
+
+
+def _get_allowed_variables(settings: AgentSettings) -> Sequence[str] | None:
+    """Return the names that a server allows in `env`, or None outside of a server."""
+    return None if settings.is_local else settings.get(TerraformSettings).terraform_env
+
+
+def _reject_copies_of_keys(variables: Mapping[str, str], keys: Sequence[str | None]) -> None:
+    for name, value in variables.items():
+        if any(key and key in value for key in keys):
+            raise AgentRejected(f"env: {name} has the plan key, which Terraform must not get")
 
 
 async def check_out_tree(
@@ -194,14 +212,13 @@ async def check_out_stack(
     """Return the stack of one side of `context`. Raises AgentError.
 
     Args:
-        is_standalone: Passed to `read_stack`. Set it to find out whether a change affects the
-            stack, not to run Terraform.
+        is_standalone: Include only the files that affect this stack in this environment. By
+            default, it has all files that running it needs: also those of upstream Terragrunt
+            units, and of other environments, because `foretell apply` with a hash has them too.
     """
     tree = (await check_out_tree(context, side, config, tools)).root
-    environment = str(side.environment.get("name"))
-    # A stack that runs keeps the files of all environments, so that it has the same files as in
-    # `foretell apply` with a hash. The variables would narrow the files down to one environment.
-    variables = config.list_written_variables(environment) if is_standalone else None
+    environment_name = str(side.environment.get("name"))
+    variables = config.list_written_variables(environment_name) if is_standalone else None
     stack = await tools.isolation.run(
         read_stack,
         tree,
@@ -211,7 +228,7 @@ async def check_out_stack(
         environment=variables,
     )
 
-    stack = replace(stack, inputs=config.list_written_inputs(environment))
+    stack = replace(stack, inputs=config.list_written_inputs(environment_name))
     if not config.backend_files:
         return replace(stack, backend_config=config.backend_config)
     return await tools.isolation.run(

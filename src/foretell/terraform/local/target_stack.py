@@ -32,9 +32,7 @@ from foretell.terraform.graph.units import Unit
 from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig
 from foretell.terraform.local.preflight import run_preflight_checks
 from foretell.terraform.local.side import (
-    WITHOUT_KEY,
-    WITHOUT_KEY_OR_CREDENTIALS,
-    WITHOUT_KEY_OR_ENV,
+    Omit,
     PreparedSide,
     check_out_stack,
     prepare_side,
@@ -210,10 +208,10 @@ async def _prepare_with_available_secrets(
     context: DispatchContext, side: Side, tools: AgentTools
 ) -> PreparedSide:
     """Resolve as much of the config as this job has secrets for. The plan key isn't needed."""
-    for omitted_keys in (WITHOUT_KEY, WITHOUT_KEY_OR_ENV):
+    for omit in (Omit.PLAN_KEY, Omit.PLAN_KEY | Omit.ENV):
         with suppress(AgentRejected):
-            return await prepare_side(context, side, tools, omitted_keys)
-    return await prepare_side(context, side, tools, WITHOUT_KEY_OR_CREDENTIALS)
+            return await prepare_side(context, side, tools, omit)
+    return await prepare_side(context, side, tools, Omit.PLAN_KEY | Omit.CREDENTIALS)
 
 
 def read_interface(stack: Stack, inputs: StackInputs) -> StackInterface:
