@@ -190,7 +190,11 @@ class _DataUnpickler(pickle.Unpickler):
     """Unpickles data but no functions, because malicious input may have compromised the child."""
 
     def find_class(self, module: str, name: str) -> Any:
-        """Allow only data types in a pickle. Any other callable could run arbitrary code."""
+        """Allow only data types in a pickle. Any other callable could run arbitrary code.
+
+        A pickle can call an allowed class with any arguments. So no dataclass may have side effects
+        in `__post_init__`.
+        """
         value = getattr(sys.modules.get(module), name, None)
         is_data_type = isinstance(value, type) and (
             is_dataclass(value)
