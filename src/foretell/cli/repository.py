@@ -7,7 +7,7 @@ import typer
 
 from foretell.discovery.repository import DiscoveredRepository, discover_repository
 from foretell.errors import InvalidRequest
-from foretell.inventory.load import LoadedInventory, add_items
+from foretell.inventory.load import LoadedInventory, with_discovered_items
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
 from foretell.inventory.locator import DEFAULT_NAMES, OLD_FILE, InventoryLocator
 from foretell.kubernetes.sources.files import BASE, RepositoryFiles
@@ -68,4 +68,4 @@ def add_discovered_items(loaded: LoadedInventory, file: Path) -> LoadedInventory
         return loaded
 
     repository = asyncio.run(discover_work_tree(root, loaded.discovery))
-    return add_items(loaded, repository.describe(BASE))
+    return with_discovered_items(loaded, repository.describe(BASE))

@@ -19,7 +19,7 @@ from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.standalone import describe_missing_deployer
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.store.planned import PlanInputs
-from foretell.inventory.load import LoadedInventory, add_items, matches_any_target
+from foretell.inventory.load import LoadedInventory, matches_any_target, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles
 from foretell.model.context import Checkout
@@ -137,8 +137,8 @@ def add_discovered(
     inventories: RevisionInventories, files: RepositoryFiles, repository: DiscoveredRepository
 ) -> RevisionInventories:
     """Return the inventories with the discovered targets, and with the guesses behind them."""
-    base = add_items(inventories.base, repository.describe(BASE))
-    head = add_items(inventories.head, repository.describe(HEAD))
+    base = with_discovered_items(inventories.base, repository.describe(BASE))
+    head = with_discovered_items(inventories.head, repository.describe(HEAD))
 
     has_changed = cache(files.has_changed)  # many stacks call the same modules
     ambiguities = tuple(

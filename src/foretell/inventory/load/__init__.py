@@ -17,10 +17,10 @@ from foretell.inventory.load.files import find_inventory_files, has_inventory
 from foretell.inventory.load.read import (
     DiscoveredItems,
     LoadedInventory,
-    add_items,
     load_inventory,
     parse_inventory,
     parse_untrusted_inventory,
+    with_discovered_items,
 )
 
 __all__ = [
@@ -29,7 +29,6 @@ __all__ = [
     "InstalledAgents",
     "LoadedInventory",
     "SupportsConfigCheck",
-    "add_items",
     "find_inventory_files",
     "has_inventory",
     "load_inventory",
@@ -37,4 +36,5 @@ __all__ = [
     "matches_any_target",
     "parse_inventory",
     "parse_untrusted_inventory",
+    "with_discovered_items",
 ]

@@ -5,7 +5,7 @@ without limits. YAML, selectors and templates can need any amount of time and me
 uses `parse_untrusted_inventory`, which does that work in a sandbox.
 
 An inventory either lists its deployments, or leaves them to *discovery*, which finds them in the
-repository. `add_items` adds the discovered ones. The package's docstring lists the loading steps.
+repository (see `with_discovered_items`). The package's docstring lists the loading steps.
 """
 
 import asyncio
@@ -173,8 +173,11 @@ async def parse_untrusted_inventory(
     return replace(loaded, warnings=(*located_warnings, *loaded.warnings))
 
 
-def add_items(loaded: LoadedInventory, items: DiscoveredItems) -> LoadedInventory:
-    """Return `loaded` with the discovered items. Their selectors and templates aren't checked."""
+def with_discovered_items(loaded: LoadedInventory, items: DiscoveredItems) -> LoadedInventory:
+    """Return `loaded` with the discovered items in place of its own. Only its policies stay.
+
+    The selectors and templates of the items aren't checked.
+    """
     parsed = ParsedInventory(loaded.compare)
     model = InventoryModel.model_validate(items.content)
     parsed.add(SourceFile("discovery", items.content, ""), model)

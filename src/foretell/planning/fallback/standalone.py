@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.standalone_sources import StandaloneSources
 from foretell.engine.store.planned import PlanInputs
-from foretell.inventory.load.read import LoadedInventory, add_items
+from foretell.inventory.load.read import LoadedInventory, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.model.evidence import SourceUse
@@ -38,7 +38,7 @@ def _find_standalone_sources(
     sources = find(files, change.origin.url, settings, uses)
 
     empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
-    base = add_items(empty, sources.base)
-    head = add_items(empty, sources.head)
+    base = with_discovered_items(empty, sources.base)
+    head = with_discovered_items(empty, sources.head)
     inventories = RevisionInventories(base, head, assumptions=sources.assumptions)
     return inventories.make_plan_inputs(change.base, change.head, change.changes), sources
