@@ -90,7 +90,7 @@ class PlannedCheckouts:
             commit = base if base.revision else head
             sha = await self._get_commit_id(commit)
             files = await asyncio.to_thread(compare_directories, base_dir, head_dir)
-            work_tree = LocalRepository.at(Path(commit.repository))
+            work_tree = LocalRepository.at(Path(commit.repository).absolute())
             files.update(await work_tree.list_changed_submodules(sha))
             return files
 

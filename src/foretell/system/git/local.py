@@ -1,4 +1,4 @@
-"""Query one repository on this machine, for `checkouts.py` and `mirrors.py`.
+"""Query one repository on this machine.
 
 Git has no network access here. Revisions go to git as they are, so they must not start with `-`:
 pass commit ids, or revisions that `Checkouts.resolve` has checked. Failures raise AgentRejected.
