@@ -30,6 +30,7 @@ ENVIRON = {
     "PLANNER": PLANNER_TOKEN,
     "PLAN_KEY": "k" * 32,
     "DB_PW": "S3cr3t-Value-42",
+    "DB_KEY": "S3cr3t\n  Value-43",
 }
 
 

@@ -38,6 +38,7 @@ _LOG_END_MARKER: Final = b"\x03"
 
 _MAX_MESSAGE_LENGTH: Final = 2000
 _MAX_EXCERPT_CHARS: Final = 65_536
+_MAX_ERROR_CHARS: Final = 8192
 _MAX_ERRORS: Final = 5
 LOG_NOTE: Final = "only addresses and counts are shown, from the log of the run"
 
@@ -83,8 +84,8 @@ class LoggedChange:
 class PlanLog:
     """A parsed log. For a plain-text log, only `excerpt` is set.
 
-    `errors` and `excerpt` aren't masked, so they stay much longer than a message: after a cut
-    through a secret, its remaining half wouldn't be recognized.
+    `errors` and `excerpt` aren't masked. Show them only through `describe_failure`, which masks
+    before it shortens, because half of a secret wouldn't be recognized.
     """
 
     changes: tuple[LoggedChange, ...] = ()
@@ -180,7 +181,7 @@ def _read_errors(events: list[Mapping[str, Any]]) -> Iterator[str]:
         diagnostic = event.get("diagnostic")
         if isinstance(diagnostic, Mapping) and diagnostic.get("severity") == "error":
             parts = (diagnostic.get("address"), diagnostic.get("summary"), diagnostic.get("detail"))
-            yield ": ".join(str(part) for part in parts if part)[:_MAX_EXCERPT_CHARS]
+            yield ": ".join(str(part) for part in parts if part)[:_MAX_ERROR_CHARS]
 
 
 def make_log_result(log: PlanLog, plan: RunPlan, secrets: InvocationSecrets) -> PlanResult:

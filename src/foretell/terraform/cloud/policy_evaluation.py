@@ -9,7 +9,6 @@ These notes don't decide whether the target fails: the run's status does. So a c
 fetched is reported as "unreadable" instead of raising an error.
 """
 
-import textwrap
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -20,7 +19,7 @@ from foretell.terraform.cloud.json_api import ApiDocument, ApiFields, ApiResourc
 from foretell.terraform.cloud.run import Run
 
 _MAX_POLICY_NAMES: Final = 10
-_MAX_MESSAGE_LENGTH: Final = 200
+
 _UNREADABLE: Final = "unreadable"
 _PASSED_STATUSES: Final = frozenset({"passed", "overridden"})
 _UNFINISHED_STATUSES: Final = frozenset({"pending", "queued", "running", "unreachable", "canceled"})
@@ -168,10 +167,7 @@ def _read_task_stage(stage: ApiResource, document: ApiDocument) -> Iterator[Eval
 
 def _read_task(result: ApiFields, stage: str) -> Evaluation:
     enforcement_level = result.get_string("workspace-task-enforcement-level")
-    # Cut between words: the text is masked later, when half of a secret wouldn't be recognized.
-    message = textwrap.shorten(
-        result.get_string("message"), _MAX_MESSAGE_LENGTH, placeholder=" …", break_on_hyphens=False
-    )
+    message = result.get_string("message")
     name = f"{stage} task {result.get_string('task-name')}".strip()
     return Evaluation(name, _get_status(result), _join_details(enforcement_level, message))
 

@@ -30,11 +30,13 @@ from foretell.terraform.driver import EXIT_CODE_CHANGES
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.result import PlanResult, make_plan_result
+from foretell.text.wording import shorten
 
 OUTPUT_TIMEOUT: Final = timedelta(seconds=60)
 """How long to wait for the JSON of a finished run."""
 _OUTPUT_POLL_DELAY: Final = timedelta(seconds=1)
 
+_MAX_EVALUATION_CHARS: Final = 300
 _PLAN_FAILED_MESSAGE: Final = "the plan failed and is incomplete"
 _SOFT_FAILED_NOTE: Final = "an overridable policy failed"
 _HINT_BY_ERROR: Final = {
@@ -88,7 +90,9 @@ async def read_errored_run(invocation: CloudInvocation, progress: Progress, run:
 async def _read_run_notes(invocation: CloudInvocation, progress: Progress, run: Run) -> list[str]:
     """Return notes on the run's policies, run tasks, cost estimate and variables."""
     notes = [_SOFT_FAILED_NOTE] if run.stage is Stage.SOFT_FAILED else []
-    notes.extend(str(evaluation) for evaluation in await read_evaluations(invocation.client, run))
+    for evaluation in await read_evaluations(invocation.client, run):
+        # Mask first: a run task's message can quote a secret, half of which wouldn't be recognized.
+        notes.append(shorten(invocation.secrets.mask(str(evaluation)), _MAX_EVALUATION_CHARS))
 
     variables_note = await describe_differing_variables(
         invocation.client, progress.workspace, invocation.config.template.variables

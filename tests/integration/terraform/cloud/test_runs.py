@@ -623,7 +623,7 @@ async def test_a_mandatory_policy_failure_is_an_error_with_the_plan(
         "attributes": {
             "status": "failed",
             "task-name": "scanner",
-            "message": "3 findings",
+            "message": f"3 findings in S3cr3t\n  Value-43 {'=' * 226} S3cr3t-Value-42 {'=' * 99}",
             "workspace-task-enforcement-level": "mandatory",
         },
     }
@@ -638,9 +638,12 @@ async def test_a_mandatory_policy_failure_is_an_error_with_the_plan(
         plan_status="finished",
         task_stages={"data": [stage], "included": [result]},
     )
-    outcome = await harness.plan()
+    variables = {"password": {"env": "DB_PW"}, "key": {"env": "DB_KEY"}}
+    outcome = await harness.plan(template={"workspace": "web-production", "variables": variables})
     assert "a mandatory policy or run task rejected the plan" in outcome.failure
-    assert "post plan task scanner failed (mandatory: 3 findings)" in outcome.message
+    assert "post plan task scanner failed (mandatory: 3 findings in *** =" in outcome.message
+    assert "S3cr3t" not in outcome.message
+    assert "=" * 99 not in outcome.message.partition("=" * 226)[2]
     assert outcome.results[0].has_changes is True
 
 

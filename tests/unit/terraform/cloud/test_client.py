@@ -253,7 +253,6 @@ async def test_policy_checks_and_tasks_are_named_with_their_enforcement_level() 
         "type": "task-results",
         "attributes": {
             "task-name": "scan",
-            "message": f"{'=' * 180} found S3cr3t-Value-at-the-limit",
             "status": "failed",
             "workspace-task-enforcement-level": "advisory",
         },
@@ -270,7 +269,7 @@ async def test_policy_checks_and_tasks_are_named_with_their_enforcement_level() 
     assert await describe_evaluations(
         "task-stages", {"data": [stage], "included": [task, policies]}
     ) == [
-        f"post plan task scan failed (advisory: {'=' * 180} found …)",
+        "post plan task scan failed (advisory)",
         "opa policies failed (1 mandatory failed)",
     ]
     outcomes = [
