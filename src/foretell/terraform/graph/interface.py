@@ -153,6 +153,7 @@ class _StackReader:
     inputs: StackInputs
     read_directory: DirectoryReader
     modules: dict[str, ParsedModule] = field(default_factory=dict)
+    followed_unparsed: set[str] = field(default_factory=set)
     calls_left: int = _MAX_MODULE_CALLS
 
     def read_interface(self) -> StackInterface:
@@ -290,6 +291,10 @@ class _StackReader:
 
         The grammar rejects some valid code, such as `1e3`, so Terraform may still plan the module.
         """
+        if directory in self.followed_unparsed:  # a comment may name the module itself
+            return
+        self.followed_unparsed.add(directory)
+
         for source in dict.fromkeys(_LOCAL_SOURCE.findall(module.text)):
             child = resolve_source(directory, source)
             arguments = dict.fromkeys(self.load(child).select("variable"), UNKNOWN)

@@ -197,6 +197,17 @@ def test_the_calls_of_a_module_that_does_not_parse_are_followed(unparsed: str) -
     assert may_be_equal(state.address, "s3:b/k")
 
 
+def test_a_usage_comment_in_a_module_that_does_not_parse_is_harmless() -> None:
+    files = {
+        "app/main.tf": 'module "a" { source = "../db" }\noutput "id" { value = 1 }',
+        "db/main.tf": '# source = "../db"\nlocals { size = 1e3 }',
+    }
+
+    stack = read(files)
+
+    assert (stack.reads, stack.outputs) == ((), {"id"})
+
+
 def test_only_literal_and_equal_backends_are_the_same() -> None:
     def files(key: str, name: str = "main.tf") -> dict[str, str]:
         return {name: f'terraform {{\nbackend "s3" {{ key = {key} }}\n}}'}
