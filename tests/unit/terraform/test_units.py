@@ -111,6 +111,11 @@ def source(expression: str) -> str:
             'locals { a = [for name in ["../../../data/dev.yaml"] : templatefile(name, {})] }',
             {"data/dev.yaml"},
         ),
+        (
+            'locals {\n roles = [{ policy = "../../../data/dev.yaml", resources = "../../*" }]\n'
+            " b = [for role in local.roles : templatefile(role.policy, {})]\n}\n",
+            {"data/dev.yaml"},
+        ),
     ],
 )
 def test_a_unit_has_the_files_that_it_reads(read: Read, config: str, expected: set[str]) -> None:

@@ -141,6 +141,15 @@ class Evaluator:
         """Return the values of a block's attributes, without its nested blocks."""
         return {name: self.evaluate(node) for name, node in block.attributes.items()}
 
+    def bind_iterations(self, loop: Node) -> Iterator["Evaluator"]:
+        """Yield the scope of each iteration of a `for`. Raises TypeError if they're unknown."""
+        *variables, collection = list_children(list_children(loop)[0])
+        variable_names = [get_text(variable) for variable in variables]
+        # A set is a list here too, so the key of an element may be its index or its value.
+        for key, value in list_items(self.evaluate(collection), list_key=UNKNOWN):
+            # The last variable gets the value. The one before it, if there is one, gets the key.
+            yield self.bind(**dict(zip(reversed(variable_names), (value, key), strict=False)))
+
     def render_heredoc(self, node: Node) -> str:
         """Return the source of a heredoc, with each `${…}` replaced by its value.
 
@@ -244,17 +253,11 @@ class Evaluator:
 
     def _evaluate_for(self, node: Node, parts: Sequence[Node]) -> Any:
         """Evaluate `[for k, v in … : VALUE if …]` or `{for k, v in … : KEY => VALUE if …}`."""
-        *variables, collection = list_children(parts[0])
-        variable_names = [get_text(variable) for variable in variables]
         result_nodes = [part for part in parts[1:] if part.type != "for_cond"]
         condition = next((part for part in parts if part.type == "for_cond"), None)
 
         results = []
-        # A set is a list here too, so the key of an element may be its index or its value.
-        for key, value in list_items(self.evaluate(collection), list_key=UNKNOWN):
-            # The last variable gets the value. The one before it, if there is one, gets the key.
-            bindings = dict(zip(reversed(variable_names), (value, key), strict=False))
-            scope = self.bind(**bindings)
+        for scope in self.bind_iterations(node):
             is_kept = scope.evaluate(condition, default=True)
             if type(is_kept) is not bool:
                 return UNKNOWN

@@ -46,7 +46,7 @@ def search_calls(config: UnitConfig) -> CallReads:
     """
     names = DECLARED_PATH.findall(config.text)
     has_run_cmd = False
-    for function, arguments, call in _list_calls(config.text):
+    for function, arguments, _ in _list_calls(config.text):
         if not arguments:
             continue
         if function == "run_cmd":
@@ -59,7 +59,7 @@ def search_calls(config: UnitConfig) -> CallReads:
             globs = config.list_strings(arguments[-1])
             names += [f"{start}/{glob}" for start in starts for glob in globs]
         elif FILE_FUNCTION.fullmatch(function):
-            names += config.list_strings(arguments[0]) or _list_loop_strings(config, call)
+            names += config.list_strings(arguments[0]) or _evaluate_in_loop(config, arguments[0])
         elif function in ("read_terragrunt_config", "find_in_parent_folders"):
             for name in config.list_strings(arguments[0]):
                 config.scope.functions[function](name)
@@ -81,16 +81,19 @@ def uses_values(text: str) -> bool:
     return "values." in text and "values" in map(get_text, _list_nodes(text, "variable_expr"))
 
 
-def _list_loop_strings(config: UnitConfig, node: Node) -> list[str]:
-    """Return the strings that the `for` expressions around a node iterate over."""
-    strings = []
-    ancestor = node.parent
-    while ancestor is not None:
-        if ancestor.type in ("for_tuple_expr", "for_object_expr"):
-            *_, collection = list_children(list_children(ancestor)[0])
-            strings += config.list_strings(collection)
-        ancestor = ancestor.parent
-    return strings
+def _evaluate_in_loop(config: UnitConfig, argument: Node) -> list[str]:
+    """Return the values of an argument in each iteration of the innermost `for` around it."""
+    loop = argument.parent
+    while loop is not None and loop.type not in ("for_tuple_expr", "for_object_expr"):
+        loop = loop.parent
+    if loop is None:
+        return []
+
+    try:
+        values = [scope.evaluate(argument) for scope in config.scope.bind_iterations(loop)]
+    except TypeError:  # the collection is unknown
+        return []
+    return [value for value in values if isinstance(value, str) and value != UNKNOWN]
 
 
 def _list_calls(text: str) -> Iterator[tuple[str, list[Node], Node]]:
