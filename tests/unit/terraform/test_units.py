@@ -206,19 +206,21 @@ def test_only_inputs_that_may_come_from_a_secret_are_masked(
     assert copy.read_secrets() == expected
 
 
-@pytest.mark.parametrize(
-    "config",
-    [
-        'locals {\n  a = read_terragrunt_config("../../../many/${get_env("E")}.hcl")\n}\n',
-        'include {\n  path = "../../../many/${get_env("E")}.hcl"\n}\n',
-    ],
-)
-def test_a_unit_with_too_many_files_depends_on_everything(read: Read, config: str) -> None:
-    files = {f"many/{number}.hcl": "" for number in range(MAX_CONFIGS + 50)}
+MANY_FILES = {f"many/{number}.hcl": "" for number in range(MAX_CONFIGS + 50)}
+ANY_OF_MANY = '"../../../many/${get_env("E")}.hcl"'
 
-    stack = read(config, files)
 
-    assert stack.files.keys() >= files.keys()
+def test_a_unit_that_may_read_too_many_files_depends_on_everything(read: Read) -> None:
+    stack = read(f"locals {{\n  a = read_terragrunt_config({ANY_OF_MANY})\n}}\n", MANY_FILES)
+
+    assert stack.files.keys() >= MANY_FILES.keys()
+    assert not get_unit(stack).problem
+
+
+def test_a_unit_that_may_include_too_many_files_is_not_planned(read: Read) -> None:
+    stack = read(f"include {{\n  path = {ANY_OF_MANY}\n}}\n", MANY_FILES)
+
+    assert stack.files.keys() >= MANY_FILES.keys()
     assert f"may load more than {MAX_CONFIGS} Terragrunt files" in get_unit(stack).problem
 
 

@@ -71,7 +71,6 @@ class UnitConfigLoader:
     Attributes:
         environment: The environment variables whose values are known.
         loaded: The files by path and `UnitConfig.directory`. None is a missing or invalid file.
-        has_skipped_files: MAX_CONFIGS was exceeded, so `reads` is incomplete.
     """
 
     tree: TextTree
@@ -80,7 +79,11 @@ class UnitConfigLoader:
     environment: Mapping[str, str]
     reads: UnitReads = field(default_factory=UnitReads)
     loaded: dict[tuple[str, str], UnitConfig | None] = field(default_factory=dict)
-    has_skipped_files: bool = False
+
+    @property
+    def has_skipped_includes(self) -> bool:
+        """Whether MAX_CONFIGS has left out a file that may define the unit's own settings."""
+        return any((path, self.unit_directory) not in self.loaded for path in self.reads.includes)
 
     def load(self, path: str, directory: str, *, is_included: bool = False) -> UnitConfig | None:
         """Load a file and the files that it refers to, once for each `directory`.
@@ -91,7 +94,7 @@ class UnitConfigLoader:
         if key in self.loaded:
             return self.loaded[key]
         if len(self.loaded) > MAX_CONFIGS:
-            self.has_skipped_files = True
+            self.reads.paths.add(WHOLE_REPOSITORY)  # the skipped file may read anything
             return None
         self.loaded[key] = None  # stays if the file is missing or invalid
         self.reads.configs.add(path)

@@ -112,12 +112,12 @@ def read_unit(
         problem = f"{file} has values or includes that are nested too deeply: flatten them"
         return Unit(directory, configs={file}, paths={WHOLE_REPOSITORY}, problem=problem)
 
-    if loader.has_skipped_files:  # they may read anything, and may allow mock outputs
+    if loader.has_skipped_includes:
         problem = (
             f"{file} may load more than {MAX_CONFIGS} Terragrunt files: "
             "use fewer, or give `include` and `read_terragrunt_config` fixed paths"
         )
-        unit = replace(unit, paths=unit.paths | {WHOLE_REPOSITORY}, problem=problem)
+        unit = replace(unit, problem=problem)
     if name != UNIT_FILE:
         unit = replace(unit, problem=f"Foretell doesn't plan {name}")
     return unit
