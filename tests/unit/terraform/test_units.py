@@ -132,6 +132,16 @@ def test_an_included_file_is_evaluated_for_the_unit(read: Read) -> None:
     assert get_unit(stack).remote_state == {"config": {"key": "dev/app/state"}}
 
 
+def test_a_later_include_overrides_an_earlier_one(read: Read) -> None:
+    files = {
+        "live/root.hcl": source('"${get_repo_root()}/modules/vpc"'),
+        "live/_env/app.hcl": source('"${get_repo_root()}/modules/app"'),
+    }
+    config = 'include "a" { path = "../../root.hcl" }\ninclude "b" { path = "../../_env/app.hcl" }'
+
+    assert get_unit(read(config, files)).sources == {"modules/app"}
+
+
 def test_a_config_that_cannot_be_parsed_may_read_anything(read: Read) -> None:
     assert "scripts/check.sh" in read("inputs = {").files
 

@@ -48,7 +48,7 @@ class UnitReads:
 
     Attributes:
         configs: All Terragrunt files that were asked for, even missing ones.
-        includes: The files that `include` blocks merge into the unit.
+        includes: The files that `include` blocks merge into the unit, in the order of the blocks.
         paths: The other files and directories that may be read.
         markers: Directories that only have to exist, for `find_in_parent_folders`.
         variables: The names of environment variables.
@@ -56,7 +56,7 @@ class UnitReads:
     """
 
     configs: set[str] = field(default_factory=set)
-    includes: set[str] = field(default_factory=set)
+    includes: list[str] = field(default_factory=list)
     paths: set[str] = field(default_factory=set)
     markers: set[str] = field(default_factory=set)
     variables: set[str] = field(default_factory=set)
@@ -126,7 +126,7 @@ class UnitConfigLoader:
     def load_with_includes(self, unit_file: str) -> list[UnitConfig]:
         """Return the valid files that Terragrunt merges: the included ones, then `unit_file`."""
         main = self.load(unit_file, self.unit_directory)
-        keys = ((path, self.unit_directory) for path in sorted(self.reads.includes))
+        keys = ((path, self.unit_directory) for path in self.reads.includes)
         return [config for config in (*map(self.loaded.get, keys), main) if config]
 
     def list_texts(self) -> list[str]:
@@ -153,7 +153,7 @@ class UnitConfigLoader:
             names = config.list_strings(block.attributes.get("path"))
             for file in self.resolver.resolve(config.directory, names):
                 if config.directory == self.unit_directory:
-                    self.reads.includes.add(file)
+                    self.reads.includes.append(file)
                 includes.directories[label] = posixpath.dirname(file)
 
                 exposed = _expose(self.load(file, config.directory, is_included=True))

@@ -148,7 +148,7 @@ def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
     return Unit(
         directory,
         configs=reads.configs,
-        includes=reads.includes | templates.directories,
+        includes={*reads.includes, *templates.directories},
         paths=reads.paths | named.paths | templates.includable_files,
         markers=reads.markers,
         sources=sources | templates.sources,
