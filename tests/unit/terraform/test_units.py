@@ -198,6 +198,12 @@ READ_ENV = 'locals { env = read_terragrunt_config("../env.hcl") }\n'
             'get_env("X") == "" ? { login = local.login } : { login = "", size = "large" }',
             {"S3cr3t"},
         ),
+        (SECRET_LOCALS, 'try(local.vault, { login = "", size = "large" })', {"S3cr3t"}),
+        (
+            SECRET_LOCALS,
+            'merge(local.vault, local.x ? {} : { login = "" }, { size = 1 })',
+            {"S3cr3t"},
+        ),
         (READ_ENV, 'merge(local.env.locals, { size = get_env("S") })', {"S3cr3t"}),
         (SECRET_LOCALS, '{ login = get_env("L"), size = get_env("S") }', set()),
     ],
@@ -214,6 +220,23 @@ def test_only_inputs_that_may_come_from_a_secret_are_masked(
     copy = UnitCopy(get_unit(stack), home=tmp_path, tree=tmp_path, root=tmp_path)
 
     assert copy.read_secrets() == expected
+
+
+def test_a_deep_merge_can_put_a_secret_into_any_input(read: Read) -> None:
+    include = 'include {\n path = "../../root.hcl"\n merge_strategy = "deep"\n}\n'
+    files = {"live/root.hcl": f"{SECRET_LOCALS}inputs = local.vault\n"}
+
+    unit = get_unit(read(f"{include}inputs = {{ db = {{ size = 1 }} }}\n", files))
+
+    assert (unit.has_secret_inputs, unit.public_inputs) == (True, set())
+
+
+def test_a_secret_in_the_root_file_does_not_taint_the_locals_of_others(read: Read) -> None:
+    root = f"{SECRET_LOCALS}{READ_ENV}inputs = merge(local.env.locals)\n"
+
+    stack = read('include { path = "../../root.hcl" }', {"live/root.hcl": root})
+
+    assert not get_unit(stack).has_secret_inputs
 
 
 MANY_FILES = {f"many/{number}.hcl": "" for number in range(MAX_CONFIGS + 50)}

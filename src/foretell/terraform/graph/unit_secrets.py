@@ -10,7 +10,7 @@ Only words are compared, across all of the unit's files. So an input may wrongly
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -21,52 +21,58 @@ from foretell.terraform.graph.syntax import HclBlock, collect_locals, get_text, 
 _SECRET_SOURCES: Final = ("sops_decrypt_file", "--terragrunt-quiet")
 """The second is the option that keeps the output of `run_cmd` out of Terragrunt's log."""
 _INPUTS_ATTRIBUTE: Final = "inputs"
-_ALL_LOCALS: Final = "locals"
-"""The name under which other files read all locals of a file, as in `merge(local.env.locals)`."""
 
 
 @dataclass(frozen=True, slots=True)
 class InputSecrecy:
-    """Whether any input may be secret, and the names of the inputs that certainly aren't."""
+    """Whether any input may be secret, and the names of the inputs that no secret is traced to."""
 
     has_secrets: bool
     public: set[str]
 
 
-def classify_inputs(*, merged: Iterable[HclBlock], loaded: Iterable[HclBlock]) -> InputSecrecy:
-    r"""Classify the `inputs` of the `merged` files, in which later files override earlier ones.
+def classify_inputs(
+    *, merged: Sequence[HclBlock], read_as_config: Iterable[HclBlock] = ()
+) -> InputSecrecy:
+    r"""Classify the `inputs` of a unit's files.
 
-    `loaded` has all files of the unit, also those that only `read_terragrunt_config` reads.
+    Args:
+        merged: The included files and then the unit's own. Later files override earlier ones.
+        read_as_config: The files that `read_terragrunt_config` reads.
 
     >>> from foretell.terraform.graph.syntax import parse_file
     >>> def classify(inputs):
     ...     file = parse_file('locals { vault = sops_decrypt_file("a") }' + f"\ninputs = {inputs}")
-    ...     return classify_inputs(merged=[file], loaded=[file])
+    ...     return classify_inputs(merged=[file])
     >>> classify("{ pin = local.vault, size = 2 }")
     InputSecrecy(has_secrets=True, public={'size'})
     >>> classify("merge({ size = 2 }, local.vault)")  # the secret map may override `size`
     InputSecrecy(has_secrets=True, public=set())
     """
-    secret_names = _find_secret_names(loaded)
+    secret_names = _find_secret_names(_list_all_definitions(merged, read_as_config))
 
     public: set[str] = set()
     secret: set[str] = set()
+    has_secret_map = False
     for file in merged:
         for key, node in _split_inputs(file.attributes.get(_INPUTS_ATTRIBUTE)):
             is_secret = _mentions_any(get_text(node), secret_names)
             if key is None:
                 if is_secret:  # a whole map, which may override any earlier input
+                    has_secret_map = True
                     public.clear()
             elif is_secret:
                 secret.add(key)
             else:
                 public.add(key)
+
+    if has_secret_map and any(map(_merges_deeply, merged)):
+        public.clear()  # a later input doesn't replace a secret one, but is merged with it
     return InputSecrecy(has_secrets=_INPUTS_ATTRIBUTE in secret_names, public=public - secret)
 
 
-def _find_secret_names(files: Iterable[HclBlock]) -> set[str]:
+def _find_secret_names(definitions: Sequence[tuple[str, str]]) -> set[str]:
     """Return the _SECRET_SOURCES, and each name that is defined with one, even indirectly."""
-    definitions = [definition for file in files for definition in _list_definitions(file)]
     names = set(_SECRET_SOURCES)
     while True:
         derived = {name for name, code in definitions if _mentions_any(code, names)}
@@ -75,13 +81,31 @@ def _find_secret_names(files: Iterable[HclBlock]) -> set[str]:
         names |= derived
 
 
-def _list_definitions(file: HclBlock) -> Iterator[tuple[str, str]]:
-    """Yield each name that a file defines, with the code that its value depends on."""
-    for name, node in file.attributes.items():
-        yield name, get_text(node)
-    for name, node in collect_locals(file).items():
-        yield name, get_text(node)
-        yield _ALL_LOCALS, name
+def _list_all_definitions(
+    merged: Sequence[HclBlock], read_as_config: Iterable[HclBlock]
+) -> list[tuple[str, str]]:
+    """Return each name that the files define, with the code that its value depends on."""
+    definitions = []
+    for file in merged:
+        definitions += _list_definitions(file)
+
+    # Code can use all locals of another file at once, without their names.
+    for file in merged[:-1]:  # as in `merge(include.root.locals)`
+        definitions += [("include", name) for name in collect_locals(file)]
+    for file in read_as_config:  # as in `merge(local.env.locals)`
+        definitions += _list_definitions(file)
+        definitions += [("locals", name) for name in collect_locals(file)]
+    return definitions
+
+
+def _list_definitions(file: HclBlock) -> list[tuple[str, str]]:
+    nodes = (*file.attributes.items(), *collect_locals(file).items())
+    return [(name, get_text(node)) for name, node in nodes]
+
+
+def _merges_deeply(file: HclBlock) -> bool:
+    strategies = (block.attributes.get("merge_strategy") for block in file.blocks)
+    return any(node is not None and "deep" in get_text(node) for node in strategies)
 
 
 def _mentions_any(code: str, names: set[str]) -> bool:
@@ -89,20 +113,23 @@ def _mentions_any(code: str, names: set[str]) -> bool:
 
 
 def _split_inputs(node: Node | None) -> Iterator[tuple[str | None, Node]]:
-    """Split an expression into its outermost object elements and the tokens between them.
+    """Split objects and calls of `merge` into their parts, in the order of their precedence.
 
-    `merge(local.a, { b = 1 })` yields the tokens `merge`, `local` and `a` without a key, and then
-    `1` with the key `b`.
+    `merge(local.a, { b = 1 })` yields `local.a` without a key, and then `1` with the key `b`. Any
+    other expression stays whole: a key in one branch of a conditional may not be set at all.
     """
     if node is None:
         return
 
     children = list_children(node)
-    if node.type == "object_elem":
-        key, value = children
-        yield get_text(key).strip('"'), value
-    elif not children:
-        yield None, node
+    if node.type == "object":
+        for key, value in map(list_children, children):
+            yield get_text(key).strip('"'), value
+    elif node.type == "function_call" and get_text(children[0]) == "merge":
+        for arguments in children[1:]:
+            for argument in list_children(arguments):
+                yield from _split_inputs(argument)
+    elif node.type in ("expression", "collection_value") and len(children) == 1:
+        yield from _split_inputs(children[0])
     else:
-        for child in children:
-            yield from _split_inputs(child)
+        yield None, node

@@ -134,7 +134,8 @@ def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
     # These include the files that the settings above have read with `read_terragrunt_config`.
     loaded = loader.list_loaded()
     secrecy = classify_inputs(
-        merged=[config.body for config in merged], loaded=[config.body for config in loaded]
+        merged=[config.body for config in merged],
+        read_as_config=[config.body for config in loaded if config not in merged],
     )
     dependencies = read_dependencies(
         loaded, loader.list_texts(), loader.resolver, unit_directory=directory
