@@ -248,8 +248,12 @@ async def changes_encryption(context: DispatchContext, stack: Stack, tools: Agen
 
 def _digest_encryption(stack: Stack) -> str | None:
     """Return a digest of the settings for the state's encryption, or None if there are none."""
-    inputs = StackInputs(stack.module, var_files=stack.var_files, variables=stack.inputs)
-    settings = list_encryption_settings(inputs, stack.read_directory)
+    # `stack.inputs` mixes `TF_VAR_…`, which the variables files override, with `vars`, which
+    # override the files. So cover both orders.
+    files_win = StackInputs(stack.module, var_files=stack.var_files, variables=stack.inputs)
+    inputs_win = replace(files_win, overrides=stack.inputs)
+    settings = list_encryption_settings(files_win, stack.read_directory)
+    settings += list_encryption_settings(inputs_win, stack.read_directory)
     if not settings:
         return None
 
