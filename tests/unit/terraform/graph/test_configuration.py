@@ -205,7 +205,8 @@ def test_a_usage_comment_in_a_module_that_does_not_parse_is_harmless() -> None:
 
     stack = read(files)
 
-    assert (stack.reads, stack.outputs) == ((), {"id"})
+    assert not stack.reads
+    assert stack.outputs == frozenset({"id"})
 
 
 def test_only_literal_and_equal_backends_are_the_same() -> None:
