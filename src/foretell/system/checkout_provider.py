@@ -11,7 +11,7 @@ On a server, each local path from a config must pass `_require_allowed`, which a
 directories in `FORETELL_CHART_ROOTS`. The exception is the repository being planned, which is read
 through `PlannedCheckouts`. URLs are checked when git connects, see `network.py`.
 
-The `path` inside a repository isn't checked until `CheckoutTree.get_real_path` is called.
+The `path` inside a repository isn't checked until `CheckoutTree.resolve` is called.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ class CheckoutTree:
 
     Attributes:
         root: The top of the repository, or one of the directories that a server may read.
-        path: Relative to `root`, and untrusted. Open it with `get_real_path`.
+        path: Relative to `root`, and untrusted. Open it with `resolve`.
         revision: The revision's name in messages, or "" for a plain directory.
         commit: The full commit id if the files come from a `repoURL`, otherwise "".
         merged_into: If set, the files are the result of merging `commit` into this commit.
@@ -54,7 +54,7 @@ class CheckoutTree:
         """Return a name for messages, such as `charts/web at v1.2`."""
         return f"{self.path} at {self.revision}" if self.revision else self.path
 
-    def get_real_path(self) -> Path:
+    def resolve(self) -> Path:
         """Return the real path, which may not exist.
 
         Raises AgentRejected if the path, or a symlink below it, points outside `root`.

@@ -72,7 +72,7 @@ class ChartLoader:
 
 def open_chart(tree: CheckoutTree, cache: Path, pulled: PulledCharts) -> Chart:
     """Return the chart at `tree`, with its missing local and `pulled` dependencies added."""
-    path = tree.get_real_path()
+    path = tree.resolve()
     if path.is_file():
         if not path.name.endswith(_ARCHIVE_SUFFIXES):
             raise AgentRejected(

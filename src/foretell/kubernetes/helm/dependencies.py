@@ -35,7 +35,7 @@ PulledCharts = Mapping[Dependency, Path]
 
 def find_dependencies_to_pull(tree: CheckoutTree) -> dict[Dependency, ChartReference]:
     """Return the missing remote dependencies of the chart and of its local dependencies."""
-    path = tree.get_real_path()
+    path = tree.resolve()
     return dict(_list_remote_dependencies(path, tree.root.resolve())) if path.is_dir() else {}
 
 
