@@ -142,6 +142,17 @@ def test_a_later_include_overrides_an_earlier_one(read: Read) -> None:
     assert get_unit(read(config, files)).sources == {"modules/app"}
 
 
+def test_an_include_with_no_merge_overrides_nothing(read: Read) -> None:
+    files = {
+        "live/root.hcl": source('"${get_repo_root()}/modules/app"'),
+        "live/common.hcl": source('"${get_repo_root()}/modules/vpc"'),
+    }
+    config = 'include "a" { path = "../../root.hcl" }\n'
+    config += 'include "b" {\n path = "../../common.hcl"\n merge_strategy = "no_merge"\n}'
+
+    assert get_unit(read(config, files)).sources == {"modules/app"}
+
+
 def test_a_config_that_cannot_be_parsed_may_read_anything(read: Read) -> None:
     assert "scripts/check.sh" in read("inputs = {").files
 

@@ -48,7 +48,7 @@ class UnitReads:
 
     Attributes:
         configs: All Terragrunt files that were asked for, even missing ones.
-        includes: The files that `include` blocks merge into the unit, in the order of the blocks.
+        includes: The files that `include` blocks merge into the unit, by rising precedence.
         paths: The other files and directories that may be read.
         markers: Directories that only have to exist, for `find_in_parent_folders`.
         variables: The names of environment variables.
@@ -151,9 +151,12 @@ class UnitConfigLoader:
         for block in config.select("include"):
             label = "".join(block.labels)
             names = config.list_strings(block.attributes.get("path"))
+            strategy = config.scope.evaluate(block.attributes.get("merge_strategy"))
             for file in self.resolver.resolve(config.directory, names):
                 if config.directory == self.unit_directory:
-                    self.reads.includes.append(file)
+                    # With `no_merge`, the unit may still use the file, but it overrides no other.
+                    position = 0 if strategy == "no_merge" else len(self.reads.includes)
+                    self.reads.includes.insert(position, file)
                 includes.directories[label] = posixpath.dirname(file)
 
                 exposed = _expose(self.load(file, config.directory, is_included=True))
