@@ -250,6 +250,27 @@ def test_a_secret_in_the_root_file_does_not_taint_the_locals_of_others(read: Rea
     assert not get_unit(stack).has_secret_inputs
 
 
+@pytest.mark.parametrize(
+    ("value", "is_secret"),
+    [
+        ("include.root.locals.region", False),
+        ("local.env.locals.region", False),
+        ("include.root.locals.login", True),
+        ("local.env.locals.login", True),
+        ("include.root.locals", True),
+        ('include.root.locals[get_env("NAME")]', True),
+    ],
+)
+def test_a_named_local_of_another_file_is_traced_by_itself(
+    read: Read, value: str, is_secret: bool
+) -> None:
+    config = f'include "root" {{ path = "../../root.hcl" }}\n{READ_ENV}inputs = {{ a = {value} }}'
+
+    stack = read(config, {"live/root.hcl": SECRET_LOCALS, "live/dev/env.hcl": SECRET_LOCALS})
+
+    assert get_unit(stack).has_secret_inputs is is_secret
+
+
 MANY_FILES = {f"many/{number}.hcl": "" for number in range(MAX_CONFIGS + 50)}
 ANY_OF_MANY = '"../../../many/${get_env("E")}.hcl"'
 

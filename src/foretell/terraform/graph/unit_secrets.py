@@ -21,6 +21,8 @@ from foretell.terraform.graph.syntax import HclBlock, collect_locals, get_text, 
 _SECRET_SOURCES: Final = ("sops_decrypt_file", "--terragrunt-quiet")
 """The second is the option that keeps the output of `run_cmd` out of Terragrunt's log."""
 _INPUTS_ATTRIBUTE: Final = "inputs"
+_BEFORE_LOCAL_NAME: Final = re.compile(r"(?:\binclude(?:\.[\w-]++)?)?\.locals\.(?=\w)")
+"""The start of `include.root.locals.region`, which uses one local of a file, and not all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +111,8 @@ def _merges_deeply(file: HclBlock) -> bool:
 
 
 def _mentions_any(code: str, names: set[str]) -> bool:
-    return not names.isdisjoint(re.findall(r"[\w-]+", code))
+    words = re.findall(r"[\w-]+", _BEFORE_LOCAL_NAME.sub(" ", code))
+    return not names.isdisjoint(words)
 
 
 def _split_inputs(node: Node | None) -> Iterator[tuple[str | None, Node]]:
