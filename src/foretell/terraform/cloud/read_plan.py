@@ -36,7 +36,8 @@ OUTPUT_TIMEOUT: Final = timedelta(seconds=60)
 """How long to wait for the JSON of a finished run."""
 _OUTPUT_POLL_DELAY: Final = timedelta(seconds=1)
 
-_MAX_EVALUATION_CHARS: Final = 300
+_MAX_EVALUATION_CHARS: Final = 1000
+"""Enough for the names of ten failed policies."""
 _PLAN_FAILED_MESSAGE: Final = "the plan failed and is incomplete"
 _SOFT_FAILED_NOTE: Final = "an overridable policy failed"
 _HINT_BY_ERROR: Final = {

@@ -623,7 +623,7 @@ async def test_a_mandatory_policy_failure_is_an_error_with_the_plan(
         "attributes": {
             "status": "failed",
             "task-name": "scanner",
-            "message": f"3 findings in S3cr3t\n  Value-43 {'=' * 226} S3cr3t-Value-42 {'=' * 99}",
+            "message": f"3 findings in S3cr3t\n  Value-43 {'=' * 926} S3cr3t-Value-42 {'=' * 99}",
             "workspace-task-enforcement-level": "mandatory",
         },
     }
@@ -643,7 +643,9 @@ async def test_a_mandatory_policy_failure_is_an_error_with_the_plan(
     assert "a mandatory policy or run task rejected the plan" in outcome.failure
     assert "post plan task scanner failed (mandatory: 3 findings in *** =" in outcome.message
     assert "S3cr3t" not in outcome.message
-    assert "=" * 99 not in outcome.message.partition("=" * 226)[2]
+    _, is_shown, rest = outcome.message.partition("=" * 926)
+    assert is_shown
+    assert "=" * 99 not in rest
     assert outcome.results[0].has_changes is True
 
 
