@@ -2,7 +2,8 @@
 
 Foretell needs values such as state keys and file paths before it runs any code of a pull request.
 This evaluator supports the syntax and the functions that are common in such values. Every result
-is either right or marked as unknown, except that the branches of a conditional keep their types.
+is either right or marked as unknown. The one exception is the type of a conditional: Terraform
+converts `true ? 1 : "a"` to a string, but here it stays a number.
 
 The marker, UNKNOWN, is a character, so that a template keeps its known parts. That is often enough
 to rule out a match:
