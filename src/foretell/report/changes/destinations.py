@@ -13,6 +13,7 @@ application, and the *destination*, which is a cluster or an environment.
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import filterfalse
 
 from foretell.model.names import DEFAULTS_DESTINATION
 from foretell.model.rollup import ASSUMED, TargetRollup
@@ -50,6 +51,12 @@ class Destinations:
         names = set(self._by_target_id.values())
         self.count = len(names)
 
+        # A target without an agent could be of either type, so it belongs to both sets.
+        self._of_stacks = set(
+            self.list_names(rollup for rollup in targets if is_stack(rollup) or not rollup.agents)
+        )
+        self._of_clusters = set(self.list_names(filterfalse(is_stack, targets)))
+
         self.namer = ApplicationNamer(targets, deployment, names.union(self._by_environment))
         affected = {self.namer.name_target(rollup) for rollup in targets if rollup.is_affected}
         self._has_one_application = len(affected) <= 1
@@ -79,9 +86,19 @@ class Destinations:
         noun = self.choose_noun(targets)
         if not counts:
             return format_count(count, noun)
-        if count < self.count:
-            return f"{count:,} of {format_count(self.count, noun)}"
+
+        total = len(self._find_peers(targets))
+        if count < total:
+            return f"{count:,} of {format_count(total, noun)}"
         return f"all {format_count(count, noun)}"
+
+    def _find_peers(self, targets: Sequence[TargetRollup]) -> set[str]:
+        """Return all destinations of the same type as these targets: stacks, clusters or both."""
+        if all(map(is_stack, targets)):
+            return self._of_stacks
+        if any(map(is_stack, targets)):
+            return self._of_stacks | self._of_clusters
+        return self._of_clusters
 
     def is_counted(self, targets: Sequence[TargetRollup]) -> bool:
         """Return whether `describe` only counts these destinations."""
@@ -91,11 +108,12 @@ class Destinations:
         """Return quoted destinations, replacing those that make up an environment with its name."""
         names = self.list_names(targets)
         remaining = set(names)
+        peers = self._find_peers(targets)
         labels = []
         for environment in dict.fromkeys(rollup.target.environment_name for rollup in targets):
-            members = self._by_environment[environment]
+            members = self._by_environment[environment] & peers
             # The name of an environment adds nothing if it has one destination, or all of them.
-            is_informative = 1 < len(members) < self.count
+            is_informative = 1 < len(members) < len(peers)
             if is_informative and members <= remaining:
                 size = f" ({len(members):,})" if counts else ""
                 labels.append(quote_name(environment) + size)
@@ -151,10 +169,14 @@ class Destinations:
         return self._describe_applications(targets) + self.locate(targets)
 
     def choose_noun(self, targets: Sequence[TargetRollup]) -> str:
-        """Return the noun for counting these destinations: cluster, environment or stack."""
+        """Return the noun for counting these destinations, such as "cluster" or "stack"."""
         if all(map(self._is_named_after_environment, targets)):
             return "cluster" if any(map(is_application, targets)) else "environment"
-        return "stack" if all(map(is_stack, targets)) else "cluster"
+        if all(map(is_stack, targets)):
+            return "stack"
+        return (
+            "cluster" if self._of_clusters.issuperset(self.list_names(targets)) else "destination"
+        )
 
     def _is_named_after_environment(self, rollup: TargetRollup) -> bool:
         name = self._by_target_id[rollup.target.id]
