@@ -35,7 +35,7 @@ $(CURDIR)/.uv/bin/uv:
 
 setup: .venv/.installed ## install the locked environment into .venv
 
-demo: setup ## plan a real chart for several targets
+demo: setup ## plan one change for nine clusters and a Terraform stack
 	$(BIN)/foretell demo
 
 demo-server: setup ## plan the RFCs' examples on a server, with fake Argo CD, HCP Terraform and GitHub

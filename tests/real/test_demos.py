@@ -20,7 +20,7 @@ from tests.support.waiting import TIMEOUT
 
 @pytest.fixture
 def env(real_tool: Callable[[str], Path], cache_with_opa: Path) -> Iterator[dict[str, str]]:
-    tools = (real_tool(name).parent for name in ("helm4", "etcd", "kube-apiserver"))
+    tools = (real_tool(name).parent for name in ("helm4", "tofu", "etcd", "kube-apiserver"))
     with open_installation() as installation:
         yield os.environ | {
             "PATH": os.pathsep.join([*map(str, tools), os.environ["PATH"]]),
@@ -55,10 +55,36 @@ def read_output(target: str, env: dict[str, str]) -> str:
     return output
 
 
-def test_the_plan_has_several_kinds_of_diffs(env: dict[str, str]) -> None:
+def test_one_report_has_the_clusters_and_the_stack(env: dict[str, str]) -> None:
     output = read_output("demo", env)
-    assert "Denied on production by `two-replicas`" in output
+    assert re.search(r"restarts with the image 1.8.2 → 1.9.0 +8 of 9 clusters", output)
+    assert "`terraform_data.database` changes `input` from `small` to `large`" in output
+    assert "Denied in Storefront on production by `two-replicas`" in output
     assert re.search(r"manifest +\+\d+ -\d+\n +values +\+\d+ -\d+", output)
+
+
+@pytest.mark.parametrize("is_installed", [False, True], ids=["missing", "broken"])
+def test_without_opentofu_the_demo_shows_the_clusters(
+    real_tool: Callable[[str], Path], tmp_path: Path, is_installed: bool
+) -> None:
+    for name in ("git", "helm4", "opa"):
+        (tmp_path / real_tool(name).name).symlink_to(real_tool(name))
+    if is_installed:
+        (tmp_path / "tofu").symlink_to("/bin/false")
+    env = {
+        "PATH": str(tmp_path),
+        "HOME": str(tmp_path),
+        "FORETELL_DOWNLOAD_TOOLS": "false",
+        "FORETELL_VALIDATE_OBJECTS": "false",
+    }
+
+    command = [Path(sys.executable).with_name("foretell"), "demo"]
+    process = subprocess.run(command, env=env, capture_output=True, text=True, check=True)
+
+    assert process.stderr.startswith("The example upgrades a Helm chart")
+    assert "The demo leaves out the Terraform stack: " in process.stderr
+    assert "Denied on production by `two-replicas`" in process.stdout
+    assert "database" not in process.stdout
 
 
 def read_until_started(server: subprocess.Popen[str]) -> str:

@@ -4,14 +4,15 @@ from pathlib import Path
 
 import pytest
 
-from foretell.cli.demo.helm import find_demo_helm
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.cli.demo.server import add_repository_fields
+from foretell.cli.demo.tools import find_demo_helm
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import load_inventory
 from foretell.system.git import Checkouts
 from foretell.system.settings import Settings
 from foretell.system.toolchain import read_pins
+from tests.support.git import run_git
 
 
 async def test_the_example_has_the_same_commits_everywhere(tmp_path: Path) -> None:
@@ -31,6 +32,15 @@ async def test_both_releases_have_the_same_nine_resources(tmp_path: Path) -> Non
         inventories.append(load_inventory([directory / "foretell.yaml"]).inventory)
     assert inventories[0] == inventories[1]
     assert (len(inventories[0].environments), len(inventories[0].resources)) == (3, 9)
+
+
+async def test_terraform_adds_a_stack_that_the_second_release_changes(tmp_path: Path) -> None:
+    repository = await make_repository(tmp_path / "shop", with_terraform=True)
+
+    inventory = load_inventory([repository.path / "foretell.yaml"]).inventory
+    assert {deployment.slug for deployment in inventory.deployments} == {"database", "storefront"}
+    changed_files = run_git(repository.path, "diff", "--name-only", BASE_TAG, HEAD_TAG)
+    assert "database/production.tfvars" in changed_files
 
 
 async def test_the_servers_inventory_names_the_repository(tmp_path: Path) -> None:

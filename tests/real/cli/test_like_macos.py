@@ -20,7 +20,7 @@ def run(real_tool: Callable[[str], Path], tmp_path: Path) -> Run:
     for name in ("private", "shop"):
         (tmp_path / name).mkdir()
     (tmp_path / "tmp").symlink_to("private")
-    tools = ("helm4", "helmfile", "kustomize", "opa", "git")
+    tools = ("helm4", "helmfile", "kustomize", "opa", "tofu", "git")
     directories = [str(real_tool(name).parent) for name in tools]
 
     def run_foretell(*arguments: str, **variables: str) -> str:
@@ -42,7 +42,9 @@ def run(real_tool: Callable[[str], Path], tmp_path: Path) -> Run:
 
 
 def test_the_demo_works(run: Run) -> None:
-    assert "will fail on staging" in run("demo")
+    output = run("demo")
+    assert "will fail on staging" in output
+    assert "`terraform_data.database` changes" in output
 
 
 def test_a_plan_renders_and_runs_helmfile_only_on_request(run: Run, tmp_path: Path) -> None:

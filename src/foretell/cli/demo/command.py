@@ -7,15 +7,21 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.demo.helm import find_demo_helm
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
+from foretell.cli.demo.tools import ensure_opentofu, find_demo_helm
 from foretell.cli.local_plan import LocalPlanOptions, plan_locally
+from foretell.cli.log import print_note
 from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_name
 from foretell.cli.output import write_report
 from foretell.cli.progress import show_progress
+from foretell.errors import AgentError
 from foretell.model.commit import CommitReport
 from foretell.system.settings import Settings, read_settings
 
+_INTRODUCTION = f"""\
+The example upgrades a Helm chart to {HEAD_TAG} on nine clusters, and makes three mistakes.
+The same commit resizes a production database in a Terraform stack.
+"""
 _EXIT_CODE_MEANINGS = {
     0: "0: no target changes",
     1: "1: an error",
@@ -36,10 +42,11 @@ def demo(
         ),
     ] = None,
 ) -> None:
-    """Try Foretell on an example repository with nine clusters.
+    """Try Foretell on an example with nine clusters and a Terraform stack.
 
-    Creates a repository with two releases and compares them in three environments. Downloads
-    helm and OPA if they aren't installed. Exits with 0 if all targets were planned.
+    Creates a repository with two releases, and compares them. Needs no cluster and no cloud
+    account, and downloads the tools that aren't installed. If OpenTofu isn't available, the stack
+    is left out. Exits with 0 if all targets were planned.
 
     Examples:
 
@@ -47,6 +54,7 @@ def demo(
 
       foretell plan --local -f /tmp/shop/foretell.yaml --base 1.8.2 --head 1.9.0
     """
+    print_note(_INTRODUCTION)
     with tempfile.TemporaryDirectory(prefix="foretell-demo-") as directory:
         report = asyncio.run(_plan_example(read_settings(), keep or Path(directory) / "shop"))
 
@@ -88,7 +96,18 @@ To do the same on a server: {get_command_name()} serve --demo"""
 
 async def _plan_example(settings: Settings, directory: Path) -> CommitReport:
     helm = await find_demo_helm(settings)
-    repository = await make_repository(directory)
+    has_opentofu = await _prepare_opentofu(settings)
+    repository = await make_repository(directory, with_terraform=has_opentofu)
     options = LocalPlanOptions(repository.path / "foretell.yaml", base=BASE_TAG, head=HEAD_TAG)
     with show_progress() as progress:
         return await plan_locally(options, progress, settings.model_copy(update={"helm": helm}))
+
+
+async def _prepare_opentofu(settings: Settings) -> bool:
+    """Return whether OpenTofu is available. If it isn't, print the reason."""
+    try:
+        await ensure_opentofu(settings)
+    except AgentError as error:
+        print_note(f"The demo leaves out the Terraform stack: {error.message}")
+        return False
+    return True

@@ -1,4 +1,8 @@
-"""Create the demo's repository: a chart and an inventory at two revisions."""
+"""Create the demo's repository: a chart, a Terraform stack and an inventory at two revisions.
+
+`files/before` is the first revision, and `files/after` has the files that the second one changes.
+The stack is optional, so its files and its part of the inventory are in `files/terraform`.
+"""
 
 import shutil
 from dataclasses import dataclass
@@ -36,26 +40,50 @@ class DemoRepository:
     head: str
 
 
-async def make_repository(directory: Path) -> DemoRepository:
+async def make_repository(directory: Path, *, with_terraform: bool = False) -> DemoRepository:
     """Write the repository to `directory`, which must be empty or missing.
 
     The second release changes the image on all targets, except one whose image tag is pinned. It
     also adds an autoscaler in production, which a rule denies, and renames a port there that the
-    Service needs. In staging, it changes an immutable field. Raises InvalidRequest if git fails
-    or the directory isn't empty.
+    Service needs. In staging, it changes an immutable field. With Terraform, it also resizes the
+    database.
+
+    Raises InvalidRequest if git fails or the directory isn't empty.
     """
     if directory.exists() and any(directory.iterdir()):
         raise InvalidRequest(f"{directory} is not empty: use a new directory")
 
     with as_file(files("foretell.cli.demo") / "files") as content:
-        shutil.copytree(content / "before", directory, dirs_exist_ok=True)
+        _copy_files(content / "before", directory)
+        if with_terraform:
+            _copy_files(content / "terraform/before", directory)
+            _extend_inventory(directory / "foretell.yaml", content / "terraform/inventory.yaml")
         await _run_git(directory, "init", "--quiet", "--initial-branch=main")
         base = await _commit_release(directory, BASE_TAG)
 
-        # `after` has only the files that the second release adds or changes.
-        shutil.copytree(content / "after", directory, dirs_exist_ok=True)
+        _copy_files(content / "after", directory)
+        if with_terraform:
+            _copy_files(content / "terraform/after", directory)
     head = await _commit_release(directory, HEAD_TAG)
     return DemoRepository(directory, base, head)
+
+
+def _copy_files(source: Path, destination: Path) -> None:
+    # Don't copy modification times. Git would miss an edit that keeps a file's size and time.
+    shutil.copytree(source, destination, copy_function=shutil.copyfile, dirs_exist_ok=True)
+
+
+def _extend_inventory(inventory: Path, additions: Path) -> None:
+    """Add the entries of each top-level list in `additions` to the same list of the inventory.
+
+    Edits the text, to keep the comments for readers of `foretell demo --keep`. In `additions`,
+    a blank line separates the lists.
+    """
+    text = inventory.read_text()
+    for section in additions.read_text().strip().split("\n\n"):
+        key_line = section.partition("\n")[0]
+        text = text.replace(f"\n{key_line}\n", f"\n{section}\n")
+    inventory.write_text(text)
 
 
 async def _commit_release(directory: Path, tag: str) -> str:

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from foretell.cli.demo.helm import find_demo_helm
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
+from foretell.cli.demo.tools import find_demo_helm
 from foretell.cli.options import get_command_name
 from foretell.engine.store.inventory import Workspace
 from foretell.inventory.changes import index_items

@@ -32,6 +32,7 @@ resources:
 deployments:
   - name: Storefront
     slug: storefront
+    resourceSelector: resource.kind == "Cluster"
     jobAgentSelector: jobAgent.name == "helm"
     jobAgentConfig:
       releaseName: storefront

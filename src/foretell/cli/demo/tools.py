@@ -1,4 +1,4 @@
-"""Find a helm that can render the example."""
+"""Find the tools that plan the example."""
 
 from pathlib import Path
 
@@ -23,3 +23,15 @@ async def find_demo_helm(settings: Settings) -> Path:
     except ToolUnusable:
         return await toolchain.find_pinned(HELM)
     return helm.path
+
+
+async def ensure_opentofu(settings: Settings) -> None:
+    """Download OpenTofu unless it's on PATH, and check that it runs on this machine.
+
+    Raises AgentError.
+    """
+    from foretell.system.toolchain import TOFU, Toolchain
+    from foretell.terraform.cli import find_terraform
+
+    executable = await Toolchain(settings).find(TOFU)
+    await find_terraform(str(executable))
