@@ -69,6 +69,7 @@ def test_zizmor_accepts_all_workflows(real_tool: Callable[[str], Path], tmp_path
     files = [
         *tmp_path.glob("*.yml"),
         ROOT / "action.yml",
+        ROOT / ".github/dependabot.yml",
         *ROOT.glob(".github/workflows/*.yml"),
     ]
     process = subprocess.run(
