@@ -296,6 +296,12 @@ async def test_a_mismatch_names_the_claim_and_not_the_expected_value(
     assert len(str(caught.value)) < 300
 
 
+async def test_a_ref_under_claims_cannot_widen_the_grant() -> None:
+    harness = make_harness(GRANT.model_copy(update={"claims": {"ref": "*"}}))
+    with pytest.raises(Forbidden, match="ref"):
+        await harness.oidc.authenticate(harness.make_token(ref="refs/heads/other"))
+
+
 async def test_the_named_claim_is_that_of_the_closest_grant() -> None:
     harness = make_harness(GRANT.model_copy(update={"repository": "other/one", "ref": "x"}), GRANT)
     with pytest.raises(Forbidden, match="`ref`"):
