@@ -33,10 +33,14 @@ markdown_extensions:
       permalink: true
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}  # as on GitHub
 nav:
-  - Get started: [README.md, guides/install.md, tutorial.md, guides/troubleshooting.md]
+  - Get started:
+      - README.md
+      - guides/install.md
+      - guides/image.md
+      - tutorial.md
+      - guides/troubleshooting.md
   - Guides:
-      - Plan your repository: guides/discovery.md
-      - Tools:
+      - Kubernetes:
           - guides/flux.md
           - guides/argo-cd.md
           - guides/argo-cd-server.md
@@ -44,29 +48,31 @@ nav:
           - guides/helmfile.md
           - guides/kustomize.md
           - guides/jsonnet.md
+          - guides/discovery.md
           - guides/registries.md
+          - guides/render.md
+          - guides/diff.md
+      - Terraform:
           - guides/terraform.md
           - guides/terraform-cloud.md
-      - Tasks:
+          - guides/apply.md
+          - guides/kubernetes-approvals.md
+          - guides/module-images.md
+      - Pull requests:
           - guides/ci.md
           - guides/updates.md
+      - Rules:
           - guides/policies.md
-          - guides/apply.md
-          - guides/diff.md
-          - guides/render.md
-          - guides/image.md
-          - guides/python.md
       - Server:
           - guides/server.md
           - guides/kubernetes.md
-          - guides/monitoring.md
+          - guides/request-a-plan.md
           - guides/github.md
           - guides/github-webhook.md
-          - guides/ci-oidc.md
           - guides/web-ui.md
-      - Operator:
-          - guides/kubernetes-approvals.md
-          - guides/module-images.md
+          - guides/monitoring.md
+      - Python:
+          - guides/python.md
   - Concepts:
       - concepts/plans.md
       - concepts/where-to-run.md

@@ -17,6 +17,9 @@ from tests.support.paths import ROOT
 from tests.support.server.github_app import WatchedGithub, run_installation
 from tests.support.services.github import app_key, serve_github
 from tests.support.waiting import TIMEOUT
+from tests.support.walkthrough import matches_output
+
+_GENERATED = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d{4}-\d\d-\d\dT[\d:.]+Z")
 
 
 @dataclass
@@ -123,3 +126,10 @@ def read_code_block(page: str, words: str) -> str:
     )
     (block,) = [block for block in blocks if words in block]
     return block
+
+
+def matches_server_output(printed: str, output: str) -> bool:
+    """Return whether a page's block shows this output. UUIDs, times and commit ids may differ."""
+    return matches_output(
+        _GENERATED.sub("ID", printed).strip(), _GENERATED.sub("ID", output).strip()
+    )

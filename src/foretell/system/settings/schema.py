@@ -82,7 +82,7 @@ _REPOSITORY = re.compile(r"[A-Za-z0-9_.-]+/([A-Za-z0-9_.-]+|\*)\Z")
 
 
 class OidcGrant(BaseModel):
-    """A role in a workspace for tokens of an identity provider (docs/guides/ci-oidc.md).
+    """A role in a workspace for tokens of an identity provider (docs/guides/request-a-plan.md).
 
     `*` in `ref` and `claims` stands for any characters. The owner in `repository` can't be `*`,
     because anybody can get a valid token for a repository of their own.

@@ -1,4 +1,4 @@
-"""The workflow in docs/guides/ci-oidc.md works."""
+"""The workflow in docs/guides/request-a-plan.md works."""
 
 import asyncio
 import json
@@ -16,7 +16,7 @@ from tests.support.paths import ROOT
 from tests.support.server.api_harness import ApiHarness
 from tests.support.server.oidc import GRANT, enable_oidc, make_oidc_token
 
-PAGE = ROOT / "docs" / "guides" / "ci-oidc.md"
+PAGE = ROOT / "docs" / "guides" / "request-a-plan.md"
 SHA = "a" * 40
 EVENT = {
     "github.repository_owner": "acme",
