@@ -20,10 +20,17 @@ from tests.support.forges.git_server import serve_git
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.git import SUBMODULE
 from tests.support.kubernetes.gitops import CANARY
+from tests.support.paths import ROOT
 from tests.support.server.database import dump_database
-from tests.support.server.live_server import LiveServer, read_code_block, run_server
+from tests.support.server.live_server import (
+    LiveServer,
+    matches_server_output,
+    read_code_block,
+    run_server,
+)
 
 GUIDE = "guides/server.md"
+API = "reference/api.md"
 INVENTORY = read_code_block(GUIDE, "jobAgents:")
 WEB = "/v1/workspaces/shop/deployments/web"
 TARGETS = ("production/eu-1", "production/us-1", "staging/test-1")
@@ -69,7 +76,9 @@ class Shop:
         """Run commands in the repository, and return their output."""
         env = os.environ | {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
-            "FORETELL_URL": str(self.server.client.base_url),
+            "FORETELL_URL": str(self.server.client.base_url).rstrip("/"),
+            "COLUMNS": "100",
+            "PYTHONUNBUFFERED": "1",  # keeps stdout and stderr in order
             "FORETELL_TOKEN": self.server.token,
         }
         command, directory = ["bash", "-ec", script], self.branches.directory
@@ -102,7 +111,8 @@ async def shop(database: str, tmp_path: Path, real_tool, monkeypatch) -> AsyncIt
 async def test_the_commands_work_as_they_are_printed(shop: Shop) -> None:
     shop.branches.git("checkout", "main")
     _, apply = read_code_block(GUIDE, "inventory apply").splitlines()
-    await shop.paste(apply)
+    (await shop.server.client.delete("/v1/workspaces/shop/inventory")).raise_for_status()
+    assert await shop.paste(apply) == read_code_block(GUIDE, "add deployments/web")
     for target in TARGETS:
         await shop.paste(read_code_block(GUIDE, "/current").replace(TARGETS[0], target))
     shop.branches.git("checkout", "-b", "my-branch")
@@ -110,13 +120,15 @@ async def test_the_commands_work_as_they_are_printed(shop: Shop) -> None:
     shop.server.github.add_pull("acme/shop", 456, head).base_sha = shop.branches.main
     baseline = f"the deployed version {shop.branches.main[:7]}"
 
-    output = await shop.paste(read_code_block(GUIDE, "foretell plan --workspace"))
-    assert "red → green" in output
+    output = await shop.paste("exec 2>&1\n" + read_code_block(GUIDE, "foretell plan --workspace"))
+    assert matches_server_output(read_code_block(GUIDE, "red → green"), output), output
     assert baseline in output
 
-    response = json.loads(await shop.paste(read_code_block("reference/api.md", "curl -X POST")))
+    response = json.loads(await shop.paste(read_code_block(API, "curl -X POST")))
     plan = await shop.server.wait_for_plan(f"{WEB}/plan/{response['id']}")
     assert plan["summary"]["changed"] == 3
+    excerpt = json.loads(read_code_block(API, '"headline"')) | {"id": plan["id"]}
+    assert {field: plan[field] for field in excerpt} == excerpt
     assert plan["targets"][0]["agents"][0]["compared"] == {
         "baseline": "deployed",
         "version": shop.branches.main,
@@ -127,6 +139,20 @@ async def test_the_commands_work_as_they_are_printed(shop: Shop) -> None:
     comment, _ = await shop.server.wait_for_report()
     assert baseline in comment
     assert baseline in await shop.server.read_page(f"/w/shop/web/plans/{plan['id']}")
+
+    for command, response_words in (("/targets", '"recordedAt"'), ("/resources/", '"name":"ap-1"')):
+        output = await shop.paste(read_code_block(API, command))
+        assert matches_server_output(read_code_block(API, response_words), output), output
+
+
+async def test_the_webhook_writes_the_printed_comment(shop: Shop) -> None:
+    await shop.record(shop.branches.main)
+    comment, _ = await shop.deliver(shop.open_pull_request(make_template("theme", "green")))
+
+    page = (ROOT / "docs/guides/github-webhook.md").read_text()
+    printed = page.partition("````markdown\n")[2].partition("````")[0]
+    _hidden_marker, _, visible = comment.partition("\n")
+    assert matches_server_output(printed, visible), comment
 
 
 async def test_a_branch_is_not_blamed_for_being_behind(shop: Shop) -> None:
