@@ -1,4 +1,4 @@
-"""Measure what a plan costs a server, for the sizes in docs/guides/kubernetes.md. Needs Linux."""
+"""Measure what a plan of a real chart costs a server. Needs Linux."""
 
 import asyncio
 import os
