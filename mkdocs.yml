@@ -57,7 +57,6 @@ nav:
           - guides/terraform-cloud.md
           - guides/apply.md
           - guides/kubernetes-approvals.md
-          - guides/module-images.md
       - Pull requests:
           - guides/ci.md
           - guides/updates.md

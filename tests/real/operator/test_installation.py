@@ -126,7 +126,7 @@ def test_the_chart_routes_the_webhook_to_pods_that_are_ready(cluster_with_operat
 def test_the_running_operator_replaces_a_job_and_reports_its_eviction(cluster_with_operator):
     """Nothing but watches and timers triggers these reconciles, with only the chart's roles."""
     namespace = cluster_with_operator.create_namespace()
-    for command in read_commands("guides/module-images.md", "Use a workload identity"):
+    for command in read_commands("reference/operator.md", "Use a workload identity"):
         cluster_with_operator.shell(command.replace("prod", namespace.name))
     jobs = {"serviceAccountName": "terraform", "podSecurityContext": {"runAsUser": 0}}
     namespace.create(CLUSTER, "demo", LABELS, spec=SPEC | {"jobs": jobs})
