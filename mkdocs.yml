@@ -72,6 +72,7 @@ nav:
           - guides/monitoring.md
       - Python:
           - guides/python.md
+          - guides/write-an-agent.md
   - Concepts:
       - concepts/plans.md
       - concepts/where-to-run.md

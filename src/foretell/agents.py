@@ -1,4 +1,7 @@
-"""The public API for writing an agent, a plug-in that plans a target. See docs/guides/python.md."""
+"""The public API for writing an agent, a plug-in that plans a target.
+
+See docs/guides/write-an-agent.md.
+"""
 
 from foretell.engine.agent.config import ConfigReader
 from foretell.engine.agent.field_types import OneLine

@@ -22,7 +22,7 @@ from tests.support.server.live_server import read_code_block, run_server
 @pytest.fixture(autouse=True)
 def _install_agent_of_guide(monkeypatch: pytest.MonkeyPatch) -> None:
     module = ModuleType("flag_agent")
-    exec(read_code_block("guides/python.md", "class FlagAgent"), vars(module))
+    exec(read_code_block("guides/write-an-agent.md", "class FlagAgent"), vars(module))
     monkeypatch.setitem(sys.modules, "flag_agent", module)
 
     entry_point = EntryPoint("flags", "flag_agent:FlagAgent", GROUP)

@@ -1,4 +1,4 @@
-"""The agent in docs/guides/python.md works as printed."""
+"""The agent in docs/guides/write-an-agent.md works as printed."""
 
 import os
 from pathlib import Path
@@ -13,7 +13,7 @@ from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.support.paths import ROOT
 from tests.support.server.live_server import read_code_block
 
-PAGE = ROOT / "docs" / "guides" / "python.md"
+PAGE = ROOT / "docs" / "guides" / "write-an-agent.md"
 KUSTOMIZE = """\
 #!/bin/sh
 [ "$1" = build ] || exit 2
@@ -31,7 +31,7 @@ def agent_class(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     tool.write_text(KUSTOMIZE)
     tool.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tool.parent}{os.pathsep}{os.environ['PATH']}")
-    example = read_code_block("guides/python.md", "class OverlayAgent")
+    example = read_code_block("guides/write-an-agent.md", "class OverlayAgent")
     names: dict[str, Any] = {"__name__": "example"}
     exec(compile(example, str(PAGE), "exec"), names)
     return names["OverlayAgent"]

@@ -1,4 +1,4 @@
-"""The section "Test it" of docs/guides/python.md works as printed, with the real kustomize."""
+"""The test in docs/guides/write-an-agent.md works as printed, with the real kustomize."""
 
 import os
 import subprocess
@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.support.git import write_files
 from tests.support.server.live_server import read_code_block
 
-PAGE = "guides/python.md"
+PAGE = "guides/write-an-agent.md"
 
 
 def test_the_example_agent_passes_its_contract(

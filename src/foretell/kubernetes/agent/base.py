@@ -4,7 +4,7 @@ An agent plans one target, such as `web` on `prod-eu`, by comparing two *sides*:
 (the base revision, or the deployed version) and the proposed one. Choose a base class by how much
 control the agent needs:
 
-- `ManifestAgent` does everything except rendering. See docs/guides/python.md.
+- `ManifestAgent` does everything except rendering. See docs/guides/write-an-agent.md.
 - `KubernetesAgent` leaves rendering and comparing to its subclass. `gitops/` extends it to follow
   Flux and Argo CD objects.
 - An agent with its own order of steps, like `argo-cd`, calls `compare_manifests` directly.
