@@ -45,7 +45,7 @@ async def render_and_time_out(templates: Templates, config: dict[str, str]) -> N
 
 def read_doc_table(heading: str) -> list[tuple[str, str]]:
     """Return the rows of the table whose second column has this heading."""
-    table = PAGE.read_text().split(f"| template | {heading} |")[1].split("\n\n")[0]
+    table = PAGE.read_text().split(f"| Template | {heading} |")[1].split("\n\n")[0]
     cells = re.findall(r"^\| `(.*)` \| `(.*)` \|$", table, re.MULTILINE)
     return [(template.replace(r"\|", "|"), expected) for template, expected in cells]
 
@@ -55,14 +55,14 @@ def read_doc_variables() -> Any:
 
 
 async def test_the_examples_in_the_docs_are_right(templates: Templates) -> None:
-    assert len(read_doc_table("value")) >= 10
-    for template, value in read_doc_table("value"):
+    assert len(read_doc_table("Value")) >= 10
+    for template, value in read_doc_table("Value"):
         assert await templates.render(template, read_doc_variables()) == json.loads(value), template
 
 
 async def test_the_errors_in_the_docs_are_right(templates: Templates) -> None:
-    assert len(read_doc_table("error")) >= 4
-    for template, message in read_doc_table("error"):
+    assert len(read_doc_table("Error")) >= 4
+    for template, message in read_doc_table("Error"):
         with pytest.raises(AgentRejected, match=re.escape(message)):
             await templates.render(template, read_doc_variables(), where="values.image.tag")
 
