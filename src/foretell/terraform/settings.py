@@ -13,8 +13,8 @@ class TerraformRepositorySettings(BaseModel):
     """
 
     terraform_repositories: tuple[str, ...] = ()
-    """The URLs and directories that a server may plan with Terraform, with their subpaths. A plan
-    runs their code."""
+    """The repository URLs and directories that a server may plan with Terraform, including
+    everything below them. Planning a repository runs its code."""
 
     @field_validator("terraform_repositories")
     @classmethod

@@ -131,22 +131,24 @@ class InstallationSettings(_SettingsGroup):
     """Settings that all processes of an installation share."""
 
     database_url: SecretStr | None = None
-    """PostgreSQL 15 or newer. By default, an embedded one runs in the data directory."""
+    """The URL of a PostgreSQL database, version 15 or newer. By default, the server runs an
+    embedded database in the data directory."""
     data_dir: AbsolutePath = Field(default_factory=find_data_dir)
-    """The data directory. Default: `$XDG_DATA_HOME/foretell`, or `/var/lib/foretell` for root."""
+    """The directory for the embedded database and the generated secret key. Default:
+    `$XDG_DATA_HOME/foretell`, or `/var/lib/foretell` for root."""
     cache_dir: AbsolutePath = Field(default_factory=find_cache_dir)
     """The cache directory, which is safe to delete. Default: `$XDG_CACHE_HOME/foretell`."""
     max_cache_size: ByteSize = Field(default=ByteSize(20 * 1024**3), gt=0)
-    """The size at which a server deletes repositories and charts that it hasn't used for an
-    hour."""
+    """When the cache exceeds this size, a server deletes the repositories and charts that it hasn't
+    used for an hour."""
     secret_key: SecretStr | None = None
-    """The key for hashes and placeholders: at least 32 bytes, and the same for all servers and
-    workers. By default, one is created in the data directory."""
+    """The key for hashes and secret placeholders. It must have at least 32 bytes, and be the same
+    on all servers and workers. By default, Foretell creates one in the data directory."""
     log_format: Literal["console", "json"] = "console"
     """The format of the log."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
-    """The lowest level that is logged. With `debug`, the log lists each tool that runs, with
-    its duration and the reason."""
+    """The lowest level to log. With `debug`, the log lists each run of a tool, with its duration
+    and purpose."""
 
 
 class ServerSettings(_SettingsGroup):
@@ -155,34 +157,41 @@ class ServerSettings(_SettingsGroup):
     host: str = "127.0.0.1"
     """The address that the server listens on."""
     port: int = Field(default=8080, ge=0, le=65535)
-    """Its port. 0 uses a free one."""
+    """The port that the server listens on. 0 selects a free port."""
     metrics_port: int | None = Field(default=None, ge=0, le=65535)
-    """The port on which `foretell worker` serves `/metrics`, without a token. By default, none."""
+    """The port on which `foretell worker` serves `/metrics`, without authentication. By default, a
+    worker serves no metrics."""
     public_url: str = ""
-    """The server's URL in a browser, for links in reports. Set it on workers too."""
+    """The URL at which users open the server. Links in reports use it, so set it on workers too."""
     approval_namespaces: Annotated[
         dict[str, tuple[NonEmptyStr, ...]], BeforeValidator(_parse_map)
     ] = {}
-    """The namespaces whose TerraformPlans each workspace may see: `{"acme": ["prod"]}`."""
+    """The Kubernetes namespaces whose TerraformPlans each workspace can see, such as `{"acme":
+    ["prod"]}`."""
     oidc_grants: tuple[OidcGrant, ...] = ()
-    """The roles of CI jobs with an OpenID Connect token, as JSON."""
+    """The roles of [CI jobs that authenticate with OpenID Connect](../guides/request-a-plan.md#plan-from-github-actions-with-oidc), as a JSON
+    list."""
     sign_in_client_id: str = ""
-    """Foretell's client id at the provider at which people sign in."""
+    """Foretell's client ID at the identity provider for single sign-on."""
     sign_in_client_secret: SecretStr | None = None
-    """Foretell's client secret at that provider."""
+    """Foretell's client secret at the identity provider."""
     sign_in_grants: tuple[GroupGrant, ...] = ()
-    """The roles of groups: a list of objects with `group`, `workspace` and `role`."""
+    """The roles of the identity provider's groups: a list of objects with `group`, `workspace` and
+    `role`."""
     sign_in_scopes: tuple[NonEmptyStr, ...] = ("profile", "groups")
-    """The scopes besides `openid`. Remove `groups` if your provider has no such scope."""
+    """The scopes to request in addition to `openid`. Remove `groups` if your provider doesn't have
+    that scope."""
     sign_in_name_claim: NonEmptyStr = "preferred_username"
-    """The claim with a person's name. Choose one that is unique, and that people can't edit."""
+    """The claim that contains the user's name. Choose one that is unique, and that users can't
+    edit."""
     sign_in_groups_claim: NonEmptyStr = "groups"
-    """The claim with a person's groups."""
+    """The claim that contains the user's groups."""
     sign_in_ttl: Duration = Field(default=timedelta(hours=12), gt=timedelta(0))
-    """How long a person stays signed in."""
+    """How long a user stays signed in."""
     # Declared last, so that its validator sees the other fields.
     sign_in_issuer: str = ""
-    """The OpenID Connect provider at which people sign in, exactly as its `issuer` is written."""
+    """The URL of the OpenID Connect provider for single sign-on. It must match the provider's
+    `issuer` exactly."""
 
     @field_validator("sign_in_issuer")
     @classmethod
@@ -211,18 +220,18 @@ class AccessSettings(_SettingsGroup):
     """
 
     chart_roots: tuple[Path, ...] = ()
-    """Directories in which a server may read charts, manifests and repositories by path."""
+    """The local directories from which a server may read charts, manifests and repositories."""
     secret_roots: tuple[Path, ...] = ()
-    """Directories in which a server may read `{file: PATH}` references."""
+    """The directories from which a server may read secret references of the form `{file: PATH}`."""
     private_hosts: tuple[PrivateHost, ...] = ()
-    """The private hosts that a server or `--comment` may connect to, such as
-    `argocd.internal,10.20.0.0/16`."""
+    """The hosts and networks with private IP addresses that a server or `foretell plan --comment`
+    may connect to, such as `argocd.internal,10.20.0.0/16`."""
     unlisted_sources: bool | None = None
-    """Whether to fetch charts and pinned bases that `allowedSources` doesn't list. Default: `false`
-    on a server, otherwise `true`."""
+    """Whether to download charts and pinned Kustomize bases that aren't listed in `allowedSources`.
+    Default: `false` on a server, otherwise `true`."""
     use_proxy: bool = False
-    """Whether a server or `--comment` fetches charts and repositories through `HTTPS_PROXY`. Other
-    commands always do."""
+    """Whether a server or `foretell plan --comment` downloads charts and repositories through
+    `HTTPS_PROXY`. Other commands always use the proxy."""
 
 
 class ToolSettings(_SettingsGroup):
@@ -233,20 +242,22 @@ class ToolSettings(_SettingsGroup):
     helmfile: Path | None = None
     """The path of `helmfile`."""
     unconfined_helmfile: bool = False
-    """Whether a local plan runs helmfile where it can't be confined, as on macOS."""
+    """Whether a local plan may run helmfile without a sandbox on a system that has none, such as
+    macOS."""
     kustomize: Path | None = None
     """The path of `kustomize` or `kubectl`."""
     opa: Path | None = None
     """The path of `opa`."""
     download_tools: bool = True
-    """Whether to download a missing tool."""
+    """Whether to [download a tool](tools.md#downloads) that isn't installed."""
     tool_channel: NonEmptyStr = "conda-forge"
-    """The channel to download from, or the URL of a mirror."""
+    """The conda channel to download tools from, or the URL of a mirror."""
     validate_objects: bool = True
-    """Whether a private kube-apiserver validates changed objects."""
+    """Whether to validate changed objects with a [temporary
+    kube-apiserver](findings.md#the-api-server)."""
     crd_schemas: NonEmptyStr | None = None
-    """A directory or URL with JSON schemas for the custom resources whose CRD is unknown, as
-    `GROUP/KIND_VERSION.json`."""
+    """A directory or URL with JSON schemas, named `GROUP/KIND_VERSION.json`. They validate [custom
+    resources](findings.md#custom-resources) whose CRD Foretell can't find."""
 
 
 _DEFAULT_LIMITS = PlanLimits()
@@ -256,18 +267,19 @@ class PlanLimitSettings(_SettingsGroup):
     """Limits, deadlines and retention of plans."""
 
     worker_concurrency: int = Field(default=16, ge=1, le=256)
-    """The jobs that a worker runs at once. It opens at most this many database connections, plus 4.
-    A server opens up to 11 more."""
+    """The number of jobs that a worker runs at once. A worker opens at most this many database
+    connections, plus 4. A server opens up to 11 more."""
     sweep_interval: Duration = timedelta(seconds=15)
     """How often workers enforce deadlines, requeue lost jobs and delete expired data."""
     plan_ttl: Duration = timedelta(minutes=10)
-    """The age at which temporary objects that a plan left on other systems are deleted."""
+    """How long to wait before deleting temporary objects that a plan left behind on other
+    systems."""
     max_running_plans: int = Field(default=_DEFAULT_LIMITS.deployment_running, ge=1)
-    """How many plans of one deployment can run at once. Further requests get status 429."""
+    """How many plans of one deployment can run at once. Further requests get HTTP status 429."""
     workspace_plans_per_minute: int = Field(default=_DEFAULT_LIMITS.workspace_per_minute, ge=1)
     """How many plans a workspace can request per minute."""
     plan_deadline: Duration = _DEFAULT_LIMITS.deadline
-    """The time after which a plan's unfinished targets fail."""
+    """The time limit for a plan. Targets that aren't finished by then fail."""
     plan_retention: Duration = _DEFAULT_LIMITS.retention
     """How long a plan is kept."""
     github_plan_retention: Duration = _DEFAULT_LIMITS.github_retention
@@ -291,31 +303,33 @@ class GithubSettings(_SettingsGroup):
     github_token: SecretStr | None = None
     """A token for comments and commit statuses. For check runs, configure a GitHub App instead."""
     github_app_id: str = ""
-    """The id of a GitHub App. Set either this or the token."""
+    """The ID of a GitHub App. Set either this or `FORETELL_GITHUB_TOKEN`."""
     github_private_key: SecretStr | None = None
-    """The App's private key, as PEM text."""
+    """The GitHub App's private key, as PEM text."""
     github_private_key_file: Path | None = None
-    """The App's key as a PEM file, which can be replaced while the server runs."""
+    """A PEM file with the GitHub App's private key. You can replace the file while the server
+    runs."""
     github_api_url: str = "https://api.github.com"
-    """For GitHub Enterprise Server, `https://HOST/api/v3`."""
+    """The URL of GitHub's API. For GitHub Enterprise Server, use `https://HOST/api/v3`."""
     github_check_prefix: str = Field(default="foretell", min_length=1, max_length=100)
-    """The start of each check's name."""
+    """The prefix for the names of checks."""
     github_checks_limit: int = Field(default=20, ge=0, le=500)
-    """With more targets or deployments than this, the targets of a plan share one check."""
+    """If a plan has more targets or deployments than this, its targets share one check."""
     github_repositories: Annotated[dict[str, NonEmptyStr], BeforeValidator(_parse_map)] = {}
-    """The workspace of each repository, such as `{"acme/*": "shop"}`. If it's set, other
-    repositories are rejected."""
+    """Maps repositories to workspaces, such as `{"acme/*": "shop"}`. If you set this, the server
+    rejects all other repositories."""
     github_webhook_secret: SecretStr | None = None
-    """The secret of the webhook on GitHub. Without it, events are rejected."""
+    """The secret of your GitHub webhook. Without it, the server rejects all webhook events."""
     github_drafts: bool = False
-    """Whether the webhook plans drafts."""
+    """Whether the webhook plans draft pull requests."""
     github_forks: Forks = Forks.OFF
-    """Whether the webhook plans forks: `off`, `on`, or `on-request` for a commit that someone with
-    write access asks for."""
+    """Whether the webhook plans pull requests from forks: `off`, `on` or `on-request`. With
+    `on-request`, someone with write access must request the plan for each commit."""
     github_labels: tuple[str, ...] = ()
-    """The webhook plans only pull requests with one of these labels."""
+    """If set, the webhook plans only pull requests that have one of these labels."""
     github_paths: tuple[str, ...] = ()
-    """The webhook plans only pull requests that change a file with one of these patterns."""
+    """If set, the webhook plans only pull requests that change a file matching one of these
+    patterns."""
 
     @field_validator("github_webhook_secret")
     @classmethod
@@ -342,9 +356,9 @@ class GitlabSettings(_SettingsGroup):
     """Access to GitLab from a pipeline."""
 
     gitlab_token: SecretStr | None = None
-    """An access token with the scope `api`, for comments from a pipeline."""
+    """An access token with the `api` scope, which a pipeline uses to post comments."""
     gitlab_status_check: str = ""
-    """The name of an external status check that gets the result."""
+    """The name of an external status check to report the result to."""
 
 
 class Settings(

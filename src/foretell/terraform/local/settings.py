@@ -14,17 +14,19 @@ class TerraformSettings(BaseModel):
     terraform: Path | None = None
     """The path of `terraform` or `tofu`."""
     terraform_env: tuple[str, ...] = ()
-    """Environment variables that a server may pass to the executable."""
+    """The environment variables that a server may pass to Terraform."""
     plan_key: SecretStr | None = None
-    """The key for approvals and overrides, and the default for `planKey`: 32 bytes or more. Servers
-    ignore it."""
+    """The secret key for approvals and overrides, with at least 32 bytes. It's also the default for
+    an agent's `planKey`. Servers ignore this setting."""
     approval_ttl: Duration = Field(default=timedelta(days=7), gt=timedelta(0))
-    """How long a review or a reaction counts as an approval or an override."""
+    """How long an approval or an override stays valid after the review or reaction that gave it."""
     apply_concurrency: PositiveInt = 4
     """How many independent stacks `foretell apply` applies at once."""
     save_terraform: Path | None = None
-    """In a CI job: only run Terraform, and save its plans in this directory."""
+    """A directory. If set, a CI job only runs Terraform, and saves the plans there for another
+    job."""
     load_terraform: Path | None = None
-    """In a CI job: don't run Terraform, but read the plans that another job saved."""
+    """A directory with plans that another job saved. If set, a CI job reads them instead of running
+    Terraform."""
     transfer_key: SecretStr | None = None
-    """The key that saved plans are encrypted with. At least 32 bytes."""
+    """The key that encrypts the plans in `FORETELL_SAVE_TERRAFORM`, with at least 32 bytes."""

@@ -7,4 +7,4 @@ class ArgoCdSettings(BaseModel):
     """The rate limit for renders. Each Argo CD server has its own, which all workers share."""
 
     argocd_renders_per_second: float = Field(default=50.0, gt=0)
-    """The rate limit for each Argo CD server, across all workers."""
+    """The maximum number of renders per second on each Argo CD server, across all workers."""
