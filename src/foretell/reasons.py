@@ -12,221 +12,243 @@ from enum import StrEnum
 
 
 class Reason(StrEnum):
-    """Why a plan can't show everything, or what it has assumed."""
+    """The reason why a plan is incomplete, or relies on an assumption."""
 
     # Foretell can't see a part of the deployment.
 
     NOT_FETCHED = "not-fetched"
-    """A chart, a repository or a file can't be downloaded.
+    """Foretell couldn't download a chart, a repository or a file.
 
     `cannot fetch a chart from charts.example.com: host not found`
 
     Check the URL and [the credentials](../guides/registries.md), and plan again."""
     NOT_ALLOWED = "not-allowed"
-    """The files are in a place that this plan isn't allowed to download from.
+    """The files are at a URL that this plan isn't allowed to download from.
 
     `its files are in https://example.com/platform.git`
 
-    [Add the URL to `allowedSources`](../guides/kustomize.md#allow-remote-charts-bases-and-files),
-    or to `repoAliases` if it's this repository."""
+    [Add the URL to `allowedSources`](../guides/kustomize.md#allow-remote-charts-bases-and-files).
+    If the URL refers to the repository that you're planning, add it to `repoAliases` instead."""
     OTHER_REVISION = "other-revision"
-    """A Flux or Argo CD object deploys another branch or a tag of this repository.
+    """A Flux or Argo CD object deploys a tag or another branch of this repository, and not the
+    branch that you're merging into.
 
     `it tracks release-2`
 
-    If you merge into that branch, set `branch` to its name."""
+    If you do merge into that branch, set `branch` to its name in `foretell.yaml`."""
     MISSING_SOURCE = "missing-source"
-    """The files come from a source that isn't in git, such as a bucket, a submodule, or a
-    GitRepository that no planned file defines.
+    """Foretell can't find the files to render. They come from a bucket, a submodule, or a
+    GitRepository that none of the planned files defines.
 
     `it needs GitRepository/flux-system/platform, and none of the planned files defines it`
 
-    Commit that source below the target's `path`, or refer to the files by their URL."""
+    Commit the definition of that source below the target's `path`, or refer to the files by their
+    URL."""
     OWN_ARTIFACT = "own-artifact"
-    """A Flux Kustomization reads a path from an OCI artifact. This repository has the same path,
-    and the change touches what it reads, so CI may put the change into the next artifact.
+    """A Flux Kustomization deploys a path from an OCI artifact, and your change affects the same
+    path in this repository. If your CI builds the artifact from this repository, the change will be
+    deployed with the next artifact.
 
     `it reads ./overlays/prod from an OCI artifact`
 
-    To see the change, [say where that path is
-    deployed](../guides/discovery.md#say-what-a-path-is)."""
+    To see the change, [list the path under
+    `discovery.apps`](../guides/discovery.md#say-what-a-path-is)."""
     UNSUPPORTED = "unsupported"
-    """A manifest uses a field, an option or a tool that Foretell doesn't implement.
+    """Your files use a field, an option or a tool that Foretell doesn't support.
 
     `spec.upgrade.preserveValues isn't supported`
 
     Review the effect of the change yourself."""
     UNKNOWN_FIELD = "unknown-field"
-    """An Application has a field that Foretell doesn't know. A newer Argo CD may use it.
+    """An Argo CD Application has a field that Foretell doesn't recognize. It's either a typo, or a
+    feature of a newer Argo CD.
 
     `spec.source.helm.valuesFile isn't a field of Argo CD 3.5`
 
     Check the field's spelling."""
     MALFORMED_YAML = "malformed-yaml"
-    """kubectl, Helm, kustomize or helmfile may read other values from a text than Foretell does.
+    """A file uses YAML syntax that kubectl, Helm, Kustomize or helmfile may parse differently than
+    Foretell.
 
     `values.yaml, line 4: deployers differ in how they read a tag`
 
     Rewrite that line as [plain YAML](#plain-yaml)."""
     ENCRYPTED = "encrypted"
-    """A file is encrypted, and a plan never decrypts anything.
+    """A file is encrypted, and Foretell never decrypts files.
 
     `secrets.yaml is encrypted with git-crypt`
 
-    Decrypt the file on your machine, and review its change there."""
+    Decrypt the file on your machine, and review the change there."""
     PLUGIN = "plugin"
-    """The objects come from a plug-in, a hook or another tool, which a plan never runs.
+    """A plug-in, a hook or another tool generates the objects, and Foretell doesn't run it.
 
     `only Argo CD can run its plug-in vault`
 
-    Say [which tool gives the same objects](../guides/argo-cd.md#plug-ins), or review the change
-    where the tool can run."""
+    [Configure a tool that renders the same objects](../guides/argo-cd.md#plug-ins), or review the
+    change on a machine where the plug-in can run."""
     UNKNOWN_CLUSTERS = "unknown-clusters"
-    """An ApplicationSet makes an Application for each cluster, and the clusters aren't in git.
+    """An ApplicationSet generates an Application for each cluster, but the list of clusters isn't
+    in git.
 
     `only Argo CD knows which clusters it has`
 
-    [List the clusters](../guides/argo-cd.md#the-clusters-of-an-applicationset)."""
+    [List the clusters](../guides/argo-cd.md#the-clusters-of-an-applicationset) in
+    `foretell.yaml`."""
     CLUSTER_DATA = "cluster-data"
-    """The render needs data that only the cluster or the deployer has, such as a variable, or the
-    answer of another service.
+    """Rendering needs data that is only available in the cluster or to Flux or Argo CD, such as a
+    variable or the response of another service.
 
     `only Argo CD can evaluate spec.generators[0].pullRequest`
 
-    Define the value in git, or [let Argo CD render](../guides/argo-cd-server.md)."""
+    Define the value in git, or [let your Argo CD server render the
+    change](../guides/argo-cd-server.md)."""
     MISSING_SETTING = "missing-setting"
-    """The plan needs a setting, a library or a tool that Foretell wasn't given.
+    """The plan needs a setting, a library or a tool that isn't configured.
 
     `it uses $KUBE_VERSION`
 
-    Add what the note names to the [target's
+    Add the setting that the message names to the [deployment's
     config](../guides/discovery.md#change-a-deployments-config)."""
     HIDDEN_VALUE = "hidden-value"
-    """An object or a chart uses a secret value that may change. Foretell never renders with the
-    real value.
+    """An object or a chart uses a secret value that may change. Foretell renders with a placeholder
+    instead of the real value, so it can't show the effect.
 
     `it uses a value from Secret/flux-system/settings that may change with this commit`
 
-    Move the values that aren't secret into a ConfigMap in git."""
+    If the value isn't secret, move it to a ConfigMap in git. Otherwise, review its effect
+    yourself."""
     UNSEEN_CHANGE = "unseen-change"
-    """The input changes and no object does, but the deployment knows more than the plan. For
-    example, a chart may use a value only if the cluster has a certain API.
+    """You changed an input, and the rendered objects stay the same. They may still change in the
+    real deployment, which has more information than the plan. For example, a chart may use a value
+    only if the cluster has a certain API.
 
     `the values of the chart web change, and no object does`
 
-    Read the templates that use the changed input."""
+    Review the templates that use the changed input."""
     NEW_USE = "new-use"
-    """The change starts to use a secret, a variable, `lookup` or `.Capabilities`. That matters only
-    under a mandatory rule, which can't see what they lead to.
+    """Your change starts to use a secret, a variable, `lookup` or `.Capabilities`. Policy rules
+    can't see the resulting values. This reason only matters if a mandatory rule applies.
 
     `its chart has a new use of lookup or .Capabilities`
 
-    Make that change in a pull request of its own, for someone who may override the rule."""
+    Move that edit to a separate pull request, and ask someone who can override the rule to review
+    it."""
     RANDOM = "random"
-    """A template uses chance or the time, so that two renders of the same input differ.
+    """A template uses a random value or the current time, so its output differs on each render.
 
     `its template uses the time or a random value`
 
-    Pass a fixed value."""
+    Pass a fixed value to the template."""
     NOT_COMPARABLE = "not-comparable"
-    """The two versions of one object can't be compared, for example because a changed field also
-    has a random part, or because Argo CD hides the values of a Secret.
+    """Foretell can't compare the old and new versions of an object. For example, a changed field
+    also has a random part, or Argo CD hides the values of a Secret.
 
     `it is unknown whether Secret/db changes: it has a random part in data.url`
 
     Compare that object yourself."""
     SEVERAL_DEFINITIONS = "several-definitions"
-    """Several files or applications define the same object, and the diff can show only one.
+    """Several files or applications define the same object, and the diff can show only one
+    definition.
 
     `several applications change it, and only one of these changes is shown`
 
-    Remove or rename one definition."""
+    Remove or rename one of the definitions."""
     ONE_SIDE = "one-side"
-    """Only the base or only the change could be rendered, so there is nothing to compare with.
+    """Foretell could render only one of the two revisions, so it can't compare them.
 
     `may be deleted, but one side isn't fully rendered`
 
-    Fix the cause, which another note names."""
+    Another message in the report explains why the render failed. Fix that problem."""
     TIMING = "timing"
-    """The result depends on the order in which the cluster gets two changes.
+    """The result depends on the order in which two changes reach the cluster. For example, you
+    change both a Flux Kustomization and its files, and Flux may deploy the new files with the old
+    Kustomization.
 
     `its old spec can still deploy apps/web/job.yaml`
 
     Change the Flux or Argo CD object in one pull request, and its files in the next."""
     RESUMED = "resumed"
-    """A suspended Flux or Argo CD object is resumed, and applies all that was merged meanwhile.
+    """Your change resumes a suspended Flux or Argo CD object. The object will also apply every
+    commit that was merged while it was suspended, and the plan doesn't show those commits.
 
     `Kustomization/flux-system/apps is resumed`
 
-    Plan those commits with `--base`."""
+    To see those commits too, run `foretell plan --base COMMIT` with the last commit that was
+    deployed."""
     OUTDATED_DEPENDENCY = "outdated-dependency"
-    """A copy in a chart's `charts/` directory is out of date, and the deployment would replace it.
+    """A dependency in a chart's `charts/` directory is out of date. The real deployment would
+    replace it with another version.
 
     `a chart has an outdated dependency`
 
     Run `helm dependency update`, and commit `charts/`."""
     OTHER_STACK = "other-stack"
-    """A Terraform stack reads or shares the state of another stack, and the plan can't know what
-    that state will be.
+    """A Terraform stack reads or shares the state of another stack, and Foretell can't predict that
+    state.
 
     `this plan lacks the new outputs of network`
 
-    Apply the other stack first, and plan again."""
+    Apply the other stack first, and plan again. [Terraform messages](#terraform-messages) covers
+    the specific cases."""
 
     INCOMPLETE_PLAN = "incomplete-plan"
-    """Terraform's plan leaves something out, or has something that Foretell doesn't recognize.
+    """Terraform's plan is incomplete, or contains something that Foretell doesn't recognize.
 
     `the plan has unknown actions, or does not prove that nothing changes`
 
-    Read Terraform's own plan."""
+    Review Terraform's own plan output."""
 
     LIMIT = "limit"
-    """A source is too large or too complex for a plan.
+    """A chart, a kustomization or another source exceeds one of Foretell's limits on size or
+    complexity.
 
     `it has more than 50 remote bases and files`
 
-    Split the source."""
+    Split it into smaller parts."""
     OLD_ERROR = "old-error"
-    """A source can't be rendered, and the change doesn't seem to be the cause. Either the base has
-    the error too, or only a plan has it.
+    """A source can't be rendered, and your change doesn't seem to be the cause. Either the base
+    revision has the same error, or the error occurs only in a plan.
 
     `it fails with or without this change: apps/web doesn't exist`
 
-    Fix the error that the note quotes."""
+    Correct the error in the message."""
     NEW_ERROR = "new-error"
-    """The source can be rendered without the change, but not with it. That fails the check, unless
-    the source was rendered on an assumption, and a value, a variable or a git-ignored file could
-    repair it.
+    """A source renders without your change, and fails with it. This fails the check. The exception
+    is a source that Foretell [rendered on an assumption](reports.md#assumptions), if a value, a
+    variable or a git-ignored file could repair the error.
 
     `cannot render Kustomization/flux-system/apps: apps/wbe doesn't exist`
 
-    Fix the error that the note quotes."""
+    Correct the error in the message."""
 
     # Foretell shows the change, but on an assumption.
 
     PLACEHOLDER = "placeholder"
-    """An input isn't in git, so both sides were rendered with a placeholder for it.
+    """An input isn't in git, so Foretell rendered both revisions with a placeholder for it.
 
     `overlays/prod/.env isn't in git, so the plan uses an empty file`
 
-    Check that your deployment provides that input."""
+    Check that your real deployment provides that input."""
     ASSUMED_SOURCE = "assumed-source"
-    """A Flux or Argo CD object was followed as if it deployed this branch of this repository.
+    """Foretell assumed that a Flux or Argo CD object deploys this branch of this repository. The
+    object tracks another revision, or Foretell couldn't identify its repository.
 
     `it is deployed when this reaches release-2`
 
-    If you merge into that branch, set `discovery.branch`. If the source is this repository, add it
-    to `discovery.repoAliases`."""
+    If you merge into that branch, set `discovery.branch`. If the object's source is this
+    repository, add the source to `discovery.repoAliases`."""
     RENDERED_STANDALONE = "rendered-standalone"
-    """A directory or a chart was rendered by itself, because Foretell found nothing that deploys
-    it, or couldn't follow what does. That includes a base whose overlays all hide the change.
+    """Foretell rendered a directory or a chart on its own, because it couldn't find or follow the
+    Flux or Argo CD object that deploys it. This also happens to a Kustomize base if all of its
+    overlays hide your change.
 
     `apps/web/prod was rendered on its own, because nothing is known to deploy it`
 
-    [Say whether and where you deploy it](../guides/discovery.md#say-what-a-path-is)."""
+    [List the path under `discovery.apps`](../guides/discovery.md#say-what-a-path-is), with the
+    environments that you deploy it to."""
     REPAIRED = "repaired"
-    """The base can't be rendered, and the change repairs that. Objects that the base lacks show as
-    added, although the cluster may have them.
+    """The base revision can't be rendered, and your change repairs it. Objects that are missing
+    from the base's render appear as added, although they may already exist in the cluster.
 
     `it renders again`
 
@@ -235,60 +257,66 @@ class Reason(StrEnum):
     # Foretell shows the change, and has something to add.
 
     DEFAULT_VALUES = "default-values"
-    """Foretell found no values for a chart, or none for production. Your deployment may turn on
-    more of its templates.
+    """Foretell found no values for a chart, or none for production. Your real values may enable
+    templates that the plan didn't render.
 
     `the plan knows only the default values of charts/web`
 
-    [Say with which values you deploy it](../guides/discovery.md#say-what-a-path-is)."""
+    [List the chart and its values files under
+    `discovery.apps`](../guides/discovery.md#say-what-a-path-is)."""
     ASKS_CLUSTER = "asks-cluster"
-    """A chart asks the cluster what to render. A plan knows only the APIs of Kubernetes and of the
-    CRDs in git, and `lookup` returns nothing.
+    """A chart queries the cluster to decide which objects to render. In a plan, `lookup` returns
+    nothing, and the only available APIs are those of Kubernetes and of the CRDs in git.
 
     `the chart web calls lookup, which returns nothing in a plan`
 
-    List your cluster's other APIs in `apiVersions`."""
+    List your cluster's other APIs in `apiVersions`. No setting supplies results for `lookup`."""
     NOT_EVALUATED = "not-evaluated"
-    """A helmfile uses something that a plan has to replace, such as an environment variable.
+    """A helmfile uses something that Foretell replaces instead of evaluating, such as an
+    environment variable.
 
     `a plan doesn't evaluate requiredEnv`
 
-    Run [`helmfile diff`](../guides/helmfile.md#what-a-plan-never-runs) where you trust the
-    change."""
+    If you trust the change, run [`helmfile diff`](../guides/helmfile.md#what-a-plan-never-runs) to
+    see the real result."""
     NOT_CHECKED = "not-checked"
-    """The cluster or Helm checks something that the plan doesn't, such as a Kyverno policy or a
-    schema that refers to a URL.
+    """The cluster or Helm performs a validation that Foretell doesn't, such as a Kyverno policy or
+    a schema that refers to a URL.
 
     `the cluster's Kyverno or Gatekeeper policies weren't evaluated`
 
-    Pass the output of [`foretell render`](../guides/render.md) to that tool."""
+    Pass the output of [`foretell render`](../guides/render.md) to the tool that performs the
+    validation."""
     SKIPPED_RELATED_SOURCES = "skipped-related-sources"
-    """More than ten other releases with a remote chart may relate to the change, usually because
-    they share its namespace. The diff is complete, but the checks don't look for missing objects.
+    """More than ten other releases with a remote chart may be related to your change, usually
+    because they share its namespace. Foretell skipped some of them. The diff is complete, but the
+    checks don't report missing objects.
 
     `too many other charts may relate to this change, so the checks saw only some of them`
 
-    Plan with `--all`."""
+    Run `foretell plan --all`."""
     BEHIND = "behind"
-    """A server has planned a pull request without the newest commits of its target branch. That
-    happens with Argo CD, after a conflict, and for a request to the API. What those commits changed
-    can show as undone, although the merge would keep it.
+    """A Foretell server planned the pull request without the newest commits of its target branch.
+    The diff can appear to revert those commits, although merging won't. This happens when Argo CD
+    renders the change, when the pull request has a merge conflict, and when you request a plan
+    through the API.
 
     `the branch is behind main`
 
     Merge the target branch into the pull request, or rebase it."""
     NOT_DEPLOYED = "not-deployed"
-    """A target doesn't run the newest commit of the target branch. A server compares with what is
-    deployed, so the diff also has what other pull requests have changed since. If the pull request
-    provably doesn't change the target, its diff is "merged, not yet deployed", and doesn't block.
+    """A target isn't running the newest commit of the target branch. A Foretell server compares
+    with the deployed version, so the diff includes changes from other pull requests. If Foretell
+    can prove that your pull request doesn't change the target, it labels the diff "merged, not yet
+    deployed", and the diff doesn't block.
 
     `the deployed version 1.8.2 isn't the newest commit of main`
 
-    If the target does run a newer version, [record
-    that](../guides/server.md#4-record-what-is-deployed)."""
+    If the target does run a newer version, [record that
+    version](../guides/server.md#4-record-what-is-deployed)."""
     NOTE = "note"
-    """The render differs from the deployment in a way that usually doesn't matter.
+    """Foretell's render differs from the real deployment in a way that usually doesn't matter.
 
     `a chart gets a placeholder for a value from Secret/web/settings`
 
-    Keep it in mind if the diff surprises you."""
+    None needed. If the diff surprises you, this difference may be the cause."""

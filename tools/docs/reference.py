@@ -123,6 +123,17 @@ def _format_options(command: Any) -> dict[str, str]:
     return {o.opts[0]: _format_option(o) for o in options if o.opts[0] not in SERVER_OPTIONS}
 
 
+def _format_help(text: str) -> Iterator[str]:
+    """Yield the paragraphs of a command's help, and then its examples as a code block."""
+    description, *examples = re.split(r"\n\nExamples?:", inspect.cleandoc(text))
+    for paragraph in description.split("\n\n"):
+        yield "\n" + _mark_code(" ".join(paragraph.split()))
+
+    if examples:
+        commands = [line.strip() for line in examples[0].splitlines() if line]
+        yield from ("\n```sh", *commands, "```")
+
+
 def format_commands() -> Iterator[str]:
     commands = dict(_list_commands(typer.main.get_command(app), "foretell"))
     entries = {name: _format_options(command) for name, command in commands.items()}
@@ -134,12 +145,13 @@ def format_commands() -> Iterator[str]:
     }
     yield from ("\n## Common options\n", *sorted(common.values()))
     for name, command in commands.items():
-        text = re.split(r"\n\nExamples?:", inspect.cleandoc(command.help))[0]
-        yield from (f"\n## {name}\n", _mark_code(" ".join(text.split())))
+        yield f"\n## {name}"
+        yield from _format_help(command.help)
         shared = [option for option, entry in entries[name].items() if common.get(option) == entry]
         lines = [entry for option, entry in entries[name].items() if option not in shared]
         if shared:
-            lines.append("- " + ", ".join(f"[`{option}`](#common-options)" for option in shared))
+            names = ", ".join(f"`{option}`" for option in shared)
+            lines.append(f"- [Common options](#common-options): {names}")
         if lines:
             yield from ("", *lines)
 
@@ -210,24 +222,32 @@ def format_agents() -> Iterator[str]:
 
 
 def format_checks() -> Iterator[str]:
-    descriptions = read_docstrings(Check)
+    """Yield a section for each check. The last paragraph of its docstring is the fix."""
+    descriptions = read_docstring_paragraphs(Check)
     for check in Check:
-        yield f"\n### {check}\n\n{descriptions[check.name]}"
+        *paragraphs, fix = descriptions[check.name]
+        if not paragraphs:
+            raise ValueError(f"{check} needs a paragraph for the problem and one for the fix")
+        # In a docstring, each item of a list is a paragraph.
+        problem = re.sub(r"(?m)^(- .*)\n(?=\n- )", r"\1", "\n\n".join(paragraphs))
+        yield f"\n### {check}\n\n{problem}\n\n**Fix:** {fix}"
 
 
 def format_reasons() -> Iterator[str]:
-    """Yield a section for each reason. Its docstring has a meaning, an example and advice."""
+    """Yield a section for each reason. Its docstring has a cause, an example and a fix."""
     sections = {
-        "Reasons that hide objects": [x for x in Reason if x not in ASSUMPTIONS | INFORMATIONAL],
-        "Reasons that are assumptions": [x for x in Reason if x in ASSUMPTIONS],
-        "Reasons that are only notes": [x for x in Reason if x in INFORMATIONAL],
+        "Reasons for an Unknown result": [
+            x for x in Reason if x not in ASSUMPTIONS | INFORMATIONAL
+        ],
+        "Reasons for an assumption": [x for x in Reason if x in ASSUMPTIONS],
+        "Reasons for a note": [x for x in Reason if x in INFORMATIONAL],
     }
     descriptions = read_docstring_paragraphs(Reason)
     for title, reasons in sections.items():
         yield f"\n## {title}"
         for reason in reasons:
-            meaning, example, advice = descriptions[reason.name]
-            yield f"\n### {reason}\n\n{meaning}\n\n- Example: {example}\n- What to do: {advice}"
+            cause, example, fix = descriptions[reason.name]
+            yield f"\n### {reason}\n\n{cause}\n\nExample message: {example}\n\n**Fix:** {fix}"
 
 
 PAGES: dict[str, Callable[[], Iterator[str]]] = {

@@ -32,7 +32,12 @@ _LABEL_WIDTH = 13
 Name = Annotated[str, typer.Argument(help="The name of the TerraformPlan.")]
 Namespace = Annotated[
     str,
-    typer.Option("--namespace", "-n", metavar="NAME", help="Defaults to the context's namespace."),
+    typer.Option(
+        "--namespace",
+        "-n",
+        metavar="NAME",
+        help="The Kubernetes namespace. Default: the context's namespace.",
+    ),
 ]
 ContextName = Annotated[
     str, typer.Option("--context", metavar="NAME", help="The kubeconfig context to use.")

@@ -105,7 +105,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     head: Annotated[
         str,
         typer.Option(
-            metavar="REVISION", help=f"With --base: the other revision. Default: {WORKTREE}."
+            metavar="REVISION", help=f"With --base: the new revision. Default: {WORKTREE}."
         ),
     ] = "",
     output: Annotated[
@@ -121,28 +121,33 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
     live: Annotated[
         bool,
         typer.Option(
-            "--live", help="BEFORE is from a cluster: ignore fields that the cluster adds."
+            "--live", help="Ignore the fields that a cluster adds, if BEFORE comes from one."
         ),
     ] = False,
     mask_names: Annotated[
         list[str] | None,
-        typer.Option("--mask-name", metavar="GLOB", help="Also mask values with this name."),
+        typer.Option(
+            "--mask-name", metavar="GLOB", help="Also mask the values of keys that match this glob."
+        ),
     ] = None,
     show_names: Annotated[
         list[str] | None,
         typer.Option(
             "--show-name",
             metavar="GLOB",
-            help="Show values with this name, even if the name suggests a secret.",
+            help="Show the values of matching keys, even if the name suggests a secret.",
         ),
     ] = None,
     ignore: Annotated[str, typer.Option(metavar="FILE", help="A file with ignore rules.")] = "",
     before_rerender: Annotated[
-        str, typer.Option(metavar="PATH", help="BEFORE rendered again, to detect random values.")
+        str,
+        typer.Option(metavar="PATH", help="A second render of BEFORE, to detect random values."),
     ] = "",
-    after_rerender: Annotated[str, typer.Option(metavar="PATH", help="AFTER rendered again.")] = "",
+    after_rerender: Annotated[
+        str, typer.Option(metavar="PATH", help="A second render of AFTER, to detect random values.")
+    ] = "",
     full: Annotated[
-        bool, typer.Option("--full", help="Include objects before and after in JSON.")
+        bool, typer.Option("--full", help="Include the full old and new objects in JSON output.")
     ] = False,
     line_numbers: Annotated[
         bool, typer.Option("--line-numbers", help="Number the lines of side-by-side output.")
@@ -155,7 +160,8 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
 ) -> None:
     """Compare Kubernetes manifests and show what changes.
 
-    Secret values are never shown. Differences hidden by --ignore are counted.
+    Secret values are never shown. The report counts the differences that --ignore hides.
+
     Exit codes: 1 for an error or wrong usage, 3 if the change will fail, 2 if there are or may be
     changes (only with --detailed-exitcode), otherwise 0.
 

@@ -17,7 +17,8 @@ def operator(
     runner_image: Annotated[
         str,
         typer.Option(
-            metavar="IMAGE", help="Foretell's image. Jobs copy the runner from it. Required."
+            metavar="IMAGE",
+            help="Foretell's container image, from which Jobs copy the runner. Required.",
         ),
     ] = "",
     namespace: Annotated[

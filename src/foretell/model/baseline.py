@@ -11,7 +11,7 @@ from typing import Final
 
 
 class Baseline(StrEnum):
-    """What a target was compared with.
+    """The state that a target was compared with.
 
     `deployed` is the version that is recorded as deployed, or that Argo CD has synced. `base` is a
     revision of the repository, usually the target branch. `live` is Terraform's state, or the Helm

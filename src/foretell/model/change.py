@@ -36,7 +36,7 @@ class Action(StrEnum):
 
 
 class Effect(StrEnum):
-    """What happens to the deployed object, once its deployer's rules are taken into account."""
+    """The effect on the deployed object, according to the rules of its deployer."""
 
     CREATED = "created"
     UPDATED = "updated"

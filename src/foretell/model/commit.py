@@ -36,7 +36,7 @@ _EXIT_CODES_WORST_FIRST = (EXIT_ERROR, EXIT_BLOCKED, EXIT_CHANGES, EXIT_OK)
 
 
 class Risk(StrEnum):
-    """What merging a commit takes, the worst first. docs/guides/updates.md defines each."""
+    """The risk of merging a commit, highest first. docs/guides/updates.md defines each value."""
 
     BLOCKED = "blocked"
     """A plan has an error, the change will fail to deploy, or a mandatory rule denies it."""

@@ -19,7 +19,7 @@ NOT_VALIDATED = "no API server validated this change"
 
 
 class Severity(StrEnum):
-    """How bad a finding is, the worst first."""
+    """The severity of a finding, highest first."""
 
     FAILS = "fails"
     """The cluster refuses the object or its pods, or an apply fails. This blocks the change."""
@@ -103,169 +103,364 @@ def is_preexisting_limit(finding: Finding) -> bool:
 # Users refer to these values in their configuration, so don't change them. A "deployer" is the Helm
 # release, Argo CD Application or Flux object that applies an object.
 class Check(StrEnum):
-    """The name of a check. Its docstring tells users what to do, in docs/reference/findings.md."""
+    """The name of a check.
+
+    `make reference` generates docs/reference/findings.md from the members' docstrings. Each
+    describes the problem and its consequence, and its last paragraph is the fix.
+    """
 
     RENDER_ERROR = "render-error"
-    """The change breaks a source whose deployer is unknown, in a way that no deployer could
-    repair. For example, a kustomization lists a file that doesn't exist. Fix the error. If nothing
-    deploys the source, list its path under `discovery.apps` with no environments."""
+    """Your change breaks a chart, a kustomization or a manifest so that it can't be rendered, and
+    therefore can't be deployed. For example, a kustomization lists a file that doesn't exist.
+
+    This check applies when Foretell can't find the Flux or Argo CD object that deploys the files.
+    It only reports errors that no values or variables could repair.
+
+    Correct the error in the message. If nothing deploys these files, list their path under
+    `discovery.apps` with no environments."""
     REFUSED = "refused"
-    """The API server refuses the object. Correct the field that the message names. If a feature
-    gate could allow the field, that's a `note`."""
+    """The Kubernetes API server rejects the object, so the deployment fails. If a feature gate
+    could allow the field, the finding is only a `note`.
+
+    Correct the field that the message names."""
     REFUSED_PODS = "refused-pods"
-    """The API server accepts the workload, but refuses its pods, for example because of Pod
-    Security, a quota, a limit range or an admission policy. Running pods stay, and new ones don't
-    start. It's a `note` if the current pods have the same problem, or if a mutating policy of
-    Kyverno or Gatekeeper may repair them. This also covers replicas that exceed a quota together,
-    `runAsNonRoot` with user 0, and an invalid image name."""
+    """The API server accepts a workload, but its pods can't start. Running pods keep running, and
+    new ones never replace them. The causes are:
+
+    - Pod Security, a quota, a limit range or an admission policy rejects the pod.
+
+    - The replicas together exceed a quota.
+
+    - A container has `runAsNonRoot` and user 0.
+
+    - An image name is invalid.
+
+    The finding is only a `note` if the current pods have the same problem, or if a mutating Kyverno
+    or Gatekeeper policy may repair the pods.
+
+    Correct the pod template, or change the quota or policy that the message names."""
     IMMUTABLE_FIELD = "immutable-field"
-    """The update changes a field that Kubernetes can't update. Give the object a new name, delete
-    it first, or let the deployer recreate it, for example with Flux's `force`. Hooks are recreated
-    anyway. It's a `note` if the field gets back a value that it had in one of the last 20 commits
-    of the target branch, because the cluster has probably refused the change in between. A server
-    doesn't look for that."""
+    """Your change edits a field that Kubernetes can't update, such as a Deployment's
+    `spec.selector`, so the deployment fails. Hooks aren't reported, because they're recreated
+    anyway.
+
+    The finding is only a `note` if you restore a value that the field had in one of the last 20
+    commits of the target branch. The cluster probably rejected the value in between. Plans on a
+    Foretell server don't make this exception.
+
+    Rename the object, delete it before you deploy, or have your deployer recreate it, for example
+    with Flux's `force`."""
     REMOVED_API = "removed-api"
-    """The object uses an API version that Kubernetes or a CRD no longer serves. Migrate the object,
-    or set `kubeVersion` if your cluster is older."""
+    """The object uses an API version that Kubernetes or a CRD no longer serves, so it can't be
+    applied.
+
+    Migrate the object to a served version. If your cluster is older than the version in the
+    message, set `kubeVersion`."""
     UNKNOWN_KIND = "unknown-kind"
-    """A custom kind is almost a known one of its API group, such as `HelmRelase`. Correct it."""
+    """The `kind` of a custom resource looks like a typo of a known kind in the same API group, such
+    as `HelmRelase`. No known CRD defines it, so it can't be applied.
+
+    Correct the spelling."""
     SEVERAL_DEFAULTS = "several-defaults"
-    """A second PriorityClass, StorageClass or IngressClass becomes the default. Unmark the old
-    one."""
+    """Your change marks a second PriorityClass, StorageClass or IngressClass as the default. The
+    API server rejects a second default PriorityClass. For the other two kinds, the newer default
+    wins, and the finding is only a `note`.
+
+    Remove the mark from the old default."""
     TOO_LARGE = "too-large"
-    """A ConfigMap, a Secret or a Helm release exceeds 1 MiB: split it, or move the data elsewhere.
-    Or an object exceeds the 256 KiB of client-side apply: use server-side apply."""
+    """An object exceeds a size limit, so it can't be applied:
+
+    - A ConfigMap, a Secret or a Helm release is larger than 1 MiB.
+
+    - An object is larger than 256 KiB, the limit of client-side apply.
+
+    For the first limit, split the object or move its data elsewhere. For the second, use
+    server-side apply."""
     MISSING_OBJECT = "missing-object"
-    """An object refers to one that the change deletes or renames. Or a reference changes from a
-    known object to an unknown one. Correct the reference, or keep the object. This covers
-    misspelled namespaces, ConfigMaps, Secrets, ServiceAccounts, claims, Services, scale targets,
-    roles, classes, webhooks, Gateways, issuers, secret stores, Argo CD projects, and Flux's sources
-    and `dependsOn`. A removed Service's host name in a container or a ConfigMap is a `note`.
-    So is a new reference to an unknown object, if the manifests have others of its kind. MetalLB's
-    pools and Traefik's middlewares also count in annotations."""
+    """An object refers to another object that won't exist. Either your change deletes or renames
+    the other object, or it changes a working reference to an unknown name. For example, new pods
+    don't start without their ConfigMap.
+
+    The check covers references to namespaces, ConfigMaps, Secrets, ServiceAccounts, volume claims,
+    Services, scale targets, roles, classes, webhooks, Gateways, issuers, secret stores, Argo CD
+    projects, and Flux's sources and `dependsOn`. It also covers MetalLB pools and Traefik
+    middlewares in annotations.
+
+    Two cases are only a `note`:
+
+    - A container or a ConfigMap still contains the host name of a removed Service.
+
+    - You add a reference to an unknown object, and the manifests contain other objects of that
+    kind.
+
+    Correct the reference, or keep the object."""
     MISSING_KEY_OR_PORT = "missing-key-or-port"
-    """A reference needs a key, a variable, a port or a listener that its object doesn't have, or a
-    port's protocol differs. Change both sides together. If a container listens on a port that it
-    doesn't declare, declare it."""
+    """A reference names a key, a variable, a port or a listener that doesn't exist, or a port with
+    a different protocol. For example, a pod can't start without its ConfigMap key, and a Service
+    can't reach a renamed port.
+
+    Change the reference and its target together. If a container listens on a port that it doesn't
+    declare, declare the port."""
     LOST_PERMISSIONS = "lost-permissions"
-    """A ServiceAccount is renamed, but a binding still names the old one. Or a workload loses all
-    its bindings. Update their `subjects`. Or a role allows less, while the workload keeps its
-    images."""
+    """A workload or a ServiceAccount loses RBAC permissions that it may still need:
+
+    - You rename a ServiceAccount, but a binding still has the old name.
+
+    - A workload loses all of its bindings.
+
+    - A role allows less than before, while its workload keeps the same images.
+
+    Update the `subjects` of the bindings. If you reduced a role, check that the workload doesn't
+    use the removed permissions."""
     MORE_PRIVILEGES = "more-privileges"
-    """A role allows more, or a binding grants a role that has wildcards, reads Secrets or can raise
-    its own rights. Or a pod gets privileges, capabilities or access to its host, or there is a new
-    admission webhook. Check that the application needs it."""
+    """Your change gives an application more access to the cluster, which deserves a security
+    review:
+
+    - A role allows more than before.
+
+    - A binding grants a role that has wildcards, reads Secrets or can raise its own permissions.
+
+    - A pod gains privileges, capabilities or access to its host.
+
+    - An admission webhook is added.
+
+    Check that the application needs this access."""
     NOT_PERMITTED = "not-permitted"
-    """A Gateway doesn't admit a route's namespace or kind: extend the listener. Or a
-    reference to another namespace has no ReferenceGrant: add one there. Or an AppProject doesn't
-    permit a repository, a namespace or a kind of its Application: extend the project."""
+    """A Gateway or an Argo CD project doesn't permit an object, so the route doesn't work or the
+    Application doesn't sync:
+
+    - No listener of a Gateway admits the namespace or kind of a route.
+
+    - A reference to another namespace has no ReferenceGrant.
+
+    - An AppProject doesn't permit a repository, a namespace or a kind that its Application uses.
+
+    Extend the listener's `allowedRoutes`, add a ReferenceGrant to the other namespace, or extend
+    the AppProject."""
     DEPENDENCY_CYCLE = "dependency-cycle"
-    """Flux objects wait for each other, so none is deployed. Remove one entry of `dependsOn`."""
+    """Flux objects depend on each other, so none of them is deployed.
+
+    Remove one of the `dependsOn` entries."""
     WRONG_ORDER = "wrong-order"
-    """A hook or an early sync wave needs a Secret, a ConfigMap, an account or a claim that the same
-    deployment creates later: create that earlier. Or a custom resource is applied together with the
-    release that installs its CRD: move it to a Kustomization with `dependsOn`, or to a hook, or set
-    Argo CD's `SkipDryRunOnMissingResource=true`."""
+    """An object is applied before something that it needs, so the deployment can fail:
+
+    - A hook or an early sync wave needs a Secret, a ConfigMap, a ServiceAccount or a volume claim
+    that the same deployment creates later.
+
+    - A custom resource is applied together with the release that installs its CRD.
+
+    In the first case, create the needed object in an earlier hook or sync wave. In the second, move
+    the custom resource to a hook or to a Flux Kustomization with `dependsOn`, or set Argo CD's
+    `SkipDryRunOnMissingResource=true`."""
     DELETED_SCOPE = "deleted-scope"
-    """The change deletes a Namespace or a CRD, which deletes objects that the manifests still have.
-    Keep it, or remove them too."""
+    """Your change deletes a Namespace or a CRD. Kubernetes then deletes all of its objects,
+    including some that are still in your manifests.
+
+    Keep the Namespace or CRD, or remove those objects too."""
     EMPTY_SELECTOR = "empty-selector"
-    """The selector of a Service, a disruption budget, a network policy, a monitor or a required pod
-    affinity no longer matches anything, or a new Service misses its workload. Change the selector
-    and the labels together."""
+    """A selector no longer matches anything, or the selector of a new Service misses its workload.
+    Such a Service has no endpoints. The check also covers disruption budgets, network policies,
+    monitors and required pod affinities.
+
+    Change the selector and the labels together."""
     WIDER_SELECTOR = "wider-selector"
-    """A Service starts to select the pods of another workload. If they shouldn't get its traffic,
-    give them other labels."""
+    """A Service starts to select the pods of another workload, which then receive some of its
+    traffic. This often happens when you copy a Deployment and keep its labels.
+
+    If those pods shouldn't receive the traffic, give them different labels."""
     REPLICAS = "replicas"
-    """Removing `replicas` can reset a workload to one pod. Follow Kubernetes' steps to migrate to
-    an autoscaler, or choose a quiet time. Setting it next to an autoscaler undoes the scaling:
-    leave it out."""
+    """A change to `replicas` can scale a workload unexpectedly:
+
+    - Removing `replicas` can reset the workload to one pod.
+
+    - Setting `replicas` on a workload that has an autoscaler undoes the scaling on each deployment.
+
+    To remove the field, follow the Kubernetes documentation on migrating to an autoscaler, or
+    deploy when traffic is low. If the workload has an autoscaler, don't add the field."""
     AUTOSCALER = "autoscaler"
-    """An autoscaler measures a utilization, but a container has no request: add one. Or two
-    autoscalers scale the same workload: remove one. Or a workload loses its autoscaler: set
-    `replicas`."""
+    """A workload won't be scaled as intended:
+
+    - An autoscaler scales on utilization, but a container has no resource request to measure it
+    against.
+
+    - Two autoscalers scale the same workload.
+
+    - A workload loses its autoscaler, and stays at its current number of pods.
+
+    Add the request, remove the second autoscaler, or set `replicas`, respectively."""
     DISRUPTION_BUDGET = "disruption-budget"
-    """No pod of a workload can be evicted, so draining a node hangs. Add a replica, relax the
-    budget, or let only one budget select the pods."""
+    """PodDisruptionBudgets don't allow any pod of a workload to be evicted, so draining a node
+    hangs.
+
+    Add a replica, relax the budget, or make sure that only one budget selects the pods."""
     NETWORK_POLICY = "network-policy"
-    """Pods get their first ingress policy, lose a policy, or move to a port that none allows. Or
-    their egress policies don't allow DNS. Check that all needed traffic has a rule, including UDP
-    port 53."""
+    """A NetworkPolicy may block traffic that works today:
+
+    - Pods get their first ingress policy, which blocks everything that it doesn't allow.
+
+    - Pods lose a policy.
+
+    - Pods move to a port that no policy allows.
+
+    - The egress policies of pods don't allow DNS.
+
+    Check that a rule allows all the traffic that the pods need, including UDP port 53."""
     LOST_ADDRESS = "lost-address"
-    """A Service stops being a `LoadBalancer` or `NodePort`, or a load balancer is renamed. Move its
-    clients first."""
+    """A Service is no longer a `LoadBalancer` or `NodePort`, or a `LoadBalancer` Service is renamed
+    and can get a new address. Clients outside the cluster can't connect to the old address.
+
+    Move the clients to another address first."""
     EXPOSED = "exposed"
-    """A Service becomes a `LoadBalancer` or `NodePort`, stops being internal, or loses its source
-    ranges. Or Terraform opens a port other than 80 and 443 to the internet, makes a bucket or a
-    database public, or lets a policy allow all actions or principals. Check who can reach it."""
+    """Your change makes something accessible to more clients:
+
+    - A Service becomes a `LoadBalancer` or `NodePort`, stops being internal, or loses its source
+    ranges.
+
+    - Terraform opens a port other than 80 and 443 to the internet.
+
+    - Terraform makes a bucket or a database public.
+
+    - A policy in Terraform allows all actions or all principals.
+
+    Check who gets access, and restrict it if you didn't intend that."""
     DUPLICATE_PORT = "duplicate-port"
-    """Two containers of a pod declare the same port. Move one."""
+    """Two containers in a pod declare the same port. They share a network, so only one can listen
+    on it.
+
+    Move one container to another port."""
     DUPLICATE_ROUTE = "duplicate-route"
-    """Two Ingresses of one class have the same host and path. Remove one."""
+    """Two Ingresses of the same class have the same host and path, so they compete for the same
+    requests.
+
+    Remove the route from one of them."""
     WRONG_UNIT = "wrong-unit"
-    """A quantity is valid but absurd. `512m` of memory is half a byte: write `512Mi`."""
+    """A quantity is valid, but almost certainly has the wrong unit. For example, `512m` of memory
+    is half a byte.
+
+    Correct the unit, in this case to `512Mi`."""
     TRAILING_NEWLINE = "trailing-newline"
-    """A one-line value of a Secret ends with a newline, which becomes part of the password. Encode
-    it with `echo -n`."""
+    """A one-line value in a Secret ends with a newline, which becomes part of the password.
+
+    Encode the value again without the newline, for example with `echo -n`."""
     INVALID_QUERY = "invalid-query"
-    """The query of an alerting or recording rule isn't valid PromQL. Prometheus then loads no rule
-    of that object. It's a `note` in a ConfigMap, or if another dialect may accept it."""
+    """The query of an alerting or recording rule isn't valid PromQL. Prometheus then loads none of
+    the rules in that object. The finding is only a `note` if the rule is in a ConfigMap, or if
+    another dialect of PromQL may accept it.
+
+    Correct the query."""
     INVALID_FILE = "invalid-file"
-    """A YAML, TOML, JSON or Python file in a ConfigMap parsed before, and no longer does. The last
-    two are a `note`, because your program may accept more, such as comments."""
+    """A YAML, TOML, JSON or Python file in a ConfigMap has a new syntax error. Kubernetes accepts
+    any text, so the error only appears when your application reads the file. For JSON and Python,
+    the finding is only a `note`, because your application may accept more syntax, such as comments.
+
+    Correct the syntax of the file."""
     SHARED_CLAIM = "shared-claim"
-    """A Deployment has several pods, at least during a rolling update, and a claim that only one
-    node can mount. Use `ReadWriteMany`, or a StatefulSet."""
+    """Several pods of a Deployment share a volume claim that only one node can mount, so a pod on
+    another node can't start. This also affects a single replica during a rolling update.
+
+    Use a `ReadWriteMany` claim, or a StatefulSet."""
     RESTART = "restart"
-    """The workload's pods are replaced, because its template changes or Reloader watches its
-    changed configuration. Nothing to do, if the time suits you."""
+    """The pods of a workload are replaced. Either their template changes, or Reloader watches a
+    ConfigMap or Secret that changes.
+
+    None needed. Merge when a restart is acceptable."""
     NO_RESTART = "no-restart"
-    """A ConfigMap or Secret changes, but a workload that uses it keeps running. Put a checksum into
-    its pod template, or restart it yourself. The same goes for a new template of a workload that is
-    paused, has the strategy `OnDelete`, or a `partition` that excludes all pods."""
+    """Your change doesn't reach the running pods, because nothing restarts them:
+
+    - A ConfigMap or Secret changes, but the pod template that uses it stays the same.
+
+    - The pod template changes, but the workload is paused, has the `OnDelete` strategy, or has a
+    `partition` that excludes all pods.
+
+    Restart the pods yourself. For a ConfigMap or Secret, you can instead add its checksum to the
+    pod template."""
     DOWNTIME = "downtime"
-    """All pods of the workload stop before a new one is ready. Choose a quiet time, or use a
-    rolling update with several pods. This also reports a workload that is scaled to 0 or
-    suspended."""
+    """A workload becomes unavailable. Either all of its pods stop before a new one is ready, or
+    it's scaled to 0 or suspended.
+
+    Use a rolling update with several pods, or deploy when downtime is acceptable."""
     RECREATED = "recreated"
-    """The deployer deletes an object that has data, and creates it again, for example because it
-    moves to another application. Protect it from deletion in an earlier commit. A renamed
-    StatefulSet gets new claims too."""
+    """An object that stores data is deleted and created again, and can lose its data. For example,
+    a volume claim moves to another application. The check also reports a renamed StatefulSet, which
+    starts with new, empty claims.
+
+    Turn off pruning for the object, and deploy that change first."""
     LOST_DATA = "lost-data"
-    """A claim is deleted, or an `emptyDir` replaces it. Or Terraform destroys or replaces a
-    database, a bucket, a disk or a key. Back the data up first."""
+    """Your change deletes data:
+
+    - A volume claim is deleted, or an `emptyDir` replaces it.
+
+    - Terraform destroys or replaces a database, a bucket, a disk or a key.
+
+    If you intend this, back up the data first."""
     SEVERAL_OWNERS = "several-owners"
-    """Two applications deploy the same object, and overwrite each other. Remove it from one.
-    Or an object gets another Helm release, for example because its release is renamed, and Helm
-    refuses it with "invalid ownership metadata". Uninstall the old release first, or let the new
-    one take ownership."""
+    """Two deployers claim the same object:
+
+    - Two applications deploy the object, and overwrite each other.
+
+    - The object moves to another Helm release, for example because you rename the release. Helm
+    rejects that with "invalid ownership metadata".
+
+    In the first case, remove the object from one application. In the second, uninstall the old
+    release first, or let the new release take ownership."""
     UNKNOWN_VALUES = "unknown-values"
-    """You set a Helm value that the old chart's `values.yaml` has, and the new one's doesn't. It
-    probably has no effect any more: read the chart's upgrade notes. Or no template reads a value
-    that you add: check its spelling and its indentation."""
+    """You set a Helm value that probably has no effect:
+
+    - You upgrade a chart, and the new version's `values.yaml` no longer has the value.
+
+    - You add a value that no template reads.
+
+    After an upgrade, look for the value's replacement in the chart's upgrade notes. For a new
+    value, check its spelling and indentation."""
     REPEATED_KEY = "repeated-key"
-    """A values file, or a YAML file in a ConfigMap, has a key twice. The second replaces all of the
-    first. Merge them."""
+    """A values file, or a YAML file in a ConfigMap, has the same key twice. The second entry
+    replaces the first completely.
+
+    Merge the two entries."""
     LARGE_NUMBER = "large-number"
-    """Helm prints a number such as `2097152` as `2.097152e+06`, in a ConfigMap, an argument, a
-    variable or an annotation. Quote the value, or use `int64` in the template."""
+    """Helm prints a large number such as `2097152` as `2.097152e+06` in a ConfigMap, an argument,
+    an environment variable or an annotation. Few applications can read that as an integer.
+
+    Quote the value, or use `int64` in the template."""
     ASKS_CLUSTER = "asks-cluster"
-    """A chart has a new use of `lookup` or `.Capabilities.APIVersions`, so it may deploy other
-    objects than the plan shows. Read its templates."""
+    """A chart starts to use `lookup` or `.Capabilities.APIVersions`. The results depend on your
+    cluster, so the chart may deploy different objects than the plan shows.
+
+    Review the templates that use these features."""
     NAME_COLLISION = "name-collision"
-    """Terraform creates an object while another one has its name, so the apply fails halfway. With
-    `create_before_destroy`, change the name too, or use `name_prefix`."""
+    """Terraform creates an object whose name is already taken, so the apply fails halfway. For
+    example, a resource with `create_before_destroy` is replaced, but keeps its name.
+
+    Give the new object a different name, or use `name_prefix`."""
     DELETION_PROTECTION = "deletion-protection"
-    """Terraform destroys or replaces an object that refuses to be deleted. If you mean to, turn the
-    protection off, or name the final snapshot, and apply that first."""
+    """Terraform destroys or replaces an object that is protected from deletion or needs a final
+    snapshot, so the apply fails. Turning off the protection in the same change doesn't help.
+
+    If you intend to delete the object, turn off the protection or name the final snapshot, and
+    apply that change first."""
     MISSING_MOVED = "missing-moved"
-    """Terraform destroys an object, and creates the same one at another address. Add the `moved`
-    block that the finding shows."""
+    """Terraform destroys an object and creates an identical one at another address. You probably
+    renamed a resource or a module.
+
+    Add the `moved` block that the finding shows."""
     LOST_PREVENT_DESTROY = "lost-prevent-destroy"
-    """A resource loses its `prevent_destroy`, as it does when its block is deleted. That's a `note`
-    unless the plan destroys it. To keep the object, use a `removed` block instead."""
+    """A resource loses its `prevent_destroy` protection. Deleting the resource's block also has
+    this effect. The finding is only a `note` unless the plan destroys the resource.
+
+    Restore `prevent_destroy`. To stop managing the object without destroying it, use a `removed`
+    block."""
     NOT_CHECKED = "not-checked"
-    """Foretell couldn't check something, and says why. Review it yourself. Often, the object's CRD
-    isn't in the rendered manifests, the object is encrypted or has a placeholder, or kube-apiserver
-    is missing. If the API server crashes twice on a change, this finding has the severity
-    `fails`."""
+    """Foretell couldn't check an object, so it may have missed a problem. The message gives the
+    reason. Common reasons are:
+
+    - The object's CRD isn't in the rendered manifests.
+
+    - The object is encrypted, or contains a placeholder.
+
+    - kube-apiserver isn't available.
+
+    If the API server crashes twice while it checks your change, this finding has the severity
+    `fails`.
+
+    Review the object yourself. For a missing CRD, you can [provide its
+    schema](#custom-resources)."""

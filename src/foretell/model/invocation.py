@@ -14,7 +14,7 @@ from foretell.model.result import KindResult
 
 
 class Status(StrEnum):
-    """The state of an invocation, and of the agents and targets that it is part of."""
+    """The status of an invocation (one agent planning one target), or of a whole target."""
 
     COMPUTING = "computing"
     COMPLETED = "completed"

@@ -48,7 +48,7 @@ _INCOMPLETE_DENIAL = (
 
 
 class VerdictStatus(StrEnum):
-    """The outcome of one rule for one invocation, the worst last."""
+    """The outcome of one rule for one agent on one target, from best to worst."""
 
     PASSED = "passed"
     DENIED = "denied"

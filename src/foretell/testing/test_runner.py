@@ -47,13 +47,14 @@ class TestRunnerConfig(BaseModel):
         Field(ge=0, le=3600),
         BeforeValidator(_convert_to_seconds, json_schema_input_type=float | str),
     ] = 0
-    """The wait before the result, or between polls: seconds, or a duration such as `5m`."""
+    """The time to wait before the result, or between polls. Write seconds, or a duration such as
+    `5m`."""
     pending_rounds: Annotated[int, Field(ge=0, le=1000)] = 0
-    """How often the agent is polled before the result."""
+    """How many times the agent is polled before it returns a result."""
     fail: bool = False
     """Whether the target fails."""
     size: Annotated[int, Field(ge=0, le=_MAX_BYTES)] = 0
-    """The size of each text in bytes."""
+    """The size of each generated text in bytes."""
 
 
 CONFIG: Final = ConfigReader("test-runner", TestRunnerConfig)

@@ -57,13 +57,18 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     ctx: typer.Context,
     directory: Annotated[
         Path,
-        typer.Argument(exists=True, file_okay=False, help="With a hash: the stack's directory."),
+        typer.Argument(
+            exists=True, file_okay=False, help="With --expect-plan: the stack's directory."
+        ),
     ] = Path(),
     *,
     deployment: Annotated[
         str,
         typer.Option(
-            "--deployment", "-d", metavar="NAME", help="As in the job that plans. Default: all."
+            "--deployment",
+            "-d",
+            metavar="NAME",
+            help="The same --deployment as in the job that plans. Default: all.",
         ),
     ] = "",
     branch: Annotated[
@@ -76,7 +81,10 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     ] = "",
     expect_plan: Annotated[
         str | None,
-        typer.Option(metavar="HASH", help="Apply only DIRECTORY, if its plan has this hash."),
+        typer.Option(
+            metavar="HASH",
+            help="Apply only the stack in DIRECTORY, and only if its plan has this hash.",
+        ),
     ] = None,
     key_file: KeyFile = None,
     key_env: KeyEnv = "",
@@ -98,7 +106,10 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     destroy: Annotated[bool, typer.Option("--destroy", help="Plan with -destroy.")] = False,
     allow_provisioners: Annotated[
         bool,
-        typer.Option("--allow-provisioners", help="Run provisioners. A plan doesn't show them."),
+        typer.Option(
+            "--allow-provisioners",
+            help="Allow provisioners to run, although a plan doesn't show them.",
+        ),
     ] = False,
     executable: Annotated[
         str,
@@ -111,7 +122,9 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
     ] = "",
     mask_names: Annotated[
         list[str] | None,
-        typer.Option("--mask-name", metavar="GLOB", help="Also mask values with this name."),
+        typer.Option(
+            "--mask-name", metavar="GLOB", help="Also mask the values of keys that match this glob."
+        ),
     ] = None,
     mask_env: MaskEnvOption = [],  # noqa: B006 - typer copies the list
     mask_regex: MaskRegexOption = [],  # noqa: B006

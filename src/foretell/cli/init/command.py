@@ -49,9 +49,10 @@ def init(
     """Write foretell.yaml for this repository, and show the first plan.
 
     Finds Helm charts with their values files, Kustomize overlays, plain manifests, Flux and
-    Argo CD objects, and Terraform configurations. The file lists the values files that your CI
-    passes to helm, guesses for you to confirm, and a list of the Terraform stacks. Needs no
-    cluster, and doesn't run Terraform.
+    Argo CD objects, and Terraform configurations. It needs no cluster, and doesn't run Terraform.
+
+    The new file lists your Terraform stacks, the values files that your CI passes to helm, and any
+    guesses that you should confirm.
 
     Examples:
 

@@ -49,7 +49,8 @@ def discover(
         ),
     ] = None,
     output: Annotated[
-        DiscoveryOutput, typer.Option("--output", "-o", help="yaml prints a full inventory.")
+        DiscoveryOutput,
+        typer.Option("--output", "-o", help="The output format. yaml prints a full inventory."),
     ] = DiscoveryOutput.TABLE,
 ) -> None:
     """Show the targets that are discovered in this repository.

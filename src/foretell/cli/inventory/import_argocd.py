@@ -41,7 +41,9 @@ def import_argo_cd(
     repo: RepoOption,
     workspace: Annotated[
         str,
-        typer.Option("--workspace", "-w", metavar="NAME", help="The workspace in the inventory."),
+        typer.Option(
+            "--workspace", "-w", metavar="NAME", help="The workspace to write into the inventory."
+        ),
     ] = "",
     ca_file: CaFileOption = "",
     file: Annotated[

@@ -40,7 +40,8 @@ BaseOption = Annotated[
     typer.Option(
         metavar="REVISION",
         show_default="the merge base with the default branch",
-        help="The branch or commit to compare with. With --argocd: skip unaffected Applications.",
+        help="The branch or commit to compare with. With --argocd, setting it skips the "
+        "Applications that the change doesn't affect.",
     ),
 ]
 HeadOption = Annotated[
@@ -65,7 +66,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     base: BaseOption = "",
     head: HeadOption = "",
     all: Annotated[
-        bool, typer.Option("--all", help="Also render the sources that the change can't affect.")
+        bool, typer.Option("--all", help="Render everything, even if the change can't affect it.")
     ] = False,
     comment: Annotated[
         bool,
@@ -79,15 +80,19 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         Path | None,
         typer.Option(
             metavar="DIRECTORY",
-            help="Save the input of rules to this directory, to write and test rules with it.",
+            help="Save the input of policy rules to this directory, to write and test rules.",
         ),
     ] = None,
     validate: ValidateOption = True,
     workspace: WorkspaceOption = "",
-    tag: Annotated[str, typer.Option("--tag", metavar="TAG", help="The version's tag.")] = "",
+    tag: Annotated[
+        str, typer.Option("--tag", metavar="TAG", help="The tag of the version to plan.")
+    ] = "",
     repo: Annotated[
         str,
-        typer.Option(metavar="OWNER/NAME", help="The repository. --argocd also accepts a URL."),
+        typer.Option(
+            metavar="OWNER/NAME", help="The repository. With --argocd, it can also be a URL."
+        ),
     ] = "",
     sha: Annotated[
         str, typer.Option(metavar="COMMIT", help="With --repo or --argocd: the commit to plan.")

@@ -40,7 +40,7 @@ def run_tests(  # noqa: PLR0913 - a command's options are its parameters
         str,
         typer.Option(
             metavar="ID",
-            help="The id of a plan whose masked input is first saved as new test cases.",
+            help="A plan's id. Saves its masked input as new test cases before testing.",
         ),
     ] = "",
     rule: Annotated[

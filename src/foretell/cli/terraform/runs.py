@@ -31,7 +31,10 @@ def _make_timeout_option(default: str, description: str) -> Any:
 
 
 LockTimeout = Annotated[timedelta, _make_timeout_option("5m", "Wait this long for the state lock.")]
-StopTimeout = Annotated[timedelta, _make_timeout_option("1m", "Time between SIGTERM and SIGKILL.")]
+StopTimeout = Annotated[
+    timedelta,
+    _make_timeout_option("1m", "How long Terraform has to stop between SIGTERM and SIGKILL."),
+]
 BackendConfig = Annotated[
     list[str] | None,
     typer.Option(metavar="KEY=VALUE", help="KEY=VALUE or a file, for `init`. Repeatable."),

@@ -109,13 +109,13 @@ class IgnoreModel(StrictModel):
     jq: list[str] = []
     """jq paths to the fields to ignore."""
     group: str = "*"
-    """A glob for the API group of the objects."""
+    """Limits the entry to objects whose API group matches this glob."""
     kind: str = "*"
-    """A glob for the kind of the objects."""
+    """Limits the entry to objects whose kind matches this glob."""
     namespace: str = "*"
-    """A glob for the namespace of the objects."""
+    """Limits the entry to objects whose namespace matches this glob."""
     name: str = "*"
-    """A glob for the name of the objects."""
+    """Limits the entry to objects whose name matches this glob."""
 
     def to_model(self) -> IgnoreEntry:
         """Return this model as an `IgnoreEntry`."""
@@ -145,18 +145,18 @@ class VariableValueModel(StrictModel):
     value: Any
     """The value for the resources that match."""
     resource_selector: str = ""
-    """A CEL expression. Empty selects all resources."""
+    """A CEL expression that selects the resources. If empty, it selects all."""
     priority: int = 0
-    """Among the values that match, the highest priority wins."""
+    """If several entries match a resource, the highest priority wins."""
 
 
 class VariableModel(StrictModel):
     key: Name
     """The name that templates use, as in `variables.replicas`."""
     default: Any = None
-    """The value if the resource has none, and no entry of `values` matches."""
+    """The value for a resource that has no value of its own, and matches no entry of `values`."""
     values: list[VariableValueModel] = []
-    """Values for some of the resources."""
+    """Values for specific resources."""
 
 
 def _read_off(value: Any) -> Any:
@@ -178,17 +178,18 @@ CheckSeverities = dict[
 
 class PlanSettingsModel(StrictModel):
     enabled: bool | None = None
-    """Whether to plan. Default: true, except for HCP Terraform and discovered Terraform."""
+    """Whether to plan this deployment. Default: true, except for HCP Terraform and auto-detected
+    Terraform stacks."""
     timeout: Duration | None = None
     """The time limit for one target, such as `90s`, `10m` or `1h30m`."""
     ignore: list[IgnoreModel] = []
-    """Differences that don't count as changes."""
+    """Fields whose differences are hidden."""
     mask_names: list[Glob] = []
-    """Globs for more keys whose values are secret."""
+    """Globs for additional keys whose values should be masked."""
     show_names: list[Glob] = []
-    """Globs for keys whose values are masked by mistake."""
+    """Globs for keys whose values should be shown, although their names suggest a secret."""
     checks: CheckSeverities = {}
-    """The severity of built-in checks, by name."""
+    """Changes the severity of built-in checks, such as `{missing-object: fails}`."""
 
     @field_serializer("timeout")
     def _format_timeout(self, timeout: timedelta | None) -> str | None:
@@ -199,9 +200,9 @@ class RepositoryModel(StrictModel):
     url: str | dict[Literal["env", "file"], str]
     """The repository's URL, or a secret reference to it."""
     inventory: Name = DEFAULT_FILE
-    """The path of its inventory."""
+    """The path of the inventory in that repository."""
     allowed_sources: list[str | dict[Literal["env", "file"], str]] = []
-    """The remote charts, bases and files that it may refer to."""
+    """The URLs of remote charts, bases and files that the repository may refer to."""
 
 
 class DeploymentModel(StrictModel):
@@ -210,26 +211,26 @@ class DeploymentModel(StrictModel):
     slug: Slug | None = None
     """The name in commands and URLs. Default: derived from `name`."""
     resource_selector: str = ""
-    """A CEL expression for the resources to deploy to. Empty selects all."""
+    """A CEL expression that selects the resources to deploy to. If empty, it selects all."""
     job_agent_selector: str = ""
-    """A CEL expression for the job agents that plan it."""
+    """A CEL expression that selects the job agents that plan this deployment."""
     job_agent_config: JsonMap = {}
-    """Config that is merged over the job agent's `config`. Null removes a key."""
+    """Overrides keys of the job agent's `config`. Null removes a key."""
     variables: list[VariableModel] = []
     """Values for templates, which can differ between resources."""
     metadata: JsonMap = {}
     """Labels for selectors, templates and rules."""
     plan: PlanSettingsModel = PlanSettingsModel()
-    """How this deployment is planned and compared."""
+    """Options for planning this deployment."""
     repository: RepositoryModel | None = None
-    """On a server, plan this repository with its own inventory."""
+    """On a server: a repository to plan with the inventory that it contains."""
 
 
 class EnvironmentModel(StrictModel):
     name: Name
     """The name in reports, such as `production`."""
     resource_selector: str = ""
-    """A CEL expression for the environment's resources. Empty selects all."""
+    """A CEL expression that selects the environment's resources. If empty, it selects all."""
     metadata: JsonMap = {}
     """Labels for selectors, templates and rules."""
 
@@ -242,9 +243,9 @@ class ResourceModel(StrictModel):
     kind: str = ""
     """A type for selectors, such as `Cluster`."""
     version: str = ""
-    """The version of `kind`."""
+    """The version of the resource's `kind`."""
     config: JsonMap = {}
-    """Settings for templates, such as a reference to a kubeconfig."""
+    """Settings that templates can use, such as a secret reference to a kubeconfig."""
     metadata: JsonMap = {}
     """Labels for selectors, templates and rules."""
     variables: JsonMap = {}
@@ -255,18 +256,18 @@ class AgentModel(StrictModel):
     name: Name
     """The job agent's unique name."""
     type: Name
-    """The agent that plans, such as `helm`."""
+    """The type of agent, such as `helm` or `terraform`."""
     config: JsonMap = {}
     """The agent's settings. Strings can be templates."""
     request_keys: list[str] | None = None
-    """The keys of `config` that a request to a server may set."""
+    """The keys of `config` that a plan request to a server may override."""
 
 
 class OverridesModel(StrictModel):
     role: Literal["viewer", "planner", "admin"]
-    """The role that a person needs."""
+    """The role that is required to override a denial."""
     count: int = Field(default=1, ge=1, le=20)
-    """How many people have to agree."""
+    """How many people must override a denial before it stops blocking."""
 
 
 class OpaRuleModel(StrictModel):
@@ -275,31 +276,33 @@ class OpaRuleModel(StrictModel):
     description: str = ""
     """Why the rule exists."""
     rego: str | None = None
-    """The rule's source code. Set this, `file` or `conftest`."""
+    """The rule's source code. Set one of `rego`, `file` and `conftest`."""
     file: str | None = None
-    """The rule's file, relative to this one."""
+    """The path of the rule's `.rego` file, relative to the inventory file."""
     conftest: str | dict[str, str] | None = None
-    """A directory of Conftest policies, relative to this file. In the API, its files by path."""
+    """A directory of Conftest policies, relative to the inventory file. In the API, a map from
+    paths to file contents."""
     enforcement: Literal["mandatory", "advisory"] = "mandatory"
-    """A mandatory rule fails the check. An advisory one only warns."""
+    """A denial by a mandatory rule fails the check. A denial by an advisory rule is a warning."""
 
 
 class PolicyRuleModel(StrictModel):
     plan_validation_opa: OpaRuleModel
-    """A rule in Rego."""
+    """A rule written in Rego."""
 
 
 class PolicyModel(StrictModel):
     name: Name
     """The name in reports."""
     selector: str = ""
-    """A CEL expression for the targets that the policy applies to. Empty selects all."""
+    """A CEL expression that selects the targets to apply the policy to. If empty, it selects
+    all."""
     overrides: OverridesModel | None = None
     """Who can override a denial."""
     on_incomplete: Literal["block", "warn"] = "block"
-    """What happens if a mandatory rule can't see all of a change."""
+    """Whether to block or warn if a mandatory rule can't see the whole change."""
     undeployed_paths: list[PathPattern] = []
-    """Globs for files that no plan has to cover."""
+    """Globs for files that aren't deployed, so that they don't block when no plan covers them."""
     rules: list[PolicyRuleModel] = []
     """The rules that evaluate each change."""
 
@@ -315,9 +318,9 @@ class DeploymentOverrideModel(StrictModel):
     """Settings for a discovered deployment."""
 
     job_agent_config: JsonMap = {}
-    """Config that is merged over the discovered one."""
+    """Overrides keys of the agent config that Foretell detected."""
     plan: PlanSettingsModel = PlanSettingsModel()
-    """How the deployment is planned. `enabled: true` plans Terraform without a list of stacks."""
+    """Options for planning. Set `enabled: true` to plan Terraform without listing the stacks."""
 
 
 # `discovery.stacks` lists Terraform stacks. Options can be set at three levels, and the innermost
@@ -337,20 +340,23 @@ class StackOptionsModel(StrictModel):
     workspace: str | None = None
     """The Terraform workspace."""
     var_files: list[str] = []
-    """Variables files, relative to the directory. A leading `/` is the top of the repository."""
+    """Files for `-var-file`, relative to the stack's directory. Start a path with `/` for the
+    repository's root."""
     vars: dict[str, str | None] = {}
-    """Values for `-var`, which aren't secrets. Quote numbers, so that YAML doesn't change them."""
+    """Values for `-var`. Don't put secrets here. Quote numbers, so that YAML doesn't change
+    them."""
     backend_files: list[str] = []
     """Files for `-backend-config`, with paths as in `varFiles`."""
     backend_config: JsonMap = {}
-    """Values for `-backend-config`, which aren't secrets."""
+    """Values for `-backend-config`. Don't put secrets here."""
 
 
 class StackEnvironmentModel(StackOptionsModel):
     """An environment of a directory. If it has no options of its own, write only its name."""
 
     name: Name
-    """The environment's name. For several stacks in one, add a resource: `prod/eu`."""
+    """The environment's name. If an environment has several stacks, add a name for each, as in
+    `prod/eu`."""
 
 
 def _expand_environment(value: Any) -> Any:
@@ -392,11 +398,14 @@ class StackListModel(StackOptionsModel):
     """The repository's Terraform stacks, and the options that all of them share."""
 
     enabled: bool = True
-    """Whether to plan the stacks. `foretell init` writes `false`, because a plan runs code."""
+    """Whether to plan the stacks. `foretell init` writes `false`, because planning a stack runs its
+    code."""
     env: list[str | JsonMap] = []
-    """The environment variables that Terraform gets, as in the config of the agent `terraform`."""
+    """The environment variables to pass to Terraform, in the format of the `terraform` agent's
+    `env`."""
     paths: dict[PathPattern, StackPath] | None
-    """By path or glob: a list of environments, or a map with `environments` and these options."""
+    """Maps each directory or glob to a list of environments. To set options for one directory, use
+    a map with `environments` and the options instead."""
 
     @model_validator(mode="before")
     @classmethod
@@ -415,20 +424,21 @@ class AppOptionsModel(StrictModel):
     """How a path is rendered. Values can be templates. Lists replace, and maps are merged."""
 
     namespace: str = "default"
-    """The namespace of a release, and of the objects that don't set one."""
+    """The namespace of a Helm release, and of objects that don't set one."""
     release_name: str = ""
-    """The name of a chart's release. Default: `name`, or else that of the chart."""
+    """The name of the Helm release. Default: the application's `name`, or else the chart's name."""
     values_files: list[str] = []
-    """Values files, relative to the chart. A leading `/` is the top of the repository."""
+    """Values files, relative to the chart. Start a path with `/` for the repository's root."""
     values: JsonMap = {}
-    """Values that your pipeline passes with `--set`, and that aren't secrets."""
+    """The values that your pipeline passes with `--set`. Don't put secrets here."""
 
 
 class AppEnvironmentModel(AppOptionsModel):
     """An environment of a path. If it has no options of its own, write only its name."""
 
     name: Name
-    """The environment's name. For several clusters in one, add the cluster: `prod/eu`."""
+    """The environment's name. If an environment has several clusters, add the cluster, as in
+    `prod/eu`."""
 
 
 AppEnvironment = Annotated[
@@ -443,7 +453,8 @@ class AppPathModel(AppOptionsModel):
     name: Name | None = None
     """The application's name in reports. Default: a name from the path."""
     environments: Annotated[list[AppEnvironment], AfterValidator(_reject_duplicates)]
-    """Where it's deployed. With `[]`, nothing at or below the path is deployed on its own."""
+    """The environments that the path is deployed to. With `[]`, nothing at or below the path is
+    deployed on its own."""
 
 
 AppPath = Annotated[
@@ -453,37 +464,44 @@ AppPath = Annotated[
 
 
 class AppListModel(AppOptionsModel):
-    """What some paths of the repository are, and the options that all of them share."""
+    """Paths with their environments, and the options that all of them share."""
 
     paths: dict[PathPattern, AppPath] | None
-    """By path or glob: a list of environments, or a map with `environments` and these options."""
+    """Maps each path or glob to a list of environments. To set options for one path, use a map with
+    `environments`, the options and an optional application `name` instead."""
 
 
 class DiscoveryModel(StrictModel):
-    """What discovery can't know. The keys of `overrides` are globs for slugs of deployments."""
+    """Overrides for auto-detection. The keys of `overrides` are globs for deployment slugs."""
 
     apps: AppListModel | None = None
-    """Says whether, where and with which values a path is deployed. The rest stays discovered."""
+    """Sets the environments and values of charts, overlays and manifests. Paths that you don't list
+    are still auto-detected."""
     branch: Name | None = None
     """The branch that you merge into. Default: `origin/HEAD`, `main` or `master`."""
     repo_aliases: list[Name] = []
-    """Other URLs of this repository, or `GitRepository/NAME` for a source that isn't in git."""
+    """Other URLs with which your manifests refer to this repository. For a Flux source that isn't
+    defined in git, write `GitRepository/NAME`."""
     allowed_sources: list[Name] = []
-    """The remote charts, bases and files that a plan may fetch."""
+    """The URLs of remote charts, bases and files that a plan may download."""
     clusters: list[dict[str, Any]] = []
-    """The clusters that Argo CD knows, for ApplicationSets."""
+    """The clusters that are registered in Argo CD. ApplicationSets generate Applications for
+    them."""
     plugins: dict[str, Any] = {}
-    """The tool that each plug-in of Argo CD stands for."""
+    """Maps each Argo CD plug-in to a tool that renders the same objects."""
     include: list[PathPattern] = []
-    """Globs for charts and directories to plan, although discovery leaves them out."""
+    """Globs for charts and directories to plan, although auto-detection skips them."""
     exclude: list[PathPattern] = []
-    """Globs for directories and values files that aren't targets."""
+    """Globs for directories and values files that auto-detection should skip."""
     environments: list[Name] = []
-    """Globs for environments, in the order to apply them. Default: by stage, such as `dev`."""
+    """Globs for environment names, in the order to apply them. By default, Foretell orders them by
+    the stage in their name, such as `dev`."""
     stacks: StackListModel | None = None
-    """The list of Terraform stacks. It replaces the guesses about them, and turns Terraform on."""
+    """Lists your Terraform stacks. The list replaces their auto-detection, and turns on Terraform
+    plans."""
     overrides: dict[Name, DeploymentOverrideModel] = {}
-    """Settings for discovered deployments, by glob for their slug, or as in `agent:terraform`."""
+    """Settings for auto-detected deployments. Each key is a glob for a deployment's slug, or an
+    agent type, as in `agent:terraform`."""
 
 
 def _check_user(value: str) -> str:
@@ -512,11 +530,11 @@ class ApproversModel(StrictModel):
     """The people who can approve the Terraform plans of an environment."""
 
     users: list[Annotated[str, AfterValidator(_check_user)]] = []
-    """User names on the forge."""
+    """The user names of the approvers."""
     teams: list[Annotated[str, AfterValidator(_check_team)]] = []
-    """Teams, as in `acme/sre`. On GitLab, the full paths of groups."""
+    """Teams of approvers, such as `acme/sre`. On GitLab, use the full path of a group."""
     count: int = Field(default=1, ge=1, le=20)
-    """How many different people among them must approve."""
+    """How many different approvers are required."""
 
     @model_validator(mode="after")
     def _require_enough_approvers(self) -> Self:
@@ -537,24 +555,25 @@ class InventoryModel(StrictModel):
     workspace: Slug | None = None
     """The slug of the workspace on a server. Default: `default`."""
     ignore: list[IgnoreModel] = []
-    """Differences that don't count as changes, in all deployments."""
+    """Fields whose differences are hidden in all deployments."""
     mask_names: list[Glob] = []
-    """Globs for more keys whose values are secret."""
+    """Globs for additional keys whose values should be masked."""
     show_names: list[Glob] = []
-    """Globs for keys whose values are masked by mistake."""
+    """Globs for keys whose values should be shown, although their names suggest a secret."""
     checks: CheckSeverities = {}
-    """The severity of built-in checks, by name."""
+    """Changes the severity of built-in checks, such as `{missing-object: fails}`."""
     job_agents: list[AgentModel] = []
-    """The agents that plan, with their settings."""
+    """The agents that plan your deployments, and their settings."""
     environments: list[EnvironmentModel] = []
     """Groups of resources, such as staging and production, in the order to apply them."""
     resources: list[ResourceModel] = []
     """The places to deploy to, such as clusters."""
     deployments: list[DeploymentModel] = []
-    """What is deployed. Without this key, Foretell discovers it."""
+    """Your applications and infrastructure. Without this key, Foretell auto-detects them."""
     policies: list[PolicyModel] = []
     """Rules that deny dangerous changes."""
     approvers: dict[Name, ApproversModel] = {}
-    """By environment: who must approve its plans for `foretell apply`. Default: any one writer."""
+    """Maps each environment to the people who must approve its plans for `foretell apply`. Default:
+    any one person with write access."""
     discovery: DiscoveryModel | None = None
     """Settings that override auto-detection."""

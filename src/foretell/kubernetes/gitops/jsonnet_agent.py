@@ -22,13 +22,13 @@ class JsonnetConfig(DirectoryConfig):
     protected_fields = (*DirectoryConfig.protected_fields, "libs", "environment")
 
     ext_vars: dict[str, Any] = Field(default={})
-    """The external variables."""
+    """External variables, which the code reads with `std.extVar`."""
     tlas: dict[str, Any] = Field(default={})
-    """The arguments of the top-level function."""
+    """Top-level arguments."""
     libs: list[OneLine] = Field(default=[])
-    """More directories to import from. Later ones win."""
+    """Additional directories to import from. Later ones take precedence."""
     environment: OneLine | None = None
-    """The name of one inline environment. Default: all of them."""
+    """The name of the inline environment to render. Default: all of them."""
 
 
 class JsonnetAgent(ManifestsAgent):

@@ -42,25 +42,27 @@ class HelmConfig(BaseModel):
     model_config = STRICT
 
     chart: OneLine
-    """A directory, a packed chart, an OCI reference, or a name in a chart repository."""
+    """The chart: a directory, an archive, an OCI reference, or a name in a chart repository."""
     repo_url: UrlOrPathText | None = Field(default=None, alias="repoURL")
-    """A git repository, an OCI registry or a chart repository. Default: this repository."""
+    """The git repository, OCI registry or chart repository that contains the chart. Default: this
+    repository."""
     revision: Revision | None = None
-    """A branch, tag or commit, or the version of a chart."""
+    """A git branch, tag or commit, or a chart version."""
     release_name: ReleaseName | None = None
     """The name of the release. Default: the deployment's slug."""
     namespace: Namespace = "default"
     """The namespace of the release."""
     kube_version: KubeVersion | None = None
-    """The cluster's version, as the chart sees it."""
+    """The cluster's Kubernetes version, which charts get in `.Capabilities`."""
     api_versions: list[ApiVersion] = Field(default=[], max_length=10_000)
-    """The cluster's APIs besides the built-in ones."""
+    """The cluster's API versions in addition to the built-in ones, such as
+    `monitoring.coreos.com/v1`."""
     values: dict[str, Any] = {}
-    """Values that override those of the files."""
+    """Helm values. They override `valuesFiles`."""
     values_files: list[OneLine] = []
-    """Paths from the repository's root. Later files override earlier ones."""
+    """Values files, relative to the repository's root. Later files override earlier ones."""
     kubeconfig: Annotated[str, Field(min_length=1)] | None = None
-    """A secret reference to a kubeconfig, to compare with the live release."""
+    """A secret reference to a kubeconfig. If set, Foretell compares with the live release."""
     timeout: Duration = timedelta(seconds=60)
     """The time limit for one run of helm. Default: `60s`."""
 

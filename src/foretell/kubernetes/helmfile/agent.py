@@ -51,7 +51,7 @@ class HelmfileConfig(DirectoryConfig):
     protected_fields = (*DirectoryConfig.protected_fields, "environment")
 
     environment: OneLine = "default"
-    """helmfile's environment."""
+    """The helmfile environment to render."""
 
     @field_validator("exclude", "images", "kustomization", "substitute", "helm")
     @classmethod

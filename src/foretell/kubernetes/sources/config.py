@@ -33,7 +33,7 @@ class ReleaseConfig(BaseModel):
     values_files: list[OneLine] = []
     """Values files. Later ones override earlier ones."""
     values: dict[str, Any] = {}
-    """Values that override those of the files."""
+    """Helm values. They override `valuesFiles`."""
 
 
 class ClusterConfig(BaseModel):
@@ -44,13 +44,13 @@ class ClusterConfig(BaseModel):
     name: OneLine
     """The cluster's name in Argo CD."""
     server: OneLine
-    """The URL of its API server."""
+    """The URL of the cluster's API server."""
     project: str = ""
-    """The project that it's limited to."""
+    """The AppProject that the cluster is limited to."""
     labels: dict[str, str] = {}
-    """The labels of its Secret."""
+    """The labels of the cluster's Secret."""
     annotations: dict[str, str] = {}
-    """The annotations of its Secret."""
+    """The annotations of the cluster's Secret."""
 
 
 class DirectoryConfig(BaseModel):
@@ -100,41 +100,44 @@ class DirectoryConfig(BaseModel):
     path: OneLine
     """The file or directory to render."""
     repo_url: UrlOrPathText | None = Field(default=None, alias="repoURL")
-    """A git repository. Default: this repository."""
+    """The git repository that contains `path`. Default: this repository."""
     revision: Revision | None = None
     """A branch, tag or commit of `repoURL`."""
     namespace: Namespace = "default"
     """The namespace for objects that don't set one."""
     exclude: list[OneLine] = []
-    """For `manifests`: patterns of files and directories to leave out, relative to `path`."""
+    """Only for `manifests`: patterns for files and directories to skip, relative to `path`."""
     images: list[OneLine] = []
     """Images to set, in the syntax of `kustomize edit set image`."""
     kustomization: dict[str, Any] = {}
     """Fields to set in the kustomization, such as `replicas` or `patches`."""
     substitute: dict[str, str | int] = {}
-    """Values for `${NAME}` in the objects."""
+    """Values that replace `${NAME}` in the objects."""
     helm: ReleaseConfig | None = None
-    """For `manifests`: the release, if `path` is a chart."""
+    """Only for `manifests`: the Helm release to render if `path` is a chart."""
     follow: bool = True
-    """Whether to render what the objects of Flux and Argo CD deploy."""
+    """Whether to also render everything that the Flux and Argo CD objects in `path` deploy."""
     application_rows: bool = False
-    """Whether each Application and Flux Kustomization gets its own row."""
+    """Whether to report each Argo CD Application and Flux Kustomization separately."""
     repo_aliases: list[UrlOrPathText] = []
-    """Other URLs of this repository, or `GitRepository/NAME` for a source that isn't in git."""
+    """Other URLs with which your manifests refer to this repository. For a Flux source that isn't
+    defined in git, write `GitRepository/NAME`."""
     branch: Revision | None = None
     """The branch that you merge into."""
     allowed_sources: list[UrlOrPathText] = []
-    """The remote charts, bases and files that a plan may fetch."""
+    """The URLs of remote charts, bases and files that a plan may download."""
     kube_version: KubeVersion | None = None
-    """The cluster's version, as charts see it."""
+    """The cluster's Kubernetes version, which charts get in `.Capabilities`."""
     api_versions: list[ApiVersion] = []
-    """The cluster's APIs besides the built-in ones."""
+    """The cluster's API versions in addition to the built-in ones, such as
+    `monitoring.coreos.com/v1`."""
     clusters: list[ClusterConfig] = Field(default=[], max_length=1000)
-    """The clusters that Argo CD knows, for ApplicationSets."""
+    """The clusters that are registered in Argo CD. ApplicationSets generate Applications for
+    them."""
     cluster_secrets: list[OneLine] = Field(default=[], max_length=1000)
-    """Paths in the repository that have Argo CD's cluster Secrets."""
+    """Paths in the repository that contain Argo CD's cluster Secrets."""
     plugins: dict[str, _Tool | dict[_Tool, dict[str, Any]]] = {}
-    """The tool that each plug-in of Argo CD stands for."""
+    """Maps each Argo CD plug-in to a tool that renders the same objects."""
     timeout: Duration = timedelta(seconds=60)
     """The time limit for one run of a tool. Default: `60s`."""
 

@@ -121,7 +121,7 @@ class ChangeDocument(Document, kw_only=True):
 
 
 class TargetChangeDocument(ChangeDocument, kw_only=True):
-    """A change with the result that it belongs to."""
+    """A change, together with the result that it belongs to."""
 
     result_id: Id
 
@@ -141,7 +141,7 @@ class DiffDocument(Document, kw_only=True):
 
 
 class ResultDocument(Document, kw_only=True):
-    """The result of one kind, without the current and proposed text.
+    """One kind of diff, such as `manifest` or `plan`, without the current and proposed text.
 
     `approval` is the hash for `foretell apply`. While a rule blocks the target, it's left out, and
     `contentHash` is empty.
@@ -183,7 +183,7 @@ class VerdictDocument(Document, kw_only=True):
 
 
 class DiagnosticDocument(Document, kw_only=True):
-    """Something that a plan can't see, or has assumed. docs/reference/unknown.md has the reasons.
+    """Something that a plan couldn't determine, or had to assume. See docs/reference/unknown.md.
 
     `subject` is the title of an object or a release, or empty for the whole target. A diagnostic is
     `preexisting` if the base has it too, and the change doesn't touch what it's about.
@@ -196,7 +196,7 @@ class DiagnosticDocument(Document, kw_only=True):
 
 
 class ComparedDocument(Document, kw_only=True):
-    """What an agent has compared. What is unknown is empty.
+    """The two versions that an agent compared. A field is empty if it's unknown.
 
     `version` names the `baseline`, and is a tag or a commit. If the proposed commit was merged into
     the target branch for the plan, `mergedInto` is the commit of that branch.
@@ -281,7 +281,7 @@ class GithubDocument(Document, kw_only=True):
 
 
 class PushChangesDocument(Document, kw_only=True):
-    """The names of the targets that differ from the completed plan of the previous head, `sha`."""
+    """The targets whose results differ from the plan of the previous push, the commit `sha`."""
 
     sha: str
     new: tuple[str, ...]
@@ -426,7 +426,7 @@ class PlanPageDocument(Document, kw_only=True):
 
 
 class ResultContentDocument(Document, kw_only=True):
-    """The result of one kind, with the masked current and proposed text."""
+    """One kind of diff, with the masked current and proposed text."""
 
     id: Id
     kind: str

@@ -94,7 +94,7 @@ class PlanBody(VersionBody, _PlanOptions):
 
 
 class NestedPlanBody(_PlanOptions):
-    """A request for a plan with the version in its own object. The outer `metadata` wins."""
+    """A plan request with a nested version. The outer `metadata` overrides the version's."""
 
     version: VersionBody
     metadata: JsonMap = Field(default_factory=dict)

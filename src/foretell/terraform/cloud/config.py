@@ -53,7 +53,7 @@ class CloudRepository(BaseModel):
     model_config = STRICT
 
     url: OneLine
-    """A git repository, or `.` for this one."""
+    """The URL of a git repository, or `.` for this repository."""
     path: Annotated[
         str, Field(max_length=1024), make_pattern_validator(r"[^\0\n]*", "one line")
     ] = ""
@@ -72,7 +72,7 @@ class OrganizationConfig(BaseModel):
     token: Token = Field(repr=False)
     """A secret reference to a user or team token."""
     address: Annotated[str, AfterValidator(_check_server_url)] = "https://app.terraform.io"
-    """The server's URL."""
+    """The URL of HCP Terraform or Terraform Enterprise."""
     force_cancel: bool = False
     """Whether to force-cancel runs that ignore a cancellation."""
 
@@ -83,15 +83,15 @@ class TerraformCloudConfig(OrganizationConfig):
     model_config = STRICT
 
     template: Template
-    """The workspace, and the variables of its runs."""
+    """The workspace to plan in, and the variables for the run."""
     repository: CloudRepository
-    """Where the configuration is."""
+    """The location of the Terraform configuration."""
     queue_timeout: Duration = timedelta(minutes=10)
     """How long a run may wait in the queue. Default: `10m`."""
     run_timeout: Duration = timedelta(minutes=15)
     """How long a run may take after it leaves the queue. Default: `15m`."""
     plan_key: PlanKey | None = Field(default=None, repr=False)
-    """A secret reference to the key for the plan hash, at least 32 bytes."""
+    """A secret reference to the key for plan hashes, with at least 32 bytes."""
 
 
 CONFIG: Final = ConfigReader(

@@ -44,15 +44,16 @@ class VariableConfig(BaseModel):
     model_config = STRICT
 
     name: Variable
-    """Its name. If several entries have it, the last one counts."""
+    """The variable's name. If several entries have the same name, the last one wins."""
     value: str | None = None
-    """Its value, which isn't a secret. Default: that of the job's variable."""
+    """A literal value. Don't put secrets here. Default: the value in the environment that Foretell
+    runs in."""
     source: Variable | None = Field(default=None, alias="from")
-    """The job's variable that has the value. Default: `name`."""
+    """The environment variable to copy the value from. Default: `name`."""
     optional: bool = False
-    """Leave it out if the job's variable is unset or empty."""
+    """Whether to skip this entry if the variable to copy is unset or empty."""
     environments: list[str] | None = None
-    """The names of the environments that get it. Default: all."""
+    """The environments, such as `prod`, whose stacks get the variable. Default: all."""
 
     @property
     def source_name(self) -> str:
@@ -95,7 +96,7 @@ class RepositoryConfig(BaseModel):
     model_config = STRICT
 
     url: Argument
-    """A git repository, or `.` for this one. It may end in `?ref=REVISION`."""
+    """The URL of a git repository, or `.` for this repository. It can end in `?ref=REVISION`."""
     path: OneLine = "."
     """The directory of the root module."""
     token: Token | None = Field(default=None, repr=False)
@@ -108,30 +109,33 @@ class TerraformConfig(BaseModel):
     model_config = STRICT
 
     repository: RepositoryConfig
-    """Where the configuration is."""
+    """The location of the Terraform configuration."""
     bin: Argument | None = None
-    """`terraform`, `tofu` or a path."""
+    """The executable to run: `terraform`, `tofu` or a path."""
     backend_config: dict[str, Any] = Field(default={}, repr=False)
     """Values for `-backend-config`."""
     backend_files: list[OneLine] = []
-    """Files for `-backend-config`, relative to `repository.path`. `backendConfig` comes last."""
+    """Files for `-backend-config`, relative to `repository.path`. `backendConfig` overrides
+    them."""
     workspace: (
         Annotated[Argument, make_pattern_validator(r"[^\s/]{1,255}", "a workspace's name")] | None
     ) = None
     """The Terraform workspace."""
     var_files: list[OneLine] = []
-    """Variable files, relative to `repository.path`."""
+    """Files for `-var-file`, relative to `repository.path`."""
     vars: Annotated[
         dict[Argument, str],
         BeforeValidator(_read_assignments, json_schema_input_type=dict[str, str] | list[str]),
     ] = {}
-    """Values for `-var`, which aren't secrets: a map, or a list such as `[size=3]`."""
+    """Values for `-var`, as a map or as a list such as `[size=3]`. Don't put secrets here."""
     depends_on: list[OneLine] = []
-    """The paths of upstream stacks that Foretell can't find, relative to `repository.path`."""
+    """The stacks that this stack depends on, if Foretell can't detect them. Paths are relative to
+    `repository.path`."""
     env: list[Annotated[Variable | VariableConfig, WrapValidator(_validate_entry)]] = []
-    """The environment variables that Terraform gets, such as credentials: names, or entries."""
+    """The environment variables to pass to Terraform, such as credentials. Each entry is a name, or
+    a map with the following keys."""
     plan_key: PlanKey | None = Field(default=None, repr=False)
-    """A secret reference to the key for approvals, at least 32 bytes."""
+    """A secret reference to the key for approvals, with at least 32 bytes."""
     timeout: Duration = PLAN_TIMEOUT
     """The time limit for `init`, `plan` and `show` together. Default: `20m`."""
 

@@ -43,7 +43,7 @@ _SEGMENT = re.compile(
 
 
 class FieldAction(StrEnum):
-    """What happens to a field. Only an element of a list can move."""
+    """The type of change to a field. Only an element of a list can move."""
 
     ADD = "add"
     MODIFY = "modify"

@@ -55,11 +55,11 @@ class ProposedCommit(BaseModel):
     model_config = STRICT
 
     repository: _Repository
-    """OWNER/NAME, or a URL."""
+    """The repository, as `OWNER/NAME` or a URL."""
     commit: _Revision
     """The commit to render."""
     branch: _Branch = ""
-    """The branch that it will be merged into."""
+    """The branch that the commit will be merged into."""
 
     def affects(self, source: ApplicationSource) -> bool:
         """Return whether merging the commit changes what the source renders."""
@@ -79,21 +79,23 @@ class ArgoCdConfig(BaseModel):
     server_url: _ServerUrl
     """The URL of Argo CD's API server."""
     api_key: Annotated[str, Field(min_length=1, repr=False)]
-    """A secret reference to a token of an Argo CD account."""
+    """A secret reference to the token of an Argo CD account."""
     template: Annotated[Any, AfterValidator(_check_template)]
     """The Application, as a map or as YAML text."""
     revision: ProposedCommit | None = None
-    """The commit for Applications that track a branch. Default: the pull request's head."""
+    """The commit to render for Applications that track a branch. Default: the pull request's
+    head."""
     use_existing_application: bool = False
-    """Whether to do without a temporary Application if only a revision changes."""
+    """If only a revision changes, render the existing Application instead of creating a temporary
+    one."""
     plan_project: _ProjectName | None = None
-    """The AppProject of temporary Applications. Default: that of the original."""
+    """The AppProject for temporary Applications. Default: the original Application's project."""
     timeout: Duration = DEFAULT_TIMEOUT
     """The time limit for one target. Default: `5m`."""
     ca_file: _AbsolutePath | None = None
-    """A PEM file with the certificate authority of the server."""
+    """A PEM file with the CA certificates to verify the server."""
     concurrency: Annotated[int, Field(ge=1, le=200)] = DEFAULT_CONCURRENCY
-    """Parallel renders per worker process."""
+    """The number of parallel renders per worker process."""
 
     def get_temporary_project(self, project: str) -> str:
         """Return the AppProject for a temporary copy of an Application that is in `project`."""

@@ -39,7 +39,7 @@ router = APIRouter(prefix="/v1/workspaces/{workspaceId}/deployments", tags=["inv
     },
 )
 async def list_deployments(request: Request, access: Viewer) -> Response:
-    """Has only the id, the slug and the name of each."""
+    """Returns only the id, slug and name of each deployment."""
     async with get_services(request).store.begin() as tx:
         inventory = await tx.get_inventory(access.workspace.id)
     deployments = tuple(

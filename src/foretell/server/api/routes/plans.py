@@ -90,7 +90,9 @@ MAX_PAGE_SIZE = 100
 IdempotencyKey = Annotated[
     str | None,
     Header(
-        alias="Idempotency-Key", max_length=255, description="The same key returns the same plan."
+        alias="Idempotency-Key",
+        max_length=255,
+        description="Repeating a request with the same key returns the same plan.",
     ),
 ]
 Diff = Annotated[DiffMode, Query(description="How much of the diffs to return.")]
@@ -293,7 +295,7 @@ async def _check_cursor(tx: Tx, deployment: Deployment, cursor: str) -> None:
             "`event: summary` (a PlanEndDocument), and the stream ends.",
             "content": {EVENT_STREAM: {"schema": {"type": "string"}}},
         },
-        204: {"description": "`Last-Event-ID` is that of the summary, so nothing is left."},
+        204: {"description": "No events remain: `Last-Event-ID` is the final summary event."},
         **describe_problems(*READ_ERRORS),
     },
 )
