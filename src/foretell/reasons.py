@@ -92,7 +92,7 @@ class Reason(StrEnum):
 
     `only Argo CD knows which clusters it has`
 
-    [List the clusters](../guides/argo-cd.md#the-clusters-of-an-applicationset) in
+    [List the clusters](../guides/argo-cd.md#list-clusters-for-an-applicationset) in
     `foretell.yaml`."""
     CLUSTER_DATA = "cluster-data"
     """Rendering needs data that is only available in the cluster or to Flux or Argo CD, such as a
