@@ -277,7 +277,7 @@ class Reason(StrEnum):
 
     `a plan doesn't evaluate requiredEnv`
 
-    If you trust the change, run [`helmfile diff`](../guides/helmfile.md#what-a-plan-never-runs) to
+    If you trust the change, run [`helmfile diff`](../guides/helmfile.md#environment-variables-secrets-and-hooks) to
     see the real result."""
     NOT_CHECKED = "not-checked"
     """The cluster or Helm performs a validation that Foretell doesn't, such as a Kyverno policy or
