@@ -27,7 +27,7 @@ class Reason(StrEnum):
 
     `its files are in https://example.com/platform.git`
 
-    [Add the URL to `allowedSources`](../guides/kustomize.md#allow-remote-charts-bases-and-files).
+    [Add the URL to `allowedSources`](../guides/registries.md#allow-remote-charts-bases-and-files).
     If the URL refers to the repository that you're planning, add it to `repoAliases` instead."""
     OTHER_REVISION = "other-revision"
     """A Flux or Argo CD object deploys a tag or another branch of this repository, and not the

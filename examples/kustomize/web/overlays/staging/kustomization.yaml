@@ -1,0 +1,8 @@
+namespace: staging
+resources:
+  - ../../base
+configMapGenerator:
+  - name: settings
+    behavior: merge
+    literals:
+      - LOG_LEVEL=debug
