@@ -90,6 +90,7 @@ nav:
       - Configuration:
           - reference/commands.md
           - reference/inventory.md
+          - reference/discovery.md
           - reference/agents.md
           - reference/selectors.md
           - reference/templates.md

@@ -52,7 +52,7 @@ class Reason(StrEnum):
     `it reads ./overlays/prod from an OCI artifact`
 
     To see the change, [list the path under
-    `discovery.apps`](../guides/discovery.md#say-what-a-path-is)."""
+    `discovery.apps`](../guides/discovery.md#override-auto-detection)."""
     UNSUPPORTED = "unsupported"
     """Your files use a field, an option or a tool that Foretell doesn't support.
 
@@ -244,7 +244,7 @@ class Reason(StrEnum):
 
     `apps/web/prod was rendered on its own, because nothing is known to deploy it`
 
-    [List the path under `discovery.apps`](../guides/discovery.md#say-what-a-path-is), with the
+    [List the path under `discovery.apps`](../guides/discovery.md#override-auto-detection), with the
     environments that you deploy it to."""
     REPAIRED = "repaired"
     """The base revision can't be rendered, and your change repairs it. Objects that are missing
@@ -263,7 +263,7 @@ class Reason(StrEnum):
     `the plan knows only the default values of charts/web`
 
     [List the chart and its values files under
-    `discovery.apps`](../guides/discovery.md#say-what-a-path-is)."""
+    `discovery.apps`](../guides/discovery.md#override-auto-detection)."""
     ASKS_CLUSTER = "asks-cluster"
     """A chart queries the cluster to decide which objects to render. In a plan, `lookup` returns
     nothing, and the only available APIs are those of Kubernetes and of the CRDs in git.
