@@ -51,7 +51,6 @@ nav:
           - guides/discovery.md
           - guides/registries.md
           - guides/render.md
-          - guides/diff.md
       - Terraform:
           - guides/terraform.md
           - guides/terraform-cloud.md
