@@ -61,6 +61,7 @@ nav:
           - guides/updates.md
       - Rules:
           - guides/policies.md
+          - guides/conftest.md
       - Server:
           - guides/server.md
           - guides/kubernetes.md

@@ -1,0 +1,3 @@
+package lib.kubernetes
+
+containers := input.spec.template.spec.containers
