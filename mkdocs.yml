@@ -53,6 +53,8 @@ nav:
           - guides/render.md
       - Terraform:
           - guides/terraform.md
+          - guides/terraform-credentials.md
+          - guides/terragrunt.md
           - guides/terraform-cloud.md
           - guides/apply.md
           - guides/kubernetes-approvals.md
@@ -91,6 +93,7 @@ nav:
           - reference/commands.md
           - reference/inventory.md
           - reference/discovery.md
+          - reference/terraform-stacks.md
           - reference/agents.md
           - reference/selectors.md
           - reference/templates.md

@@ -1,0 +1,5 @@
+discovery:
+  stacks:
+    enabled: true
+    paths:
+      live/prod/*: [prod]
