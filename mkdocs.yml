@@ -56,14 +56,21 @@ nav:
           - guides/terraform-credentials.md
           - guides/terragrunt.md
           - guides/terraform-cloud.md
+          - guides/terraform-ci.md
           - guides/apply.md
+          - guides/drift.md
           - guides/kubernetes-approvals.md
       - Pull requests:
           - guides/ci.md
+          - guides/github-actions.md
+          - guides/gitlab.md
+          - guides/gitea.md
+          - guides/protect-the-check.md
           - guides/updates.md
       - Rules:
           - guides/policies.md
           - guides/conftest.md
+          - guides/overrides.md
       - Server:
           - guides/server.md
           - guides/kubernetes.md

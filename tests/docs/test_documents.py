@@ -67,7 +67,8 @@ def test_every_documented_make_target_exists(documents: dict[Path, str]) -> None
 
 def test_the_readme_has_the_tested_workflow(documents: dict[Path, str]) -> None:
     (workflow,) = re.findall(r"(?s)```yaml\n.*?```", documents[Path("README.md")])
-    assert workflow in documents[Path("docs/guides/ci.md")]
+    first, *_ = re.findall(r"(?s)```yaml\n.*?```", documents[Path("docs/guides/github-actions.md")])
+    assert workflow == first
 
 
 def list_decisions() -> list[Path]:

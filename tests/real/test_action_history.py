@@ -60,7 +60,7 @@ def make_workflow_with_checkout(depth: int, *, keeps_credentials: bool) -> str:
 @pytest.mark.parametrize(
     "workflow",
     [
-        pytest.param(read_documented_workflow("GitHub Actions"), id="no checkout"),
+        pytest.param(read_documented_workflow("github-actions"), id="no checkout"),
         pytest.param(make_workflow_with_checkout(1, keeps_credentials=True), id="depth 1"),
         pytest.param(make_workflow_with_checkout(2, keeps_credentials=True), id="depth 2"),
     ],
@@ -72,7 +72,7 @@ async def test_a_revert_passes(runner: Runner, workflow: str) -> None:
 
 
 async def test_another_value_is_blocked_without_a_hint(runner: Runner) -> None:
-    process = await plan_claim(runner, read_documented_workflow("Terraform"), "new")
+    process = await plan_claim(runner, read_documented_workflow("terraform-ci"), "new")
     assert process.returncode == 3, process.stdout
     assert HINT not in runner.summary.read_text()
 

@@ -86,7 +86,7 @@ async def test_after_a_push_the_first_job_of_a_pull_request_downloads_nothing(
         branches = make_pull_request(runner.home / "origin", files)
         event = runner.home / "event.json"
         github = make_github(branches.head)
-        workflow = read_documented_workflow("GitHub Actions") + "          file: with rules.yaml\n"
+        workflow = read_documented_workflow("github-actions") + "          file: with rules.yaml\n"
         async with serve_github(github) as address:
             variables = make_github_variables(address, event)
             variables["FORETELL_PRIVATE_HOSTS"] = "127.0.0.1"

@@ -19,7 +19,7 @@ from tests.support.forges.workflows import (
 )
 from tests.support.paths import ROOT
 
-WORKFLOW = read_documented_workflow("Terraform")
+WORKFLOW = read_documented_workflow("terraform-ci")
 WORKFLOWS = list_documented_workflows()
 
 
@@ -103,7 +103,7 @@ def test_each_edit_of_an_open_pull_request_is_planned(runner: Runner, name: str)
 def test_only_a_harmless_push_of_renovate_is_merged(
     runner: Runner, action: str, sender: str, risk: str, output: str
 ) -> None:
-    workflow = read_documented_workflow("Merge harmless updates", "docs/guides/updates.md")
+    workflow = read_documented_workflow("updates")
     jobs = yaml.safe_load(workflow)["jobs"]
     replace_steps(jobs["plan"], f'echo risk={risk} >> "$GITHUB_OUTPUT"')
     replace_steps(jobs["merge"], "echo merged")

@@ -63,7 +63,7 @@ def started(
     """Yield a repository and the job for its first push, whose variables this process has too."""
     stacks = {"network/main.tf": NETWORK, "database/main.tf": DATABASE}
     files = {name: text.replace("STATES", str(tmp_path)) for name, text in stacks.items()}
-    workflow = {".gitea/workflows/plan.yml": read_documented_workflow("Terraform")}
+    workflow = {".gitea/workflows/plan.yml": read_documented_workflow("terraform-ci")}
     repository = gitea.create_repository(tmp_path, {"foretell.yaml": INVENTORY} | workflow | files)
     job, tofu = repository.take_job(), str(real_tool("tofu"))
     secrets = {"TF_VAR_password": CANARY, "FORETELL_PLAN_KEY": PLAN_KEY, "FORETELL_TERRAFORM": tofu}

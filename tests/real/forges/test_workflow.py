@@ -25,7 +25,7 @@ def test_the_action_chooses_the_command_for_each_event(
 ) -> None:
     state = tmp_path / "infra.tfstate"
     files = {
-        ".gitea/workflows/plan.yml": read_documented_workflow("Terraform"),
+        ".gitea/workflows/plan.yml": read_documented_workflow("terraform-ci"),
         "foretell.yaml": INVENTORY,
         "infra/backend.tf": f'terraform {{\n backend "local" {{ path = "{state}" }}\n}}\n',
     }

@@ -117,7 +117,7 @@ class Gitea:
             default_branch="main",
         )
         repository = GiteaRepository(self, f"{organization or OWNER}/{name}", directory)
-        workflow = read_documented_workflow("Gitea and Forgejo")
+        workflow = read_documented_workflow("gitea")
         repository.push("main", {".gitea/workflows/plan.yml": workflow, **files})
         return repository
 

@@ -12,14 +12,14 @@ ACTION_NAME = "OWNER/foretell@COMMIT"
 """What the docs call the action."""
 
 
-def read_documented_workflow(heading: str, page: str = "docs/guides/ci.md") -> str:
-    """Return the first workflow below a heading of the page."""
-    section = (ROOT / page).read_text().partition(f"# {heading}\n")[2]
-    return section.partition("```yaml\n")[2].partition("```")[0]
+def read_documented_workflow(guide: str) -> str:
+    """Return the first YAML block of a guide, such as `github-actions`."""
+    page = (ROOT / f"docs/guides/{guide}.md").read_text()
+    return page.partition("```yaml\n")[2].partition("```")[0]
 
 
 def list_documented_workflows() -> dict[str, str]:
-    """Return all workflows of the README and the guides, by names such as `ci-0`."""
+    """Return all workflows of the README and the guides, by names such as `gitea-0`."""
     workflows = {}
     for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/guides/*.md"))]:
         for number, text in enumerate(re.findall(r"```yaml\n(.*?)```", page.read_text(), re.S)):
@@ -30,7 +30,8 @@ def list_documented_workflows() -> dict[str, str]:
 
 def read_documented_variables(secrets: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that the workflow for Terraform passes to the action."""
-    step = yaml.safe_load(read_documented_workflow("Terraform"))["jobs"]["foretell"]["steps"][-1]
+    workflow = yaml.safe_load(read_documented_workflow("terraform-ci"))
+    step = workflow["jobs"]["foretell"]["steps"][-1]
     assert step.keys() == {"uses", "env"}, "tests run the action with its default inputs"
     values = {"${{ secrets." + name + " }}": value for name, value in secrets.items()}
     return {name: values[expression] for name, expression in step["env"].items()}
