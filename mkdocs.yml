@@ -58,6 +58,9 @@ nav:
           - guides/terraform-cloud.md
           - guides/terraform-ci.md
           - guides/apply.md
+          - guides/approvers.md
+          - guides/apply-recovery.md
+          - guides/apply-by-hash.md
           - guides/drift.md
           - guides/kubernetes-approvals.md
       - Pull requests:
@@ -86,6 +89,7 @@ nav:
       - concepts/plans.md
       - concepts/where-to-run.md
       - concepts/gitops.md
+      - concepts/approvals.md
       - SECURITY.md
       - specification.md
       - glossary.md

@@ -1,4 +1,4 @@
-"""`foretell apply` with the real tools, on the files of its how-to."""
+"""`foretell apply` with the real tools."""
 
 import asyncio
 import os
@@ -20,13 +20,18 @@ from tests.support.forges.ci_jobs import (
     write_event,
 )
 from tests.support.operator.runner_pod import assert_no_secret
-from tests.support.paths import ROOT
 from tests.support.server.installation import FORETELL
 from tests.support.services.github import serve_github
 from tests.support.terraform.plan_samples import KEY, SECRET
 
-HOWTO = (ROOT / "docs/guides/apply.md").read_text()
-(MAIN,) = re.findall(r"(?s)```hcl\n(.*?)```", HOWTO)
+MAIN = """\
+variable "password" {
+  sensitive = true
+}
+resource "terraform_data" "database" {
+  input = { size = "small", password = var.password }
+}
+"""
 INVENTORY = """\
 jobAgents:
   - name: infra
