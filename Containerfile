@@ -1,4 +1,4 @@
-# The image for servers, workers and pipelines. See docs/guides/image.md.
+# The image for servers, workers and pipelines. See docs/guides/install.md.
 ARG BASE_IMAGE=docker.io/library/debian:trixie-slim
 
 FROM $BASE_IMAGE AS system

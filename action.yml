@@ -1,4 +1,4 @@
-# See docs/guides/ci.md.
+# See docs/guides/github-actions.md.
 name: Foretell
 description: Plan a pull request on every target, apply what it showed, and detect drift.
 branding: {icon: eye, color: blue}

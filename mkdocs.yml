@@ -36,7 +36,6 @@ nav:
   - Get started:
       - README.md
       - guides/install.md
-      - guides/image.md
       - tutorial.md
       - guides/troubleshooting.md
   - Guides:
@@ -87,7 +86,6 @@ nav:
           - guides/write-an-agent.md
   - Concepts:
       - concepts/plans.md
-      - concepts/where-to-run.md
       - concepts/gitops.md
       - concepts/approvals.md
       - SECURITY.md
@@ -120,4 +118,3 @@ nav:
           - CONTRIBUTING.md
           - architecture.md
           - adr/README.md
-          - guides/release.md

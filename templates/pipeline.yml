@@ -1,5 +1,5 @@
 # A GitLab CI/CD component that plans merge requests, applies them, and detects drift.
-# See docs/guides/ci.md.
+# See docs/guides/gitlab.md.
 spec:
   inputs:
     image:

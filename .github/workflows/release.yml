@@ -1,4 +1,4 @@
-# See docs/guides/release.md. Nothing is published until everything is tested and built.
+# See CONTRIBUTING.md. Nothing is published until everything is tested and built.
 name: Release
 on:
   push:

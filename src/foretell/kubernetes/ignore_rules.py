@@ -1,6 +1,6 @@
 """Compile ignore rules: the differences between Kubernetes objects that don't count as changes.
 
-Rules come from a file (`IgnoreRules.read`, see docs/guides/diff.md) or from the `plan.ignore`
+Rules come from a file (`IgnoreRules.read`, see docs/guides/render.md) or from the `plan.ignore`
 setting (`open_compare_options`). For example:
 
     - kind: Deployment
