@@ -16,7 +16,7 @@ def main(tag: str, repository_url: str) -> None:
     sections = re.split(r"(?m)^## \[?([^\]\s]+).*\n", Path("CHANGELOG.md").read_text())
     notes = dict(zip(sections[1::2], sections[2::2], strict=True)).get(version, "").strip()
     if not notes:
-        sys.exit(f"CHANGELOG.md has no entries under the heading `## [{version}]`")
+        sys.exit(f"CHANGELOG.md has no entries under the heading `## {version}`")
     # On the page of a release, relative links don't lead to the repository's files.
     print(re.sub(r"\]\((?![a-z]+:|#)", f"]({repository_url}/blob/{tag}/", notes))
 
