@@ -1,4 +1,4 @@
-"""The result of `make dist` installs with the commands of the README."""
+"""The result of `make dist` installs with the documented commands, and runs the tutorial."""
 
 import os
 import re
@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.walkthrough import Terminal, follow_steps
 
 UV = shutil.which("uv") or str(ROOT / ".uv" / "bin" / "uv")
 NAME = f"foretell-{version('foretell')}"
@@ -39,7 +40,7 @@ def test_the_wheel_has_every_file_of_the_package(dist: Path) -> None:
 
 @pytest.mark.parametrize(("installer", "file"), [("uv tool", SOURCE_ARCHIVE), ("pipx", WHEEL)])
 def test_the_documented_command_installs_foretell_with_bytecode(
-    dist: Path, tmp_path: Path, installer: str, file: str
+    real_tool, dist: Path, tmp_path: Path, installer: str, file: str
 ) -> None:
     page = (ROOT / "docs/guides/install.md").read_text()
     (command,) = re.findall(rf"([^`\n]*{installer} install[^`\n]*) \.[`\n]", page)
@@ -65,6 +66,11 @@ def test_the_documented_command_installs_foretell_with_bytecode(
     if installer == "uv tool":
         assert sum(x.stat().st_size for x in packages.rglob("*") if x.is_file()) < 130_000_000
         check_commands_without_extra(foretell)
+    else:
+        home = tmp_path / "home"
+        home.mkdir()
+        tools = map(real_tool, ("kustomize", "opa", "kube-apiserver", "etcd"))
+        follow_steps(ROOT / "docs/tutorial.md", Terminal(home, tools, foretell))
 
 
 def check_commands_without_extra(foretell: Path) -> None:
