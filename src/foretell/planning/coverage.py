@@ -5,7 +5,9 @@
 """
 
 import os
-from collections.abc import Mapping, Sequence
+import posixpath
+import re
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from foretell.engine.coverage.calculator import CoverageCalculator
@@ -21,6 +23,7 @@ from foretell.text.globs import matches_any
 
 _UNLIKELY_INPUTS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
 """Files that have no Kubernetes objects, aren't named like values, and belong to no known tool."""
+_TOP_LEVEL_KEY = re.compile(r"(?m)^([\w-]+):")
 
 
 def compute_coverage(
@@ -36,7 +39,8 @@ def compute_coverage(
     # Blocking comes first, because a file that blocks is never exempt.
     files = _mark_blocking_files(files, change)
     excluded_by = _find_excluded_files(list_uses(reports), is_discovered=change.is_discovered)
-    return tuple(_exempt_if_undeployed(file, excluded_by) for file in files)
+    values_files = _find_unread_values_files(files, change, checkouts)
+    return tuple(_exempt_if_undeployed(file, excluded_by, values_files) for file in files)
 
 
 def _mark_blocking_files(
@@ -72,14 +76,48 @@ def _find_excluded_files(uses: Sequence[SourceUse], *, is_discovered: bool) -> d
     return excluded_by
 
 
-def _exempt_if_undeployed(file: ChangedFile, excluded_by: Mapping[str, str]) -> ChangedFile:
+def _find_unread_values_files(
+    files: Sequence[ChangedFile], change: PlannedChange, checkouts: ComparedCheckouts
+) -> set[str]:
+    """Return the unread YAML files whose keys are mostly those of a discovered chart's values.
+
+    Discovery finds values files by their paths, so it misses one such as `deploy/green.yaml`,
+    which a pipeline passes to helm.
+    """
+    candidates = [
+        file.path for file in files if file.is_unread and file.input_type == InputType.YAML
+    ]
+    if not candidates or not change.is_discovered:
+        return set()
+
+    def read_keys(path: str) -> set[str]:
+        return set(_TOP_LEVEL_KEY.findall("\n".join(checkouts.read(path))))
+
+    directories = {
+        str(resource.config.get("path", ""))
+        for inputs in change.all_inputs
+        for resource in inputs.inventory.resources
+    }
+    keys_per_chart = [read_keys(posixpath.join(path, "values.yaml")) for path in directories]
+
+    values_files = set()
+    for path in candidates:
+        keys = read_keys(path)
+        if any(len(keys & chart_keys) > len(keys) / 2 for chart_keys in keys_per_chart):
+            values_files.add(path)
+    return values_files
+
+
+def _exempt_if_undeployed(
+    file: ChangedFile, excluded_by: Mapping[str, str], values_files: Collection[str]
+) -> ChangedFile:
     if not file.is_unread or file.blocks:
         return file
 
     if deployer := excluded_by.get(file.path):
         note = f"it isn't deployed, because {deployer} excludes it"
         return ChangedFile(file.path, Coverage.NO_INPUT, note=note)
-    if file.input_type in _UNLIKELY_INPUTS:
+    if file.input_type in _UNLIKELY_INPUTS and file.path not in values_files:
         # It stays unread, because a fallback render may still find a source that reads it.
         return replace(file, coverage=Coverage.NO_INPUT, note="")
     return file

@@ -223,6 +223,17 @@ async def test_only_yaml_that_may_be_deployed_gets_a_warning(
     assert (run.risk, path in run.uncovered_paths) == (risk, risk == "unknown")
 
 
+async def test_yaml_with_the_keys_of_a_charts_values_gets_a_warning(shop: Shop) -> None:
+    files = {
+        "charts/web/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
+        "charts/web/templates/web.yaml": DEPLOYMENT % "{{ .Values.tag }}",
+        "charts/web/values.yaml": "tag: v1\nreplicas: 1\n",
+        "deploy/green.yaml": "tag: v2\n",
+    }
+    run = await shop.plan_pull_request(shop.propose(files, {"deploy/green.yaml": "tag: v3\n"}))
+    assert (run.risk, list(run.uncovered_paths)) == ("unknown", ["deploy/green.yaml"])
+
+
 async def test_a_file_that_its_application_excludes_is_not_deployed(shop: Shop) -> None:
     source = {"repoURL": URL, "path": "web", "directory": {"exclude": "old.yaml"}}
     destination = {"server": "https://kubernetes.default.svc", "namespace": "web"}
