@@ -14,25 +14,37 @@ _APPLYING_MANAGERS = (
     "helm", "kubectl", "argocd", "flux", "kustomize", "pulumi", "terraform", "hashicorp",
 )  # fmt: skip
 """Name prefixes of field managers that apply manifests without server-side apply."""
+_CLIENT_SIDE_MANAGERS = ("kubectl-client-side-apply", "argocd")
+"""Name prefixes of the field managers that also write the last-applied annotation."""
 APPLIED_AS_WHOLE = object()
 """In a template, stands for a map or list that `managedFields` lists without its contents."""
 
 
-def read_managed_templates(live: KubeObject) -> list[Any]:
-    """Return a template for each field manager that applied a manifest."""
+def read_managed_templates(live: KubeObject, *, has_last_applied: bool = False) -> list[Any]:
+    """Return a template for each field manager that applied a manifest.
+
+    Args:
+        has_last_applied: Leave out client-side apply, because the caller has its manifest from
+            the annotation. Its entry is less exact: it also lists the server's defaults.
+    """
     return [
         _select_fields(live, entry["fieldsV1"])
         for entry in get_maps(live, "metadata", "managedFields")
-        if isinstance(entry.get("fieldsV1"), dict) and _is_from_apply(entry)
+        if isinstance(entry.get("fieldsV1"), dict) and _is_from_apply(entry, has_last_applied)
     ]
 
 
-def _is_from_apply(entry: dict[str, Any]) -> bool:
+def _is_from_apply(entry: dict[str, Any], has_last_applied: bool) -> bool:
     """Return whether a `managedFields` entry comes from applying a manifest."""
     if entry.get("subresource"):  # such as `status` or `scale`
         return False
+    if entry.get("operation") == "Apply":
+        return True
+
     manager = str(entry.get("manager", "")).lower()
-    return entry.get("operation") == "Apply" or manager.startswith(_APPLYING_MANAGERS)
+    if has_last_applied and manager.startswith(_CLIENT_SIDE_MANAGERS):
+        return False
+    return manager.startswith(_APPLYING_MANAGERS)
 
 
 def _select_fields(value: Any, fields: dict[str, Any]) -> Any:

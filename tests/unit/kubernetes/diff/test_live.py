@@ -84,6 +84,20 @@ def test_removed_field_is_found_by_managed_fields() -> None:
         assert len(result.warnings) == 1
 
 
+@pytest.mark.parametrize("manager", ["kubectl-client-side-apply", "argocd-controller"])
+def test_a_default_that_client_side_apply_manages_is_no_change(manager: str) -> None:
+    deployed = with_managed_fields(
+        live_object(deployment(paused=True), progressDeadlineSeconds=600),
+        {"f:paused": {}, "f:progressDeadlineSeconds": {}},
+        manager=manager,
+        operation="Update",
+    )
+    result = diff([deployed], [deployment()], live=True)
+    assert [line for line in result.diff.split("\n") if line.startswith("- ")] == [
+        "-  paused: true"
+    ]
+
+
 def test_item_of_an_atomic_list_is_removed() -> None:
     def binding(*names: str, **defaults: str) -> dict[str, Any]:
         header = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding"}
