@@ -277,8 +277,8 @@ class Reason(StrEnum):
 
     `a plan doesn't evaluate requiredEnv`
 
-    If you trust the change, run [`helmfile diff`](../guides/helmfile.md#environment-variables-secrets-and-hooks) to
-    see the real result."""
+    If you trust the change, run `helmfile diff` to see the real result. A plan
+    [uses placeholders](../guides/helmfile.md#environment-variables-secrets-and-hooks)."""
     NOT_CHECKED = "not-checked"
     """The cluster or Helm performs a validation that Foretell doesn't, such as a Kyverno policy or
     a schema that refers to a URL.

@@ -169,8 +169,8 @@ class ServerSettings(_SettingsGroup):
     """The Kubernetes namespaces whose TerraformPlans each workspace can see, such as `{"acme":
     ["prod"]}`."""
     oidc_grants: tuple[OidcGrant, ...] = ()
-    """The roles of [CI jobs that authenticate with OpenID Connect](../guides/request-a-plan.md#plan-from-github-actions-with-oidc), as a JSON
-    list."""
+    """The roles of CI jobs that authenticate with
+    [OIDC](../guides/request-a-plan.md#plan-from-github-actions-with-oidc), as a JSON list."""
     sign_in_client_id: str = ""
     """Foretell's client ID at the identity provider for single sign-on."""
     sign_in_client_secret: SecretStr | None = None
