@@ -15,7 +15,7 @@ from foretell.model.commit import CommitReport, Risk
 from foretell.model.conclusion import Conclusion
 from foretell.model.plan import PlanRequest
 from foretell.planning.commit import plan_commit
-from foretell.planning.local import name_version, read_local_change
+from foretell.planning.local import LocalRevisions, name_version, read_local_change
 from foretell.planning.planner import Planner
 from foretell.report.document.encoding import encode, make_commit_document
 from foretell.report.layout import ReportLayout
@@ -94,12 +94,7 @@ async def plan_async(
             settings = settings.model_copy(update={"validate_objects": False})
 
         change = await read_local_change(
-            Path(path),
-            file,
-            settings,
-            base_revision=base,
-            head_revision=head or WORKTREE,
-            log=_log_line,
+            Path(path), file, settings, LocalRevisions(base, head or WORKTREE), log=_log_line
         )
         async with open_runner(settings, has_rules=bool(change.policies)) as runner:
             planner = Planner(runner, change.workspace, PlanRequest(change.tag), change.policies)

@@ -96,7 +96,7 @@ async def _check_drift(
         async with open_repository(settings, os.environ):
             pass  # a missing token fails the job before the plans start
 
-    change = await read_change(options, settings)
+    change = await read_change(options, settings, is_comparison=False)
     drift_check = make_drift_check(change, find_installed_agents(settings))
     report = await plan_change(drift_check, options, progress, settings, isolation=None)
     result = DriftReport.from_plans(report)

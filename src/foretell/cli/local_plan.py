@@ -21,7 +21,7 @@ from foretell.model.plan import CommitRef, PlanRequest
 from foretell.model.verdict import list_rules
 from foretell.planning.change import PlannedChange
 from foretell.planning.commit import plan_commit
-from foretell.planning.local import name_version, read_local_change
+from foretell.planning.local import LocalRevisions, name_version, read_local_change
 from foretell.planning.planner import Planner
 from foretell.policy.validator import Validator
 from foretell.system.isolation.sandbox import Isolation
@@ -70,17 +70,13 @@ async def plan_locally(
     return await plan_change(change, options, progress, settings, isolation=None)
 
 
-async def read_change(options: LocalPlanOptions, settings: Settings) -> PlannedChange:
-    """Return what to plan, and print what is compared. Raises ForetellError."""
+async def read_change(
+    options: LocalPlanOptions, settings: Settings, *, is_comparison: bool = True
+) -> PlannedChange:
+    """Return the change to plan. For a comparison, print its revisions. Raises ForetellError."""
     show_warnings(settings)
-    return await read_local_change(
-        Path(),
-        options.inventory,
-        settings,
-        base_revision=options.base,
-        head_revision=options.head,
-        log=print_note,
-    )
+    revisions = LocalRevisions(options.base, options.head, are_compared=is_comparison)
+    return await read_local_change(Path(), options.inventory, settings, revisions, log=print_note)
 
 
 async def plan_change(

@@ -76,7 +76,7 @@ def render(
 
 async def _render_targets(options: LocalPlanOptions, name: str) -> list[RenderedTarget]:
     settings = read_settings().model_copy(update={"validate_objects": False})
-    change = await read_change(options, settings)
+    change = await read_change(options, settings, is_comparison=False)
     async with open_runner(settings, has_rules=False) as runner:
         return await render_head(change, runner, name)
 

@@ -45,13 +45,27 @@ from foretell.system.settings.schema import Settings
 from foretell.system.tree import WORKTREE, find_work_tree
 
 
+@dataclass(frozen=True, slots=True)
+class LocalRevisions:
+    """The revisions that a command reads.
+
+    Attributes:
+        base: Defaults to the head's merge base with the default branch.
+        head: A git revision, or `WORKTREE` for the files as they are now.
+        are_compared: False for a command that shows only the head, such as `render`.
+    """
+
+    base: str | None
+    head: str
+    are_compared: bool = True
+
+
 async def read_local_change(
     start: Path,
     file: Path | None,
     settings: Settings,
+    revisions: LocalRevisions,
     *,
-    base_revision: str | None,
-    head_revision: str,
     log: Callable[[str], None],
 ) -> PlannedChange:
     """Check out two revisions, and read or discover their inventories.
@@ -59,8 +73,6 @@ async def read_local_change(
     Args:
         start: A directory in the repository.
         file: The inventory, relative to `start`. Defaults to `foretell.yaml`.
-        base_revision: Defaults to the head's merge base with the default branch.
-        head_revision: A git revision, or `WORKTREE` for the files as they are now.
         log: Receives notes and warnings for the user.
 
     Raises:
@@ -68,19 +80,20 @@ async def read_local_change(
     """
     checkouts = Checkouts(settings.cache_dir / "checkouts")
     root, locator = locate_inventory(file, start)
-    if base_revision:
-        chosen = ChosenBase(base_revision, description=base_revision)
+    if revisions.base:
+        chosen = ChosenBase(revisions.base, description=revisions.base)
     else:
-        chosen = await choose_base(checkouts, root, locator, head_revision)
+        chosen = await choose_base(checkouts, root, locator, revisions.head)
 
     base, head, branch_warning, origin = await asyncio.gather(
         check_out(checkouts, root, chosen.revision),
-        check_out(checkouts, root, head_revision),
-        get_outdated_branch_warning(root, chosen.revision, head_revision),
+        check_out(checkouts, root, revisions.head),
+        get_outdated_branch_warning(root, chosen.revision, revisions.head),
         read_origin(root),
     )
-    subject = "your files" if head.revision == WORKTREE else head.revision
-    log(f"Comparing {subject} with {chosen.description}")
+    if revisions.are_compared:
+        subject = "your files" if head.revision == WORKTREE else head.revision
+        log(f"Comparing {subject} with {chosen.description}")
     if branch_warning:
         log(f"warning: {branch_warning}")
 

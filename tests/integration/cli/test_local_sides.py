@@ -9,7 +9,7 @@ import pytest
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.planning.change import PlannedChange
-from foretell.planning.local import read_local_change
+from foretell.planning.local import LocalRevisions, read_local_change
 from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, find_work_tree
 from tests.support.git import commit_files, run_git, write_files
@@ -44,8 +44,7 @@ async def load_sides(
         repository,
         Path("foretell.yaml"),
         settings,
-        base_revision=base,
-        head_revision=head,
+        LocalRevisions(base, head),
         log=tell,
     )
 
@@ -169,7 +168,7 @@ async def discover_sides(directory: Path, base: str = "") -> PlannedChange:
     """Read the revisions as `foretell plan` without options does in `directory`."""
     settings = Settings(cache_dir=find_work_tree(directory).parent / "cache")
     return await read_local_change(
-        directory, None, settings, base_revision=base, head_revision=WORKTREE, log=print
+        directory, None, settings, LocalRevisions(base, WORKTREE), log=print
     )
 
 
