@@ -2,7 +2,7 @@
 
 Input that kubectl, Helm, kustomize and Argo CD read differently is refused with AmbiguousYaml.
 Otherwise, a pull request could deploy an object that the plan never showed. See
-docs/adr/0038-accept-only-plain-yaml.md.
+docs/adr/0038-accept-only-yaml-that-all-tools-parse-alike.md.
 """
 
 import re

@@ -2,7 +2,7 @@
 
 The kernel confines it: it can read only a copy of the checkout, open no socket, and start only
 helm. Without Landlock, it runs only if the user has allowed it to run unconfined.
-See docs/adr/0029-confine-helmfile-and-render-its-releases.md.
+See docs/adr/0029-sandbox-helmfile.md.
 """
 
 import os

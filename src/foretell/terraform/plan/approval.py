@@ -11,7 +11,7 @@ If any entry of the scope changes, even a comment in a file, so does the approva
 a plan without changes, which always has `EMPTY_HASH`. The names of the entries are hashed too, so
 rewording one voids existing approvals.
 
-See docs/adr/0032-an-approval-covers-the-stack.md.
+See docs/adr/0032-bind-an-approval-to-the-whole-stack.md.
 """
 
 from collections.abc import Mapping, Sequence

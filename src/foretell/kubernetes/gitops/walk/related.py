@@ -4,7 +4,7 @@ To check an edited Service, for example, the plan needs the Ingress that routes 
 declares such needs as *lookup keys*: a name, kind or namespace that another source must mention.
 
 Remote charts are slow, and a shared namespace can have dozens, so each cluster has a budget for
-them. The report counts those that exceed it. See docs/adr/0046-render-only-for-a-reason.md.
+them. The report counts those that exceed it. See ADR 46.
 """
 
 from collections import defaultdict
