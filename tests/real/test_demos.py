@@ -78,7 +78,7 @@ def test_without_opentofu_the_demo_shows_the_clusters(
         "FORETELL_VALIDATE_OBJECTS": "false",
     }
 
-    command = [Path(sys.executable).with_name("foretell"), "demo"]
+    command = [str(Path(sys.executable).with_name("foretell")), "demo"]
     process = subprocess.run(command, env=env, capture_output=True, text=True, check=True)
 
     assert process.stderr.startswith("The example upgrades a Helm chart")
