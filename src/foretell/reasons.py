@@ -35,7 +35,8 @@ class Reason(StrEnum):
 
     `it tracks release-2`
 
-    If you do merge into that branch, set `branch` to its name in `foretell.yaml`."""
+    If you do merge into that branch, set `discovery.branch` to its name. If you list the
+    deployments yourself, set `branch` in the agent's config."""
     MISSING_SOURCE = "missing-source"
     """Foretell can't find the files to render. They come from a bucket, a submodule, or a
     GitRepository that none of the planned files defines.

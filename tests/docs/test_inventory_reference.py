@@ -17,7 +17,7 @@ def test_the_examples_are_valid() -> None:
     assert len(examples) >= 3
     for example in examples:
         loaded = parse_inventory({"example.yaml": example})
-        assert len(loaded.inventory.deployments) == (0 if loaded.has_discovery_key else 1)
+        assert len(loaded.inventory.deployments) == (1 if "deployments:" in example else 0)
 
 
 def test_the_example_with_deployments_has_four_targets() -> None:

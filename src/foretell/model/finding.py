@@ -384,7 +384,8 @@ class Check(StrEnum):
     a volume claim moves to another application. The check also reports a renamed StatefulSet, which
     starts with new, empty claims.
 
-    Turn off pruning for the object, and deploy that change first."""
+    Protect the object from deletion, and deploy that change first. Use `prune: disabled` for Flux,
+    `helm.sh/resource-policy: keep` for Helm, or `Prune=false,Delete=false` for Argo CD."""
     LOST_DATA = "lost-data"
     """Your change deletes data:
 
@@ -448,7 +449,7 @@ class Check(StrEnum):
     this effect. The finding is only a `note` unless the plan destroys the resource.
 
     Restore `prevent_destroy`. To stop managing the object without destroying it, use a `removed`
-    block."""
+    block with `lifecycle { destroy = false }`."""
     NOT_CHECKED = "not-checked"
     """Foretell couldn't check an object, so it may have missed a problem. The message gives the
     reason. Common reasons are:

@@ -62,7 +62,8 @@ class HelmConfig(BaseModel):
     values_files: list[OneLine] = []
     """Values files, relative to the repository's root. Later files override earlier ones."""
     kubeconfig: Annotated[str, Field(min_length=1)] | None = None
-    """A secret reference to a kubeconfig. If set, Foretell compares with the live release."""
+    """A secret reference to a kubeconfig. Foretell compares with the live release only if there is
+    no base revision and no recorded version."""
     timeout: Duration = timedelta(seconds=60)
     """The time limit for one run of helm. Default: `60s`."""
 
