@@ -57,7 +57,7 @@ blockquote:has(.warning) { border-color: #9a6700 }
 .caution { color: #cf222e; font-weight: 500 }
 .warning { color: #9a6700; font-weight: 500 }
 code { font: 12px "JetBrains Mono"; background: #eff1f3; padding: 2px 4px; border-radius: 6px }
-pre { background: #f6f8fa; padding: 12px; border-radius: 6px; overflow: hidden }
+pre { background: #f6f8fa; padding: 12px 12px 0; overflow: hidden; max-height: 9lh }
 pre code { background: none; padding: 0 }
 .hunk { color: #8250df }
 .added { color: #116329; background: #dafbe1 }
