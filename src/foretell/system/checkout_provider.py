@@ -185,5 +185,5 @@ class CheckoutProvider:
 def _make_forbidden_error(path: Path) -> AgentRejected:
     return AgentRejected(
         f"reading {path} is not allowed: a server reads only the directories that "
-        "FORETELL_CHART_ROOTS names. List it there, or set repoURL to a git repository"
+        "FORETELL_CHART_ROOTS names. List it there, or set repoURL to a remote git URL"
     )
