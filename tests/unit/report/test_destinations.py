@@ -2,6 +2,7 @@
 
 from foretell.model.rollup import TargetRollup, aggregate_targets
 from foretell.report.changes.destinations import Destinations
+from foretell.report.sections.change_table import spell_out_counts
 from tests.support.report.golden_plans import ARGO, CLOUD, make_invocation, make_target
 
 
@@ -29,3 +30,7 @@ def test_an_environment_stands_for_its_clusters_although_it_also_has_stacks() ->
 def test_a_stack_is_not_called_a_cluster() -> None:
     targets = [*STAGING[:3], STACKS[0]]
     assert DESTINATIONS.describe(targets, counts=True) == "4 of 15 destinations"
+
+
+def test_all_clusters_are_not_spelled_out_because_a_stack_is_missing() -> None:
+    assert spell_out_counts([PRODUCTION], Destinations([*PRODUCTION, *STACKS])) == []

@@ -9,6 +9,9 @@ application, and the *destination*, which is a cluster or an environment.
     dev           shared    dev           the environment, if the cluster hosts several
     qa            shared    qa/shared     both, if that environment also has other clusters
     qa            qa-2      qa-2
+
+Terraform stacks have destinations too, which are counted separately. So "8 of 9 clusters" and
+"production" describe the Kubernetes targets in the same way with and without stacks in the report.
 """
 
 from collections import Counter, defaultdict
@@ -52,10 +55,10 @@ class Destinations:
         self.count = len(names)
 
         # A target without an agent could be of either type, so it belongs to both sets.
-        self._of_stacks = set(
+        self._stack_destinations = set(
             self.list_names(rollup for rollup in targets if is_stack(rollup) or not rollup.agents)
         )
-        self._of_clusters = set(self.list_names(filterfalse(is_stack, targets)))
+        self._cluster_destinations = set(self.list_names(filterfalse(is_stack, targets)))
 
         self.namer = ApplicationNamer(targets, deployment, names.union(self._by_environment))
         affected = {self.namer.name_target(rollup) for rollup in targets if rollup.is_affected}
@@ -87,18 +90,18 @@ class Destinations:
         if not counts:
             return format_count(count, noun)
 
-        total = len(self._find_peers(targets))
+        total = len(self.find_peers(targets))
         if count < total:
             return f"{count:,} of {format_count(total, noun)}"
         return f"all {format_count(count, noun)}"
 
-    def _find_peers(self, targets: Sequence[TargetRollup]) -> set[str]:
+    def find_peers(self, targets: Sequence[TargetRollup]) -> set[str]:
         """Return all destinations of the same type as these targets: stacks, clusters or both."""
         if all(map(is_stack, targets)):
-            return self._of_stacks
+            return self._stack_destinations
         if any(map(is_stack, targets)):
-            return self._of_stacks | self._of_clusters
-        return self._of_clusters
+            return self._stack_destinations | self._cluster_destinations
+        return self._cluster_destinations
 
     def is_counted(self, targets: Sequence[TargetRollup]) -> bool:
         """Return whether `describe` only counts these destinations."""
@@ -108,7 +111,7 @@ class Destinations:
         """Return quoted destinations, replacing those that make up an environment with its name."""
         names = self.list_names(targets)
         remaining = set(names)
-        peers = self._find_peers(targets)
+        peers = self.find_peers(targets)
         labels = []
         for environment in dict.fromkeys(rollup.target.environment_name for rollup in targets):
             members = self._by_environment[environment] & peers
@@ -174,9 +177,9 @@ class Destinations:
             return "cluster" if any(map(is_application, targets)) else "environment"
         if all(map(is_stack, targets)):
             return "stack"
-        return (
-            "cluster" if self._of_clusters.issuperset(self.list_names(targets)) else "destination"
-        )
+        if self._cluster_destinations.issuperset(self.list_names(targets)):
+            return "cluster"
+        return "destination"
 
     def _is_named_after_environment(self, rollup: TargetRollup) -> bool:
         name = self._by_target_id[rollup.target.id]

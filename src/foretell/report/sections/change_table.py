@@ -89,7 +89,8 @@ def spell_out_counts(
     lines = []
     for targets in target_groups:
         names = sorted(destinations.list_names(targets))
-        if destinations.is_counted(targets) and len(names) < destinations.count:
+        has_all = len(names) == len(destinations.find_peers(targets))
+        if destinations.is_counted(targets) and not has_all:
             where = destinations.describe(targets, counts=True)
             lines.append(f"{where}: {', '.join(map(quote_name, names))}")
     return list(dict.fromkeys(lines))
