@@ -23,7 +23,7 @@ from foretell.text.globs import matches_any
 
 _UNLIKELY_INPUTS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
 """Files that have no Kubernetes objects, aren't named like values, and belong to no known tool."""
-_TOP_LEVEL_KEY = re.compile(r"(?m)^([\w-]+):")
+_TOP_LEVEL_KEY = re.compile(r"""(?m)^\ufeff?["']?([\w-]++)["']?:""")
 
 
 def compute_coverage(
@@ -79,7 +79,7 @@ def _find_excluded_files(uses: Sequence[SourceUse], *, is_discovered: bool) -> d
 def _find_unread_values_files(
     files: Sequence[ChangedFile], change: PlannedChange, checkouts: ComparedCheckouts
 ) -> set[str]:
-    """Return the unread YAML files whose keys are mostly those of a discovered chart's values.
+    """Return the unread YAML files that resemble the values of a discovered chart.
 
     Discovery finds values files by their paths, so it misses one such as `deploy/green.yaml`,
     which a pipeline passes to helm.
@@ -90,22 +90,42 @@ def _find_unread_values_files(
     if not candidates or not change.is_discovered:
         return set()
 
-    def read_keys(path: str) -> set[str]:
-        return set(_TOP_LEVEL_KEY.findall("\n".join(checkouts.read(path))))
-
-    directories = {
+    # A target that isn't a chart has no `values.yaml`, and so no keys.
+    target_paths = {
         str(resource.config.get("path", ""))
         for inputs in change.all_inputs
         for resource in inputs.inventory.resources
     }
-    keys_per_chart = [read_keys(posixpath.join(path, "values.yaml")) for path in directories]
+    keys_per_target = [
+        _read_top_level_keys(posixpath.join(path, "values.yaml"), checkouts)
+        for path in target_paths
+    ]
 
     values_files = set()
     for path in candidates:
-        keys = read_keys(path)
-        if any(len(keys & chart_keys) > len(keys) / 2 for chart_keys in keys_per_chart):
+        keys = _read_top_level_keys(path, checkouts)
+        if any(_resembles_values(keys, default_keys) for default_keys in keys_per_target):
             values_files.add(path)
     return values_files
+
+
+def _read_top_level_keys(path: str, checkouts: ComparedCheckouts) -> set[str]:
+    """Return the keys that a YAML file has in either revision."""
+    return {key for text in checkouts.read(path) for key in _TOP_LEVEL_KEY.findall(text)}
+
+
+def _resembles_values(keys: set[str], default_keys: set[str]) -> bool:
+    """Return whether at least half of a file's keys are among a chart's default values.
+
+    >>> _resembles_values({"replicas", "extraEnv"}, {"replicas", "image"})
+    True
+    >>> _resembles_values({"name", "steps", "image"}, {"replicas", "image"})
+    False
+    """
+    if not keys or not default_keys:
+        return False
+    shared_keys = keys & {*default_keys, "global"}  # every chart accepts `global`
+    return len(shared_keys) >= len(keys) / 2
 
 
 def _exempt_if_undeployed(
