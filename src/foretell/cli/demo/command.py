@@ -1,6 +1,7 @@
 """`foretell demo`: plan an example release."""
 
 import asyncio
+import os
 import tempfile
 from pathlib import Path
 from typing import Annotated
@@ -55,6 +56,7 @@ def demo(
       foretell plan --local -f /tmp/shop/foretell.yaml --base 1.8.2 --head 1.9.0
     """
     print_note(_INTRODUCTION)
+    _unset_terraform_variables()
     with tempfile.TemporaryDirectory(prefix="foretell-demo-") as directory:
         report = asyncio.run(_plan_example(read_settings(), keep or Path(directory) / "shop"))
 
@@ -66,6 +68,13 @@ def demo(
 
     # The example is meant to have changes and a denial, so only an error fails the demo.
     raise CommandExit(EXIT_ERROR if exit_code == EXIT_ERROR else 0)
+
+
+def _unset_terraform_variables() -> None:
+    """Ignore the user's settings, such as `TF_WORKSPACE`, which would make the stack Unknown."""
+    for name in list(os.environ):
+        if name.startswith("TF_"):
+            del os.environ[name]
 
 
 def _describe_kinds(report: CommitReport) -> str:
