@@ -17,6 +17,7 @@ jobs:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
+      - run: make setup # without the limit below, which the current versions may not meet
       - run: make lock
         env:
           UV_EXCLUDE_NEWER: 7 days # most malicious releases are withdrawn sooner
@@ -32,4 +33,4 @@ jobs:
           gh auth setup-git
           git push --set-upstream origin HEAD
           gh pr create --fill \
-            --body "Close and reopen this pull request to run the tests. A workflow's token can't start them."
+            --body "Close and reopen this pull request to run the tests. Check that it doesn't undo an update from the last seven days."
