@@ -27,11 +27,13 @@ from pathlib import Path
 from tests.support.paths import ROOT
 
 START_MARKER = "<!-- steps -->"
-_STEPS = re.compile(rf"(?s){START_MARKER}(.*?)<!-- end of steps -->")
+_END_MARKER = "<!-- end of steps -->"
+_STEPS = re.compile(rf"(?s){START_MARKER}(.*?){_END_MARKER}")
 _BLOCK = re.compile(r"(?ms)^(?:<!-- exit code (\d) -->\n+)?(`{3,})(\w+)\n(.*?)^\2$")
 _TREE_ENTRY = re.compile(r"(?m)^(.*?)[├└]── (\S+)")
 _TREE_INDENT = len("│   ")
 _HASH = re.compile(r"\b[0-9a-f]{7,64}\b")
+"""A commit id or a digest. It also matches long numbers, because an id can have only digits."""
 _INSTALLED_FORETELL = Path(sys.executable).with_name("foretell")
 # Each block runs in a new shell, which restores the directory and the variables of the last one.
 _SCRIPT = """
@@ -71,7 +73,7 @@ class Terminal:
     def run(self, commands: str, exit_code: int = 0) -> str:
         """Return what the commands print, with `~` for the home directory."""
         process = subprocess.run(
-            ["sh", "-ec", _SCRIPT + commands],
+            ["bash", "-e", "-o", "pipefail", "-c", _SCRIPT + commands],
             cwd=self.directory,
             env={
                 "PATH": f"{self._home / 'bin'}:{os.environ['PATH']}",
@@ -109,26 +111,31 @@ def follow_steps(page: Path, terminal: Terminal) -> None:
         output = terminal.run(block.text, block.exit_code)
         if not blocks or blocks[0].language != "text":
             assert output == "", f"add a `text` block for the output of:\n{block.text}"
-        elif not matches_output((printed := blocks.pop(0)).text, output):
-            outdated.append((printed, output))
+            continue
+
+        shown = blocks.pop(0)
+        if not matches_output(shown.text, output):
+            outdated.append((shown, output))
 
     updated = text
-    for printed, output in reversed(outdated):
-        updated = updated[: printed.start] + output + updated[printed.start + len(printed.text) :]
+    for shown, output in reversed(outdated):
+        updated = updated[: shown.start] + output + updated[shown.start + len(shown.text) :]
     if os.environ.get("FORETELL_WRITE_GOLDEN"):
         page.write_text(updated)
     assert page.read_text() == updated
 
 
-def matches_output(printed: str, output: str) -> bool:
+def matches_output(shown: str, output: str) -> bool:
     """Return whether a page's block shows this output. Commit ids and hashes may differ."""
-    parts = re.split(r"(?m)^…\n", _HASH.sub("HASH", printed))
+    parts = re.split(r"(?m)^…\n", _HASH.sub("HASH", shown))
     pattern = r"(?:.*\n)*".join(map(re.escape, parts))
     return re.fullmatch(pattern, _HASH.sub("HASH", output)) is not None
 
 
 def _find_blocks(text: str) -> Iterator[_Block]:
+    assert text.count(START_MARKER) == text.count(_END_MARKER)
     for steps in _STEPS.finditer(text):
+        assert "```" not in _BLOCK.sub("", steps[1]), "a block is indented, or has no language"
         for match in _BLOCK.finditer(text, *steps.span(1)):
             exit_code, _, language, content = match.groups("0")
             yield _Block(language, content, match.start(4), int(exit_code))
@@ -146,7 +153,7 @@ def _apply_block(block: _Block, directory: Path) -> None:
     if block.language == "diff":
         file.write_text(_apply_edit(body, file.read_text()))
     elif file.exists():
-        assert body in file.read_text()
+        assert f"\n{body}" in f"\n{file.read_text()}"
     else:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(body)
