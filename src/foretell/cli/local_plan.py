@@ -75,7 +75,7 @@ async def read_change(
 ) -> PlannedChange:
     """Return the change to plan. For a comparison, print its revisions. Raises ForetellError."""
     show_warnings(settings)
-    revisions = LocalRevisions(options.base, options.head, are_compared=is_comparison)
+    revisions = LocalRevisions(options.base, options.head, is_comparison=is_comparison)
     return await read_local_change(Path(), options.inventory, settings, revisions, log=print_note)
 
 

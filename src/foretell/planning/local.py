@@ -52,12 +52,12 @@ class LocalRevisions:
     Attributes:
         base: Defaults to the head's merge base with the default branch.
         head: A git revision, or `WORKTREE` for the files as they are now.
-        are_compared: False for a command that shows only the head, such as `render`.
+        is_comparison: False for a command that shows only the head, such as `render`.
     """
 
     base: str | None
     head: str
-    are_compared: bool = True
+    is_comparison: bool = True
 
 
 async def read_local_change(
@@ -91,7 +91,7 @@ async def read_local_change(
         get_outdated_branch_warning(root, chosen.revision, revisions.head),
         read_origin(root),
     )
-    if revisions.are_compared:
+    if revisions.is_comparison:
         subject = "your files" if head.revision == WORKTREE else head.revision
         log(f"Comparing {subject} with {chosen.description}")
     if branch_warning:

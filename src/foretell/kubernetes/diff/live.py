@@ -75,7 +75,7 @@ def _select_applied(live: KubeObject, desired: KubeObject | None) -> KubeObject:
     """Return `live` with only the fields that were applied earlier, or that `desired` sets."""
     cleaned = _remove_bookkeeping(live)
     last_applied = _read_last_applied(live)
-    recorded = read_managed_templates(live, has_last_applied=last_applied is not None)
+    recorded = read_managed_templates(live, skip_client_side=last_applied is not None)
     if last_applied is not None:
         recorded.append(last_applied)
 

@@ -20,21 +20,21 @@ APPLIED_AS_WHOLE = object()
 """In a template, stands for a map or list that `managedFields` lists without its contents."""
 
 
-def read_managed_templates(live: KubeObject, *, has_last_applied: bool = False) -> list[Any]:
+def read_managed_templates(live: KubeObject, *, skip_client_side: bool = False) -> list[Any]:
     """Return a template for each field manager that applied a manifest.
 
     Args:
-        has_last_applied: Leave out client-side apply, because the caller has its manifest from
-            the annotation. Its entry is less exact: it also lists the server's defaults.
+        skip_client_side: Leave out the managers that use client-side apply. Their entries also
+            list the server's defaults, so the last-applied annotation is more exact.
     """
     return [
         _select_fields(live, entry["fieldsV1"])
         for entry in get_maps(live, "metadata", "managedFields")
-        if isinstance(entry.get("fieldsV1"), dict) and _is_from_apply(entry, has_last_applied)
+        if isinstance(entry.get("fieldsV1"), dict) and _is_from_apply(entry, skip_client_side)
     ]
 
 
-def _is_from_apply(entry: dict[str, Any], has_last_applied: bool) -> bool:
+def _is_from_apply(entry: dict[str, Any], skip_client_side: bool) -> bool:
     """Return whether a `managedFields` entry comes from applying a manifest."""
     if entry.get("subresource"):  # such as `status` or `scale`
         return False
@@ -42,7 +42,7 @@ def _is_from_apply(entry: dict[str, Any], has_last_applied: bool) -> bool:
         return True
 
     manager = str(entry.get("manager", "")).lower()
-    if has_last_applied and manager.startswith(_CLIENT_SIDE_MANAGERS):
+    if skip_client_side and manager.startswith(_CLIENT_SIDE_MANAGERS):
         return False
     return manager.startswith(_APPLYING_MANAGERS)
 

@@ -194,7 +194,7 @@ def _find_mismatched_claims(claims: Mapping[str, Any], grant: OidcGrant) -> list
     if not matches_pattern(grant.repository.lower(), repository):
         mismatches.append("repository")
 
-    # Not a dict, in which a `ref` under `claims` would replace the grant's own.
+    # If `claims` also has a `ref`, both patterns must match.
     for name, pattern in [("ref", grant.ref), *grant.claims.items()]:
         if not matches_pattern(pattern, claims.get(name)):
             mismatches.append(name)
