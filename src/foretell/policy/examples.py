@@ -17,7 +17,7 @@ from foretell.errors import InvalidRequest
 from foretell.model.verdict import Rule, VerdictStatus
 from foretell.policy.opa import Opa
 from foretell.policy.plan_inputs import PolicyInput, UnavailableInput
-from foretell.policy.suite import RULE_SUFFIX
+from foretell.policy.suite_files import RULE_SUFFIX
 from foretell.text.yaml import dump
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import has_inventory
 from foretell.model.inventory import Policy, PolicyRule
-from foretell.policy.suite import EXAMPLE_SUFFIXES, RULE_SUFFIX, is_rule_file
+from foretell.policy.suite_files import EXAMPLE_SUFFIXES, RULE_SUFFIX, is_rule_file
 
 
 def read_standalone_policies(paths: Sequence[Path]) -> list[Policy]:

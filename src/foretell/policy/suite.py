@@ -1,9 +1,4 @@
-"""Run the tests of rules.
-
-`NAME.rego` can have two kinds of tests. `NAME_test.rego` has `test_` rules, which import the rule's
-package and set `input` using `with`. An example `NAME.CASE.yaml` has an `input`, and the expected
-messages in `deny` and `warn`, in any order.
-"""
+"""Run the tests of rules. `suite_files.py` describes their files."""
 
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -13,13 +8,16 @@ from foretell.errors import InvalidRequest
 from foretell.model.verdict import Rule, VerdictStatus
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import EvaluationFailed
+from foretell.policy.suite_files import (
+    RULE_SUFFIX,
+    TEST_SUFFIX,
+    guess_rule_file,
+    is_example_of,
+    is_rule_file,
+    is_test_of,
+    read_example,
+)
 from foretell.system.isolation.process import ProcessError
-from foretell.text.yaml import load_documents
-
-RULE_SUFFIX = ".rego"
-TEST_SUFFIX = "_test.rego"
-EXAMPLE_SUFFIXES = (".yaml", ".yml", ".json")
-_EXAMPLE_KEYS = {"input", "deny", "warn"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,31 +40,8 @@ async def run_tests(opa: Opa, files: Mapping[str, str]) -> AsyncIterator[TestRes
             yield result
 
     for name in sorted(files):
-        if name not in rule_files and not any(_is_test_of(name, rule) for rule in rule_files):
-            yield TestResult(name, "has a rule", f"{_guess_rule_file(name)} doesn't exist")
-
-
-def _guess_rule_file(test_file: str) -> str:
-    """Return `NAME.rego` for `NAME_test.rego` or `NAME.CASE.yaml`."""
-    if test_file.endswith(TEST_SUFFIX):
-        return test_file.removesuffix(TEST_SUFFIX) + RULE_SUFFIX
-    directory, slash, basename = test_file.rpartition("/")
-    return directory + slash + basename.partition(".")[0] + RULE_SUFFIX
-
-
-def is_rule_file(name: str) -> bool:
-    return name.endswith(RULE_SUFFIX) and not name.endswith(TEST_SUFFIX)
-
-
-def _is_test_of(file: str, rule_file: str) -> bool:
-    stem = rule_file.removesuffix(RULE_SUFFIX)
-    return file == stem + TEST_SUFFIX or _is_example_of(file, rule_file)
-
-
-def _is_example_of(file: str, rule_file: str) -> bool:
-    """Return whether `file` is an example, such as `NAME.CASE.yaml` for `NAME.rego`."""
-    stem = rule_file.removesuffix(RULE_SUFFIX)
-    return file.startswith(f"{stem}.") and file.endswith(EXAMPLE_SUFFIXES)
+        if name not in rule_files and not any(is_test_of(name, rule) for rule in rule_files):
+            yield TestResult(name, "has a rule", f"{guess_rule_file(name)} doesn't exist")
 
 
 async def _test_rule(
@@ -85,7 +60,7 @@ async def _test_rule(
             yield result
 
     for file in sorted(files):
-        if _is_example_of(file, rule_file):
+        if is_example_of(file, rule_file):
             rule = Rule(policy="", name=rule_file, rego=files[rule_file])
             failure = await _run_example(opa, rule, file, files[file])
             yield TestResult(file, "has the expected messages", failure)
@@ -124,7 +99,7 @@ def _describe_test_failure(values: Sequence[Any]) -> str:
 async def _run_example(opa: Opa, rule: Rule, name: str, text: str) -> str:
     """Evaluate a rule on the example in `text`. Return why the test fails, or ""."""
     try:
-        example = _read_example(text, name)
+        example = read_example(text, name)
     except InvalidRequest as error:
         return str(error)
 
@@ -138,21 +113,6 @@ async def _run_example(opa: Opa, rule: Rule, name: str, text: str) -> str:
         _describe_mismatch("warn", verdict.warnings, example.get("warn")),
     ]
     return "; ".join(filter(None, differences))
-
-
-def _read_example(text: str, name: str) -> Mapping[str, Any]:
-    documents = load_documents(text, source=name)
-    value = documents[0].value if len(documents) == 1 else None
-    if not isinstance(value, dict) or not isinstance(value.get("input"), dict):
-        raise InvalidRequest("expected a map with `input` (a map) and `deny` (a list of messages)")
-    if unknown := value.keys() - _EXAMPLE_KEYS:
-        raise InvalidRequest(f"unknown key {min(unknown)!r}: expected input, deny and warn")
-
-    for key in ("deny", "warn"):
-        messages = [] if value.get(key) is None else value[key]
-        if not isinstance(messages, list) or not all(isinstance(entry, str) for entry in messages):
-            raise InvalidRequest(f'{key}: expected a list of messages, such as ["not allowed"]')
-    return value
 
 
 def _describe_mismatch(rule: str, messages: Iterable[str], expected: Iterable[str] | None) -> str:

@@ -25,8 +25,9 @@ from foretell.errors import InvalidRequest
 from foretell.model.plan import PlanId
 from foretell.policy.examples import record_examples
 from foretell.policy.local_files import read_rules, read_suite
-from foretell.policy.suite import TestResult, is_rule_file
+from foretell.policy.suite import TestResult
 from foretell.policy.suite import run_tests as run_rule_tests
+from foretell.policy.suite_files import is_rule_file
 
 Directory = Annotated[
     Path, typer.Argument(help="A directory of rules with their tests and examples.")
