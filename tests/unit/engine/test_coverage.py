@@ -296,3 +296,24 @@ def test_any_pair_of_checkouts_classifies_jsonnet(tmp_path: Path, name: str) -> 
     """Mandatory rules apply to a skipped target only if one of its changed files has a type."""
     (tmp_path / name).write_text("{}")
     assert classify_file(name, ComparedCheckouts(tmp_path, tmp_path)) == "Jsonnet"
+
+
+RULE_EXAMPLE = "input: {manifest: {proposed: [{apiVersion: v1, kind: Service}]}}\ndeny: []\n"
+
+
+@pytest.mark.parametrize(
+    ("path", "old", "new", "coverage"),
+    [
+        ("rules/ports.web.yaml", "", RULE_EXAMPLE, Coverage.CONFIGURATION),
+        ("rules/other.web.yaml", "", RULE_EXAMPLE, Coverage.NOT_COVERED),
+        ("rules/ports.web.yaml", MANIFEST, RULE_EXAMPLE, Coverage.NOT_COVERED),
+        ("rules/ports.web.yaml", "", RULE_EXAMPLE + MANIFEST, Coverage.NOT_COVERED),
+        ("rules/ports.web.yaml", "", f"{RULE_EXAMPLE}---\n{MANIFEST}", Coverage.NOT_COVERED),
+    ],
+    ids=["example", "no rule", "was a manifest", "also a manifest", "second document"],
+)
+def test_a_rules_example_is_not_a_manifest(
+    path: str, old: str, new: str, coverage: Coverage
+) -> None:
+    files = Files({"rules/ports.rego": "", path: new}, base={path: old})
+    assert account(path, HELM, UNCHANGED, files).coverage is coverage

@@ -35,6 +35,7 @@ from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
+from foretell.policy.suite_files import is_example_of, is_rule_file, read_example
 from foretell.report.changes.charts import list_new_dependencies
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.yaml import load_documents
@@ -118,6 +119,8 @@ class CoverageCalculator:
             return ChangedFile(path, Coverage.NOT_COVERED, note=note)
         if self._readers.belongs_to_skipped_deployment(path, input_type):
             return ChangedFile(path, Coverage.OTHER_DEPLOYMENT)
+        if input_type is InputType.MANIFEST and self._is_rule_example(path):
+            return ChangedFile(path, Coverage.CONFIGURATION)
         return ChangedFile(
             path,
             Coverage.NOT_COVERED,
@@ -135,6 +138,23 @@ class CoverageCalculator:
             return False
         # The inventory's directory may also contain charts or Jsonnet, so only plain YAML counts.
         return classify_file(path, self._files) in (InputType.YAML, InputType.VALUES)
+
+    def _is_rule_example(self, path: str) -> bool:
+        """Return whether a file is a rule's test case, whose `input` can resemble a manifest."""
+        directory, name = posixpath.split(path)
+        rule_files = filter(is_rule_file, self._files.list_names(directory))
+        if not any(is_example_of(name, rule_file) for rule_file in rule_files):
+            return False
+
+        # Check all of the content too, because a real manifest can have such a name.
+        if self._files.is_truncated(path):
+            return False
+        try:
+            for text in filter(None, self._files.read(path)):
+                read_example(text, path)
+        except InvalidRequest:
+            return False
+        return True
 
     def _is_only_kubernetes_input(self, path: str, input_type: FileType | None) -> bool:
         """Return whether a file that a target reads has no effect beyond the rendered objects."""
