@@ -53,10 +53,15 @@ _STAYS = Verb("stays", "stay")
 
 
 class Phrase(NamedTuple):
-    """A verb and the words that follow it, if any."""
+    """A verb and the words that follow it, if any.
+
+    Attributes:
+        compares_values: Whether `rest` is one field with its old and its new value.
+    """
 
     verb: Verb
     rest: str = ""
+    compares_values: bool = False
 
 
 Predicate = tuple[Phrase, ...]
@@ -111,7 +116,8 @@ def format_sentence(subjects: Sequence[str], predicate: Predicate) -> str:
 def format_predicate(predicate: Predicate, *, is_plural: bool = False) -> str:
     """Return the words after the subject: "loses `replicas`, and restarts"."""
     *first, last = (
-        f"{verb.plural if is_plural else verb.singular} {rest}".rstrip() for verb, rest in predicate
+        f"{phrase.verb.plural if is_plural else phrase.verb.singular} {phrase.rest}".rstrip()
+        for phrase in predicate
     )
     return f"{', '.join(first)}, and {last}" if first else last
 
@@ -235,10 +241,12 @@ def _describe_fields(fields: Sequence[FieldChange]) -> list[Phrase]:
             sections = [*sections[:_MAX_NAMED], "other fields"]
         return [Phrase(_CHANGES, join_with_and(sections))]
 
-    texts_by_verb: dict[Verb, list[str]] = {}
+    # Fields with and without values don't share a verb. In "changes `size` from `1` to `2` and
+    # `zone`", the second field would read as a new value of the first.
+    texts_by_form: dict[tuple[Verb, bool], list[str]] = {}
     for phrase in dict.fromkeys(map(_describe_field, fields)):
-        texts_by_verb.setdefault(phrase.verb, []).append(phrase.rest)
-    return [Phrase(verb, join_with_and(texts)) for verb, texts in texts_by_verb.items()]
+        texts_by_form.setdefault((phrase.verb, phrase.compares_values), []).append(phrase.rest)
+    return [Phrase(verb, join_with_and(texts)) for (verb, _), texts in texts_by_form.items()]
 
 
 def _merge_list_elements(fields: Sequence[FieldChange]) -> list[FieldChange]:
@@ -273,7 +281,9 @@ def _describe_field(field: FieldChange) -> Phrase:
     new = shorten_value(field.new)
     if old is None or new is None or old == new:  # masked, too long, or equal once formatted
         return Phrase(_CHANGES, name)
-    return Phrase(_CHANGES, f"{name} from {format_code(old)} to {format_code(new)}")
+    return Phrase(
+        _CHANGES, f"{name} from {format_code(old)} to {format_code(new)}", compares_values=True
+    )
 
 
 def _describe_added_or_deleted(field: FieldChange) -> Phrase:
