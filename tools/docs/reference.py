@@ -182,24 +182,28 @@ def _find_keys(schema: Schema) -> Schema | None:
     """Return the schema of a map with fixed keys, also if it's optional or in a list or a map."""
     if "properties" in schema:
         return None if schema["properties"].keys() == set(Check) else schema
-    children = (*schema.get("anyOf", ()), schema.get("items"), schema.get("additionalProperties"))
+
+    # A value can be a map, or a list as its short form. Only the map has all keys.
+    variants = sorted(schema.get("anyOf", ()), key=lambda variant: "properties" not in variant)
+    children = (*variants, schema.get("items"), schema.get("additionalProperties"))
     return next(filter(None, (_find_keys(c) for c in children if isinstance(c, dict))), None)
 
 
-def _format_keys(schema: Schema, seen: dict[str, str], path: str = "") -> Iterator[str]:
-    """Yield a nested list. `seen` has the path of each map whose keys are listed already."""
-    indent = "    " * path.count("/")
+def _format_keys(schema: Schema, seen: dict[str, str], path: tuple[str, ...] = ()) -> Iterator[str]:
+    """Yield a nested list. `seen` has a label for each map whose keys are listed already."""
+    indent = "    " * len(path)
     for key, value in schema["properties"].items():
         name = f"**`{key}`**" if key in schema.get("required", ()) else f"`{key}`"
         facts = [_format_choices(value.get("enum")), _format_default(value.get("default"))]
         nested = _find_keys(value)
         identity = json.dumps(nested and nested["properties"])
         if nested and identity in seen:
-            nested, facts = None, [f"Same keys as `{seen[identity]}`."]
+            nested, facts = None, [f"Same keys as {seen[identity]}."]
         yield indent + _format_entry(name, value.get("description"), *facts)
         if nested:
-            seen[identity] = key
-            yield from _format_keys(nested, seen, f"{path}/{key}")
+            nested_path = (*path, key)
+            seen[identity] = f"`{'.'.join(nested_path)}`" if path else f"the top-level `{key}`"
+            yield from _format_keys(nested, seen, nested_path)
 
 
 def format_inventory() -> Iterator[str]:
