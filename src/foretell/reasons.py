@@ -286,8 +286,8 @@ class Reason(StrEnum):
 
     `the cluster's Kyverno or Gatekeeper policies weren't evaluated`
 
-    Pass the output of [`foretell render`](../guides/render.md) to the tool that performs the
-    validation."""
+    Review the diff against those policies or that schema. To check a requirement in every plan,
+    [write it as a rule](../guides/policies.md)."""
     SKIPPED_RELATED_SOURCES = "skipped-related-sources"
     """More than ten other releases with a remote chart may be related to your change, usually
     because they share its namespace. Foretell skipped some of them. The diff is complete, but the
