@@ -32,7 +32,8 @@ class CommandEntry(NamedTuple):
 _COMMANDS_BY_TASK: Final = {
     "Start": {
         "demo": CommandEntry(
-            "demo.command:demo", "Try Foretell on an example repository with nine clusters."
+            "demo.command:demo",
+            "Try Foretell on an example with nine clusters and a Terraform stack.",
         ),
         "init": CommandEntry(
             "init.command:init",
