@@ -11,10 +11,12 @@ TOOLS = (
     *("helm4", "helmfile", "kustomize", "tofu", "terragrunt"),
     *("opa", "conftest", "kube-apiserver", "etcd"),
 )
+PAGES_WITH_SERVICES = ("argo-cd-server.md", "terraform-cloud.md")
+"""These have their own tests, which start the service first."""
 PAGES = [
     page
     for page in (ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md")))
-    if START_MARKER in page.read_text()
+    if START_MARKER in page.read_text() and page.name not in PAGES_WITH_SERVICES
 ]
 
 
