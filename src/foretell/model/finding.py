@@ -145,8 +145,8 @@ class Check(StrEnum):
     anyway.
 
     The finding is only a `note` if you restore a value that the field had in one of the last 20
-    commits of the target branch. The cluster probably rejected the value in between. Plans on a
-    Foretell server don't make this exception.
+    commits of the target branch. The cluster probably rejected the later edit, and still has the
+    restored value. Plans on a Foretell server don't make this exception.
 
     Rename the object, delete it before you deploy, or have your deployer recreate it, for example
     with Flux's `force`."""

@@ -125,7 +125,8 @@ def apply(
     create_workspace: Annotated[
         bool,
         typer.Option(
-            "--create-workspace", help="Create a missing workspace. Needs an instance admin."
+            "--create-workspace",
+            help="Create a missing workspace. Needs an admin token for all workspaces.",
         ),
     ] = False,
     server: ServerOption = DEFAULT_SERVER,

@@ -151,7 +151,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 
       foretell plan --base HEAD
 
-      foretell plan --base origin/main --head HEAD -o markdown
+      foretell plan --head HEAD -o markdown
 
       foretell plan --comment
 

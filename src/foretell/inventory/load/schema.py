@@ -567,7 +567,7 @@ class InventoryModel(StrictModel):
     environments: list[EnvironmentModel] = []
     """Groups of resources, such as staging and production, in the order to apply them."""
     resources: list[ResourceModel] = []
-    """The places to deploy to, such as clusters."""
+    """The destinations to deploy to, such as clusters."""
     deployments: list[DeploymentModel] = []
     """Your applications and infrastructure. Without this key, Foretell auto-detects them."""
     policies: list[PolicyModel] = []

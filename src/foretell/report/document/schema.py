@@ -186,7 +186,7 @@ class DiagnosticDocument(Document, kw_only=True):
     """Something that a plan couldn't determine, or had to assume. See docs/reference/unknown.md.
 
     `subject` is the title of an object or a release, or empty for the whole target. A diagnostic is
-    `preexisting` if the base has it too, and the change doesn't touch what it's about.
+    `preexisting` if the base has it too, and the change doesn't affect its `subject`.
     """
 
     reason: Reason
