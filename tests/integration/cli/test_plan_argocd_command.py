@@ -391,3 +391,14 @@ def test_the_error_of_a_parent_has_none_of_its_passwords(
     targets = run_plan(address, capsys)
     assert "bad value ***" in targets["new"]["message"]
     assert "canary" not in json.dumps(targets)
+
+
+def test_selecting_a_deployment_does_not_hide_the_error_of_a_parent(
+    address: str, argocd: FakeArgoCD, clone: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The commit deletes the directory of `top`, which indirectly defines `a` in `web`."""
+    children = {"v1": [make_child("a")]}
+    propose(argocd, clone, {"top": [make_parent("teams", "v1")], **children}, children)
+
+    assert run(["plan", "--argocd", address, "--deployment", "web"]) == 1
+    assert "top" in capsys.readouterr().err.splitlines()[-1]

@@ -36,8 +36,15 @@ async def plan_argo_change(
         context_lines: The number of unchanged lines around each change, or None for the default.
 
     Raises:
-        InvalidRequest: The change doesn't affect `only_deployment`.
+        InvalidRequest: The change doesn't affect `only_deployment`, or its effect on that
+            deployment is unknown because an app of apps or ApplicationSet can't be rendered.
     """
+    if only_deployment and change.assumptions:
+        # Each assumption has the error of such a parent. The parent may define Applications of
+        # this deployment, although the targets that would show its error belong to other ones.
+        errors = dict.fromkeys(assumption.detail for assumption in change.assumptions.values())
+        raise InvalidRequest("; ".join(errors))
+
     current = _make_inventory(change, change.current)
     proposed = _make_inventory(change, change.proposed)
     all_inputs = []
