@@ -18,9 +18,15 @@ from foretell.inventory.load.files import read_any_file
 from foretell.system.tree import is_inside_any
 
 _POLICY_RULE: Final = re.compile(
-    r"^(?:deny|violation|warn)(?:_\w+)?(?:\[| contains )", re.MULTILINE
+    r"""^(?:deny|violation|warn)(?:
+            (?:_\w+)?\[                      # deny[msg]
+          | \s*:?=                           # deny := messages
+          | _\w+\s*:?=\s*[\[{][^|\n]*\|      # deny_size := {msg | ...}, but not a test's data
+        )
+      | ^[ \t]*(?:deny|violation|warn)(?:_\w+)?\s+contains\s""",
+    re.MULTILINE | re.VERBOSE,
 )
-"""The head of a rule that Conftest evaluates: `deny[msg]`, or `warn_size contains msg`."""
+"""The head of a rule that Conftest evaluates."""
 
 
 class RuleFiles(Protocol):
@@ -118,6 +124,10 @@ def _is_test(path: str, text: str) -> bool:
     True
     >>> _is_test("load_test.rego", "deny contains message if { ... }")
     False
+    >>> _is_test("load_test.rego", "deny := {message | ... }")
+    False
+    >>> _is_test("limits_test.rego", 'deny_input := {"kind": "Pod"}')
+    True
     """
     return path.endswith("_test.rego") and not _POLICY_RULE.search(text)
 
