@@ -54,6 +54,9 @@ class Files:
     def is_truncated(self, path: str) -> bool:
         return False
 
+    def contains(self, path: str, word: str) -> bool:
+        return any(word in text for text in self.read(path))
+
     def list_names(self, directory: str) -> Sequence[str]:
         paths = {entry for path in self.head for entry in (path, *list_parents(path)) if entry}
         return sorted(

@@ -31,7 +31,15 @@ def test_the_logic_of_a_template(tmp_path: Path, mebibytes: int) -> None:
     assert changes_template_logic("main.jsonnet", files)
 
 
-def test_a_manifest(tmp_path: Path) -> None:
-    files = append_after_padding(tmp_path, "pod.json", '{"apiVersion": "v1"}', mebibytes=1)
+@pytest.mark.parametrize("mebibytes", [1, 5])
+@pytest.mark.parametrize("name", ["pod.json", "pod.yaml"])
+def test_a_manifest(tmp_path: Path, name: str, mebibytes: int) -> None:
+    files = append_after_padding(tmp_path, name, '{"apiVersion": "v1"}', mebibytes)
 
-    assert classify_file("pod.json", files) is InputType.MANIFEST
+    assert classify_file(name, files) is InputType.MANIFEST
+
+
+def test_a_large_data_file_is_not_a_manifest(tmp_path: Path) -> None:
+    files = append_after_padding(tmp_path, "cities.json", '{"name": "Oslo"}', mebibytes=5)
+
+    assert classify_file("cities.json", files) is None

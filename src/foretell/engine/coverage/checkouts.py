@@ -40,6 +40,9 @@ class ComparedCheckouts:
                     return True
         return False
 
+    def contains(self, path: str, word: str) -> bool:
+        return any(_contains(root, path, word.encode()) for root in (self._base, self._head))
+
     def list_names(self, directory: str) -> Sequence[str]:
         if directory not in self._names_by_directory:
             names = set[str]()
@@ -98,6 +101,17 @@ def _may_refer_to_paths(file: str) -> bool:
     if file.startswith(("doc/", "docs/")):
         return False
     return bool(_CONFIG_OR_SCRIPT.fullmatch(file)) or is_renderer_code(file)
+
+
+def _contains(root: Path, path: str, word: bytes) -> bool:
+    """Search a whole file in chunks, to limit the memory use."""
+    with suppress(AgentRejected, OSError), safe_join(root, path).open("rb") as file:
+        overlap = b""  # the word can start in the previous chunk
+        while chunk := file.read(_MAX_BYTES):
+            if word in overlap + chunk:
+                return True
+            overlap = chunk[-len(word) :]
+    return False
 
 
 def _read_start(root: Path, path: str) -> str:

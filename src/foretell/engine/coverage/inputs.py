@@ -30,6 +30,9 @@ class ComparedFiles(Protocol):
     def is_truncated(self, path: str) -> bool:
         """Return whether `read` omits the end of a large file, which could hide any change."""
 
+    def contains(self, path: str, word: str) -> bool:
+        """Return whether a file has a word in either revision, even after the end of `read`."""
+
     def list_names(self, directory: str) -> Sequence[str]:
         """Return the names in a directory of either revision."""
 
@@ -264,6 +267,9 @@ def _classify_standalone_file(path: str, files: ComparedFiles) -> InputType | No
 
     if name == "index.yaml" and _is_chart_index(path, files):
         return None  # it has an `apiVersion`, but isn't a manifest
+    is_large_document = name.endswith((".yaml", ".yml", ".json")) and files.is_truncated(path)
+    if is_large_document and files.contains(path, "apiVersion"):
+        return InputType.MANIFEST
     if any(map(_API_VERSION.search, files.read(path))):
         return None if _is_for_developer_tool(path, files) else InputType.MANIFEST
 
@@ -288,7 +294,7 @@ def _is_component_config(path: str, files: ComparedFiles) -> bool:
     """Return whether a file is a KubeletConfiguration or the like, which is no API object."""
     text = "\n".join(files.read(path))
     versions = _API_VERSION_VALUE.findall(text)
-    if not versions or _METADATA.search(text):
+    if not versions or _METADATA.search(text) or files.is_truncated(path):
         return False
     return all(map(_COMPONENT_API.match, versions))
 
@@ -304,4 +310,5 @@ def _is_chart_index(path: str, files: ComparedFiles) -> bool:
     """Return whether a file lists the charts of a Helm repository, and has no object."""
     old_text, new_text = files.read(path)
     text = f"\n{old_text}\n{new_text}"
-    return "\nentries:" in text and "\ngenerated:" in text and "\nkind:" not in text
+    has_object = "\nkind:" in text or files.contains(path, "\nkind:")
+    return "\nentries:" in text and "\ngenerated:" in text and not has_object
