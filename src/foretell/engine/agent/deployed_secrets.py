@@ -81,13 +81,23 @@ def _mask_rotated_secrets(text: str, proposed: str, placeholders: Iterable[str])
     # A line that starts with a secret has an empty prefix, which matches every changed line. So
     # skip such lines if the deployed text has all current secrets.
     candidates = proposed_lines
-    if all(placeholder in text for placeholder in used):
+    has_all_secrets = all(placeholder in text for placeholder in used)
+    if has_all_secrets:
         candidates = {line for line in proposed_lines if not line.startswith(tuple(used))}
     secret_lines = _SecretLines(candidates, used)
 
+    # If the text before a rotated secret changed too, any changed line may have the old secret.
+    lines = text.split("\n")
+    changed_lines = set(lines) - proposed_lines - {""}
+    is_located = any(secret_lines.find_rotated_prefix(line) is not None for line in changed_lines)
+    if not has_all_secrets and not is_located:
+        return "\n".join(
+            _ROTATED_SECRET_PLACEHOLDER if line in changed_lines else line for line in lines
+        )
+
     masked = []
     follows_secret = False
-    for line in text.split("\n"):
+    for line in lines:
         if line in proposed_lines:
             masked.append(line)
             follows_secret = False

@@ -45,8 +45,9 @@ def test_a_change_beside_current_secrets_stays_visible() -> None:
         ("db://USER:PASSWORD@a\ndb://USER@b", "db://app-user:rotated@a\ndb://app-user@b"),
         ("PASSWORD", "rotated"),
         ("key=PASSWORD", "key=rotated-1\nrotated-2"),
+        ("run -h new -p PASSWORD", "run -h old -p rotated"),
     ],
-    ids=["shared prefix", "own line", "several lines"],
+    ids=["shared prefix", "own line", "several lines", "changed prefix"],
 )
 def test_a_rotated_secret_stays_hidden_in_a_longer_text(proposed: str, deployed: str) -> None:
     masked = mask_deployed_secrets(f"{deployed}\nport=80", f"{proposed}\nport=80", PLACEHOLDERS)
