@@ -52,12 +52,15 @@ def is_base_of_other_environment(graph: SourceGraph, path: str) -> bool:
     # If `clusters/prod` or `envs/prod-eu` includes it, it's a base within its own environment.
     readers = graph.list_readers(path)
     relative_paths = [posixpath.relpath(reader, parent or ".") for reader in readers if reader]
+    earlier_stage = re.compile(f"(?:pre|non)[-_.]?{re.escape(name)}")  # `non-prod` isn't `prod`
     for other in relative_paths:
         is_outside_parent = other.startswith("..")
-        has_same_name = re.search(f"(?<!pre){re.escape(name)}", other)  # `preprod` isn't `prod`
+        has_same_name = name in earlier_stage.sub("", other)
         if is_outside_parent or has_same_name:
             return False
-    return any(read_names(other).environment for other in relative_paths)
+    return any(
+        read_names(other).environment or earlier_stage.search(other) for other in relative_paths
+    )
 
 
 def is_unused_base(layout: RepositoryLayout, path: str, overlays: set[str]) -> bool:

@@ -689,9 +689,12 @@ def test_the_defaults_are_planned_unless_a_values_file_is_for_production(
     assert ("web" in list_paths(discover(files))) is has_defaults
 
 
-def test_production_is_planned_if_a_deployed_preprod_includes_it(discover: Discover) -> None:
-    files = overlays(prod="base", preprod="prod")
-    files["root.yaml"] = application("web", "deploy/preprod")
+@pytest.mark.parametrize("name", ["preprod", "pre-prod", "nonprod", "non-prod"])
+def test_production_is_planned_if_a_deployed_preprod_includes_it(
+    discover: Discover, name: str
+) -> None:
+    files = overlays(prod="base", **{name: "prod"})
+    files["root.yaml"] = application("web", f"deploy/{name}")
 
     assert list_paths(discover(files)) == ["deploy/prod", "root.yaml"]
 
