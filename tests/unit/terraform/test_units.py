@@ -282,6 +282,13 @@ def test_a_unit_that_may_read_too_many_files_depends_on_everything(read: Read) -
     assert not get_unit(stack).problem
 
 
+def test_any_input_may_be_secret_if_a_unit_may_read_too_many_files(read: Read) -> None:
+    stack = read(f"inputs = {{\n  a = read_terragrunt_config({ANY_OF_MANY})\n}}\n", MANY_FILES)
+
+    assert get_unit(stack).has_secret_inputs
+    assert not get_unit(stack).public_inputs
+
+
 def test_a_unit_that_may_include_too_many_files_is_not_planned(read: Read) -> None:
     stack = read(f"include {{\n  path = {ANY_OF_MANY}\n}}\n", MANY_FILES)
 

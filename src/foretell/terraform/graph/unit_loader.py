@@ -81,6 +81,11 @@ class UnitConfigLoader:
     loaded: dict[tuple[str, str], UnitConfig | None] = field(default_factory=dict)
 
     @property
+    def is_full(self) -> bool:
+        """Whether MAX_CONFIGS is exceeded, so that `load` skips all further files."""
+        return len(self.loaded) > MAX_CONFIGS
+
+    @property
     def has_skipped_includes(self) -> bool:
         """Whether MAX_CONFIGS has left out a file that may define the unit's own settings."""
         return any((path, self.unit_directory) not in self.loaded for path in self.reads.includes)
@@ -93,7 +98,7 @@ class UnitConfigLoader:
         key = (path, directory)
         if key in self.loaded:
             return self.loaded[key]
-        if len(self.loaded) > MAX_CONFIGS:
+        if self.is_full:
             self.reads.paths.add(WHOLE_REPOSITORY)  # the skipped file may read anything
             return None
         self.loaded[key] = None  # stays if the file is missing or invalid

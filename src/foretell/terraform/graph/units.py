@@ -112,6 +112,8 @@ def read_unit(
         problem = f"{file} has values or includes that are nested too deeply: flatten them"
         return Unit(directory, configs={file}, paths={WHOLE_REPOSITORY}, problem=problem)
 
+    if loader.is_full:  # a skipped file may decrypt any input
+        unit = replace(unit, has_secret_inputs=True, public_inputs=set())
     if loader.has_skipped_includes:
         problem = (
             f"{file} may load more than {MAX_CONFIGS} Terragrunt files: "
