@@ -14,8 +14,10 @@ _APPLYING_MANAGERS = (
     "helm", "kubectl", "argocd", "flux", "kustomize", "pulumi", "terraform", "hashicorp",
 )  # fmt: skip
 """Name prefixes of field managers that apply manifests without server-side apply."""
-_CLIENT_SIDE_MANAGERS = ("kubectl-client-side-apply", "argocd")
-"""Name prefixes of the field managers that also write the last-applied annotation."""
+_CLIENT_SIDE_MANAGERS = ("kubectl", "argocd")
+"""Name prefixes of the field managers whose tools write the last-applied annotation.
+
+This includes `kubectl-rollout`: the next apply keeps its fields, which aren't in the annotation."""
 APPLIED_AS_WHOLE = object()
 """In a template, stands for a map or list that `managedFields` lists without its contents."""
 

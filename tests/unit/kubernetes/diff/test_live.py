@@ -84,7 +84,9 @@ def test_removed_field_is_found_by_managed_fields() -> None:
         assert len(result.warnings) == 1
 
 
-@pytest.mark.parametrize("manager", ["kubectl-client-side-apply", "argocd-controller"])
+@pytest.mark.parametrize(
+    "manager", ["kubectl-client-side-apply", "kubectl-create", "argocd-controller"]
+)
 def test_a_default_that_client_side_apply_manages_is_no_change(manager: str) -> None:
     deployed = with_managed_fields(
         live_object(deployment(paused=True), progressDeadlineSeconds=600),
