@@ -8,12 +8,15 @@ import os
 import posixpath
 import re
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.inputs import InputType
 from foretell.engine.coverage.lines import locate_findings
+from foretell.errors import AgentRejected
+from foretell.kubernetes.helm.metadata import parse_dependency_entries
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
 from foretell.model.plan_report import PlanReport
@@ -90,16 +93,12 @@ def _find_unread_values_files(
     if not candidates or not change.is_discovered:
         return set()
 
-    # A target that isn't a chart has no `values.yaml`, and so no keys.
     target_paths = {
         str(resource.config.get("path", ""))
         for inputs in change.all_inputs
         for resource in inputs.inventory.resources
     }
-    keys_per_target = [
-        _read_top_level_keys(posixpath.join(path, "values.yaml"), checkouts)
-        for path in target_paths
-    ]
+    keys_per_target = [_read_chart_keys(path, checkouts) for path in target_paths]
 
     values_files = set()
     for path in candidates:
@@ -107,6 +106,16 @@ def _find_unread_values_files(
         if any(_resembles_values(keys, default_keys) for default_keys in keys_per_target):
             values_files.add(path)
     return values_files
+
+
+def _read_chart_keys(directory: str, checkouts: ComparedCheckouts) -> set[str]:
+    """Return the keys of a chart's default values and subcharts, or none if it isn't a chart."""
+    keys = _read_top_level_keys(posixpath.join(directory, "values.yaml"), checkouts)
+    for text in checkouts.read(posixpath.join(directory, "Chart.yaml")):
+        with suppress(AgentRejected):  # the chart's own plan reports an invalid file
+            subcharts = parse_dependency_entries({"Chart.yaml": text.encode()}, "Chart.yaml")
+            keys.update(str(entry.get("alias") or entry.get("name")) for entry in subcharts)
+    return keys
 
 
 def _read_top_level_keys(path: str, checkouts: ComparedCheckouts) -> set[str]:
@@ -121,10 +130,16 @@ def _resembles_values(keys: set[str], default_keys: set[str]) -> bool:
     True
     >>> _resembles_values({"name", "steps", "image"}, {"replicas", "image"})
     False
+    >>> _resembles_values({"global", "scrape_configs"}, {"replicas", "image"})
+    False
     """
     if not keys or not default_keys:
         return False
-    shared_keys = keys & {*default_keys, "global"}  # every chart accepts `global`
+
+    # Every chart accepts `global`, but so do other tools, such as Prometheus.
+    shared_keys = keys & {*default_keys, "global"}
+    if shared_keys == {"global"}:
+        return keys == shared_keys
     return len(shared_keys) >= len(keys) / 2
 
 

@@ -234,6 +234,18 @@ async def test_yaml_with_the_keys_of_a_charts_values_gets_a_warning(shop: Shop) 
     assert (run.risk, list(run.uncovered_paths)) == ("unknown", ["deploy/green.yaml"])
 
 
+async def test_yaml_with_the_values_of_a_subchart_gets_a_warning(shop: Shop) -> None:
+    chart = "apiVersion: v2\nname: %s\nversion: 1.0.0\n"
+    files = {
+        "shop/Chart.yaml": chart % "shop" + "dependencies: [{name: web, version: 1.0.0}]",
+        "shop/charts/web/Chart.yaml": chart % "web",
+        "shop/charts/web/templates/web.yaml": DEPLOYMENT % "{{ .Values.tag }}",
+        "shop/charts/web/values.yaml": "tag: v1\n",
+    }
+    run = await shop.plan_pull_request(shop.propose(files, {"deploy/green.yaml": "web: {tag: v2}"}))
+    assert (run.risk, list(run.uncovered_paths)) == ("unknown", ["deploy/green.yaml"])
+
+
 async def test_a_file_that_its_application_excludes_is_not_deployed(shop: Shop) -> None:
     source = {"repoURL": URL, "path": "web", "directory": {"exclude": "old.yaml"}}
     destination = {"server": "https://kubernetes.default.svc", "namespace": "web"}
