@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shlex
 import tempfile
 from pathlib import Path
 from typing import Annotated
@@ -92,7 +93,7 @@ def _describe_kinds(report: CommitReport) -> str:
 def _format_next_steps(exit_code: int, directory: Path | None) -> str:
     if directory:
         purpose = "To plan your own changes to the example"
-        command = f"plan -f {directory}/foretell.yaml"
+        command = shlex.join(["plan", "-f", f"{directory}/foretell.yaml"])
     else:
         purpose = "To change this repository and plan it"
         command = "demo --keep /tmp/shop"
