@@ -228,6 +228,7 @@ ACCOUNTS = {
     .replace("foretell", "planner")
     .replace("*/*-plan-????????", "plans/*"),
     "reader": "p, reader, applications, get, default/*, allow\n",
+    "developer": "g, developer, role:admin\n",
     "elsewhere": "p, elsewhere, applications, *, other/*, allow\n",
     "stranger": "",
 }
