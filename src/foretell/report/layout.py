@@ -165,10 +165,7 @@ class ReportLayout:
 
     def list_counted_destinations(self) -> list[str]:
         """Spell out each count in the headline or the table: "4 of 9 clusters: a, b, c, d"."""
-        counted = [row.targets for row in self.changes[:MAX_ITEMS]]
-        everywhere = self.destinations.describe(self._changed_targets)
-        if not self.has_table or self.headline.destination == everywhere:
-            counted.insert(0, self._changed_targets)
+        counted = [self._changed_targets, *(row.targets for row in self.changes[:MAX_ITEMS])]
         return spell_out_counts(counted, self.destinations)
 
     @cached_property
