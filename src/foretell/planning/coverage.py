@@ -132,14 +132,16 @@ def _resembles_values(keys: set[str], default_keys: set[str]) -> bool:
     False
     >>> _resembles_values({"global", "scrape_configs"}, {"replicas", "image"})
     False
+    >>> _resembles_values({"global", "nameOverride"}, {"global"})
+    True
     """
     if not keys or not default_keys:
         return False
 
     # Every chart accepts `global`, but so do other tools, such as Prometheus.
+    if keys.isdisjoint(default_keys):
+        return keys == {"global"}
     shared_keys = keys & {*default_keys, "global"}
-    if shared_keys == {"global"}:
-        return keys == shared_keys
     return len(shared_keys) >= len(keys) / 2
 
 
