@@ -18,15 +18,14 @@ from foretell.inventory.load.files import read_any_file
 from foretell.system.tree import is_inside_any
 
 _POLICY_RULE: Final = re.compile(
-    r"""^(?:deny|violation|warn)(?:
-            (?:_\w+)?\[                      # deny[msg]
-          | \s*:?=                           # deny := messages
-          | _\w+\s*:?=\s*[\[{][^|\n]*\|      # deny_size := {msg | ...}, but not a test's data
-        )
-      | ^[ \t]*(?:deny|violation|warn)(?:_\w+)?\s+contains\s""",
+    r"""^(?:deny|violation|warn) (?: (?:_\w+)?\[ | \s*:?= )
+      | ^[ \t]*(?:deny|violation|warn)(?:_\w+)? \s+contains\s""",
     re.MULTILINE | re.VERBOSE,
 )
-"""The head of a rule that Conftest evaluates."""
+"""The head of a rule that Conftest evaluates: `deny[msg]`, `deny :=` or `warn_size contains`."""
+_RULE_OR_TEST_DATA: Final = re.compile(r"(?m)^(?:deny|violation|warn)_\w+\s*:?=")
+"""An assignment such as `deny_size :=`. Tests also name their inputs like this."""
+_TEST_RULE: Final = re.compile(r"(?m)^test_")
 
 
 class RuleFiles(Protocol):
@@ -116,7 +115,7 @@ def read_conftest_directory(
 
 
 def _is_test(path: str, text: str) -> bool:
-    """Return whether a file is named like a test, and has no `deny` or `warn` rule of its own.
+    r"""Return whether a file is named like a test, and has no `deny` or `warn` rule of its own.
 
     The name alone isn't enough: dropping a policy about load tests would lose its denials.
 
@@ -126,10 +125,14 @@ def _is_test(path: str, text: str) -> bool:
     False
     >>> _is_test("load_test.rego", "deny := {message | ... }")
     False
-    >>> _is_test("limits_test.rego", 'deny_input := {"kind": "Pod"}')
+    >>> _is_test("load_test.rego", "deny_load := [message] if { ... }")
+    False
+    >>> _is_test("limits_test.rego", "deny_input := { ... }\ntest_limits if { ... }")
     True
     """
-    return path.endswith("_test.rego") and not _POLICY_RULE.search(text)
+    if not path.endswith("_test.rego") or _POLICY_RULE.search(text):
+        return False
+    return bool(_TEST_RULE.search(text)) or not _RULE_OR_TEST_DATA.search(text)
 
 
 def _resolve(inventory_file: str, path: str) -> str:
