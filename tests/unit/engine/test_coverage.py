@@ -1,6 +1,7 @@
 """The coverage of changed files."""
 
 import posixpath
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -54,8 +55,8 @@ class Files:
     def is_truncated(self, path: str) -> bool:
         return False
 
-    def contains(self, path: str, word: str) -> bool:
-        return any(word in text for text in self.read(path))
+    def contains(self, path: str, pattern: re.Pattern[str]) -> bool:
+        return any(map(pattern.search, self.read(path)))
 
     def list_names(self, directory: str) -> Sequence[str]:
         paths = {entry for path in self.head for entry in (path, *list_parents(path)) if entry}

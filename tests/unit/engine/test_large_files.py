@@ -40,6 +40,8 @@ def test_a_manifest(tmp_path: Path, name: str, mebibytes: int) -> None:
 
 
 def test_a_large_data_file_is_not_a_manifest(tmp_path: Path) -> None:
-    files = append_after_padding(tmp_path, "cities.json", '{"name": "Oslo"}', mebibytes=5)
+    files = append_after_padding(
+        tmp_path, "search.json", '["set the apiVersion field"]', mebibytes=5
+    )
 
-    assert classify_file("cities.json", files) is None
+    assert classify_file("search.json", files) is None

@@ -14,6 +14,7 @@ from foretell.system.tree import list_entries, safe_join
 
 _MAX_BYTES = 4 * 1024**2
 """Limits the time and memory for large data files. A Kubernetes object is smaller than this."""
+_MAX_MATCH_BYTES = 100
 _CONFIG_OR_SCRIPT = re.compile(r".*(?:\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|cue|sh)|Makefile)")
 _PATH_WORD = re.compile(r"(?<![\w./*-])[\w./*-]++(?!:)")
 """Matches a possible path, but not a YAML key such as `images:`."""
@@ -40,8 +41,8 @@ class ComparedCheckouts:
                     return True
         return False
 
-    def contains(self, path: str, word: str) -> bool:
-        return any(_contains(root, path, word.encode()) for root in (self._base, self._head))
+    def contains(self, path: str, pattern: re.Pattern[str]) -> bool:
+        return any(_contains(root, path, pattern) for root in (self._base, self._head))
 
     def list_names(self, directory: str) -> Sequence[str]:
         if directory not in self._names_by_directory:
@@ -103,14 +104,14 @@ def _may_refer_to_paths(file: str) -> bool:
     return bool(_CONFIG_OR_SCRIPT.fullmatch(file)) or is_renderer_code(file)
 
 
-def _contains(root: Path, path: str, word: bytes) -> bool:
+def _contains(root: Path, path: str, pattern: re.Pattern[str]) -> bool:
     """Search a whole file in chunks, to limit the memory use."""
     with suppress(AgentRejected, OSError), safe_join(root, path).open("rb") as file:
-        overlap = b""  # the word can start in the previous chunk
+        overlap = b""  # a match can start in the previous chunk
         while chunk := file.read(_MAX_BYTES):
-            if word in overlap + chunk:
+            if pattern.search((overlap + chunk).decode(errors="replace")):
                 return True
-            overlap = chunk[-len(word) :]
+            overlap = chunk[-_MAX_MATCH_BYTES:]
     return False
 
 

@@ -30,8 +30,8 @@ class ComparedFiles(Protocol):
     def is_truncated(self, path: str) -> bool:
         """Return whether `read` omits the end of a large file, which could hide any change."""
 
-    def contains(self, path: str, word: str) -> bool:
-        """Return whether a file has a word in either revision, even after the end of `read`."""
+    def contains(self, path: str, pattern: re.Pattern[str]) -> bool:
+        """Return whether either revision has a short pattern, even after the end of `read`."""
 
     def list_names(self, directory: str) -> Sequence[str]:
         """Return the names in a directory of either revision."""
@@ -254,6 +254,7 @@ _DEVELOPER_TOOL_API = re.compile(
     r"(?:backstage\.io|cli\.kyverno\.io|k3d\.io|kind\.x-k8s\.io|skaffold)/"
 )
 _COMPONENT_API = re.compile(r"(?:(?!kustomize)\w+\.config|apiserver|audit|kubeadm)\.k8s\.io/")
+_KIND = re.compile(r"(?m)^kind:")
 _METADATA = re.compile(r"""(?<!\w)metadata["']? ?:""")
 
 
@@ -268,7 +269,7 @@ def _classify_standalone_file(path: str, files: ComparedFiles) -> InputType | No
     if name == "index.yaml" and _is_chart_index(path, files):
         return None  # it has an `apiVersion`, but isn't a manifest
     is_large_document = name.endswith((".yaml", ".yml", ".json")) and files.is_truncated(path)
-    if is_large_document and files.contains(path, "apiVersion"):
+    if is_large_document and files.contains(path, _API_VERSION):
         return InputType.MANIFEST
     if any(map(_API_VERSION.search, files.read(path))):
         return None if _is_for_developer_tool(path, files) else InputType.MANIFEST
@@ -310,5 +311,4 @@ def _is_chart_index(path: str, files: ComparedFiles) -> bool:
     """Return whether a file lists the charts of a Helm repository, and has no object."""
     old_text, new_text = files.read(path)
     text = f"\n{old_text}\n{new_text}"
-    has_object = "\nkind:" in text or files.contains(path, "\nkind:")
-    return "\nentries:" in text and "\ngenerated:" in text and not has_object
+    return "\nentries:" in text and "\ngenerated:" in text and not files.contains(path, _KIND)
