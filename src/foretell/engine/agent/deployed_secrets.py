@@ -81,16 +81,16 @@ def _mask_rotated_secrets(text: str, proposed: str, placeholders: Iterable[str])
     # A line that starts with a secret has an empty prefix, which matches every changed line. So
     # skip such lines if the deployed text has all current secrets.
     candidates = proposed_lines
-    has_all_secrets = all(placeholder in text for placeholder in used)
-    if has_all_secrets:
+    missing = [placeholder for placeholder in used if placeholder not in text]
+    if not missing:
         candidates = {line for line in proposed_lines if not line.startswith(tuple(used))}
     secret_lines = _SecretLines(candidates, used)
 
     # If the text before a rotated secret changed too, any changed line may have the old secret.
     lines = text.split("\n")
     changed_lines = set(lines) - proposed_lines - {""}
-    is_located = any(secret_lines.find_rotated_prefix(line) is not None for line in changed_lines)
-    if not has_all_secrets and not is_located:
+    located = [line for line in changed_lines if secret_lines.find_rotated_prefix(line) is not None]
+    if len(located) < len(missing):
         return "\n".join(
             _ROTATED_SECRET_PLACEHOLDER if line in changed_lines else line for line in lines
         )

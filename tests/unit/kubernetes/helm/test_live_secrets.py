@@ -46,8 +46,9 @@ def test_a_change_beside_current_secrets_stays_visible() -> None:
         ("PASSWORD", "rotated"),
         ("key=PASSWORD", "key=rotated-1\nrotated-2"),
         ("run -h new -p PASSWORD", "run -h old -p rotated"),
+        ("u=USER\nx\nnew -p PASSWORD", "u=rotated-1\nx\nold -p rotated-2"),
     ],
-    ids=["shared prefix", "own line", "several lines", "changed prefix"],
+    ids=["shared prefix", "own line", "several lines", "changed prefix", "one of two prefixes"],
 )
 def test_a_rotated_secret_stays_hidden_in_a_longer_text(proposed: str, deployed: str) -> None:
     masked = mask_deployed_secrets(f"{deployed}\nport=80", f"{proposed}\nport=80", PLACEHOLDERS)
