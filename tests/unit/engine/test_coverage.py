@@ -321,3 +321,9 @@ def test_a_rules_example_is_not_a_manifest(
 ) -> None:
     files = Files({"rules/ports.rego": "", path: new}, base={path: old})
     assert account(path, HELM, UNCHANGED, files).coverage is coverage
+
+
+def test_a_rules_example_can_be_below_a_kustomization() -> None:
+    path = "k8s/rules/ports.web.yaml"
+    files = Files({"k8s/kustomization.yaml": "", "k8s/rules/ports.rego": "", path: RULE_EXAMPLE})
+    assert account(path, HELM, UNCHANGED, files).coverage is Coverage.CONFIGURATION

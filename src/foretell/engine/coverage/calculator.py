@@ -119,7 +119,7 @@ class CoverageCalculator:
             return ChangedFile(path, Coverage.NOT_COVERED, note=note)
         if self._readers.belongs_to_skipped_deployment(path, input_type):
             return ChangedFile(path, Coverage.OTHER_DEPLOYMENT)
-        if input_type is InputType.MANIFEST and self._is_rule_example(path):
+        if input_type in (InputType.MANIFEST, InputType.KUSTOMIZE) and self._is_rule_example(path):
             return ChangedFile(path, Coverage.CONFIGURATION)
         return ChangedFile(
             path,
