@@ -171,7 +171,7 @@ def diff(  # noqa: PLR0913 - a command's options are its parameters
 
       helm template web ./chart | foretell diff deployed.yaml - -o side-by-side
 
-      foretell diff --base origin/main --head HEAD manifests/ -o markdown
+      foretell diff --base v1.4.0 --head HEAD manifests/ -o markdown
     """
     sides = _parse_sides(paths, base, head)
     if [*paths, before_rerender, after_rerender, ignore].count(STDIN) > 1:
