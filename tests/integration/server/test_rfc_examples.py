@@ -16,6 +16,7 @@ from foretell.system.http import HttpClient
 from tests.demo.examples import ExampleServer, serve_examples
 from tests.demo.rfc_rows import assert_argo_cd_example, list_rows
 from tests.support.forges.github_events import Pull, send_event
+from tests.support.paths import ROOT
 from tests.support.server.live_server import read_code_block, read_example
 
 IAM = "/v1/workspaces/terraform-cloud/deployments/iam"
@@ -150,7 +151,12 @@ async def test_github_actions_has_5_unsupported_targets(demo: ExampleServer) -> 
 
 
 @pytest.mark.parametrize(
-    ("guide", "example"), [("argo-cd-server", "argo-cd"), ("terraform-cloud", "terraform-cloud")]
+    ("guide", "example"),
+    [
+        ("argo-cd-server", "rfc-0004/argo-cd.yaml"),
+        ("terraform-cloud", "terraform-cloud/foretell.yaml"),
+    ],
 )
 def test_the_examples_have_the_inventories_of_the_guides(guide: str, example: str) -> None:
-    assert read_code_block(f"guides/{guide}.md", "jobAgents:") in read_example(example)
+    block = read_code_block(f"guides/{guide}.md", "jobAgents:")
+    assert block.removeprefix("# foretell.yaml\n") in (ROOT / "examples" / example).read_text()
