@@ -1,6 +1,6 @@
 """The reason codes of diagnostics, which describe something that a plan couldn't determine.
 
-`model/diagnostic.py` defines which reasons make a result Unknown. They aren't defined there because
+Each needs a row in `CONSEQUENCES` in `model/diagnostic.py`. They aren't defined there because
 `errors.py` needs them, and can't import the model.
 
 `make reference` generates docs/reference/unknown.md from the members' docstrings, so each has three
@@ -160,6 +160,13 @@ class Reason(StrEnum):
     `may be deleted, but one side isn't fully rendered`
 
     Another message in the report explains why the render failed. Fix that problem."""
+    UNREADABLE_BASE = "unreadable-base"
+    """Your change repairs something that Foretell can't read in the base revision, such as
+    ambiguous YAML or a Terraform backend. The new version is known, but the difference isn't.
+
+    `cannot tell whether the backend changes, because init fails for the base's backend`
+
+    Compare the repaired files yourself."""
     TIMING = "timing"
     """The result depends on the order in which two changes reach the cluster. For example, you
     change both a Flux Kustomization and its files, and Flux may deploy the new files with the old
@@ -257,6 +264,20 @@ class Reason(StrEnum):
 
     # Foretell shows the change, and has something to add.
 
+    UNPINNED = "unpinned"
+    """Your change starts to use a version range, a tag or a branch. It can resolve to other content
+    after the plan.
+
+    `web 1.x resolves to 1.4.2, but can change after this plan`
+
+    Pin an exact version, a digest or a commit."""
+    NOT_FOLLOWED = "not-followed"
+    """A chart renders a Flux or Argo CD object that changes. The `helm` agent shows that object,
+    but not the objects that it deploys.
+
+    `the chart has Flux or Argo CD objects`
+
+    Use the agent `manifests`, and set `helm` in its config."""
     DEFAULT_VALUES = "default-values"
     """Foretell found no values for a chart, or none for production. Your real values may enable
     templates that the plan didn't render.

@@ -7,7 +7,7 @@ import inspect
 import json
 import re
 import tomllib
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from enum import Enum
@@ -28,7 +28,7 @@ from foretell.inventory.json_schema import (
     read_docstrings,
 )
 from foretell.inventory.load.schema import InventoryModel
-from foretell.model.diagnostic import ASSUMPTIONS, INFORMATIONAL
+from foretell.model.diagnostic import CONSEQUENCES, Consequence, Diagnostic
 from foretell.model.finding import Check
 from foretell.reasons import Reason
 from foretell.report.document.schema import CommitDocument
@@ -239,19 +239,42 @@ def format_checks() -> Iterator[str]:
 
 def format_reasons() -> Iterator[str]:
     """Yield a section for each reason. Its docstring has a cause, an example and a fix."""
+    examples = [Diagnostic(reason, "") for reason in Reason]
     sections = {
-        "Reasons for an Unknown result": [
-            x for x in Reason if x not in ASSUMPTIONS | INFORMATIONAL
-        ],
-        "Reasons for an assumption": [x for x in Reason if x in ASSUMPTIONS],
-        "Reasons for a note": [x for x in Reason if x in INFORMATIONAL],
+        "Reasons for an Unknown result": [x.reason for x in examples if x.hides_objects],
+        "Reasons for an assumption": [x.reason for x in examples if x.is_assumption],
+        "Reasons for a note": [x.reason for x in examples if x.is_note],
     }
+    yield from format_consequences()
+
     descriptions = read_docstring_paragraphs(Reason)
     for title, reasons in sections.items():
         yield f"\n## {title}"
         for reason in reasons:
             cause, example, fix = descriptions[reason.name]
             yield f"\n### {reason}\n\n{cause}\n\nExample message: {example}\n\n**Fix:** {fix}"
+
+
+def format_consequences() -> Iterator[str]:
+    """Yield a table with a row for each group of reasons that have the same effects."""
+    rows = defaultdict[str, list[str]](list)
+    for reason, consequences in CONSEQUENCES.items():
+        headline = risk = rules = "No effect"
+        if Consequence.UNKNOWN_IF_EMPTY in consequences:
+            headline = "Unknown if no object changes"
+        if Consequence.REVIEW in consequences:
+            risk = "`review`"
+        if Consequence.UNKNOWN in consequences:
+            headline = "Unknown, or partly unknown"
+            risk = "`unknown`"
+        if Consequence.INCOMPLETE_INPUT in consequences:
+            rules = "Don't pass"
+        rows[f"{headline} | {risk} | {rules}"].append(f"[{reason}](#{reason})")
+
+    yield "\n## Effect of each reason\n"
+    yield "| Reasons | Headline | Lowest risk | Mandatory rules |\n|---|---|---|---|"
+    for effects, links in rows.items():
+        yield f"| {', '.join(links)} | {effects} |"
 
 
 PAGES: dict[str, Callable[[], Iterator[str]]] = {

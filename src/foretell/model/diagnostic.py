@@ -1,41 +1,93 @@
 """Diagnostics: things that a plan couldn't determine or had to assume.
 
-Agents (plug-ins such as `helm`) return diagnostics with their results. The effect depends on the
-category of the diagnostic's `Reason`, and never on its text (ADR 45):
+Agents return diagnostics with their results, but don't decide whether a result is complete.
+`assess_completeness` does, from the reasons of all diagnostics and the table `CONSEQUENCES`. Each
+reason can only add consequences, so no part of Foretell can overrule another's diagnostic (ADR 60).
 
-    Category         Example                             Effect
-    INFORMATIONAL    the branch is behind main           only a note
-    ASSUMPTIONS      an empty file replaces `.env`       the diff is shown, but needs review
-    any other        a chart can't be downloaded         the result is Unknown, unless pre-existing
-
-So a new `Reason` makes results Unknown until you add it to one of the two sets. A server stores the
-classes here as JSON: see `server/store/stored_names.py` before renaming a field or a value.
+A server stores the classes here as JSON: see `server/store/stored_names.py` before renaming a field
+or a value.
 """
 
 import json
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from enum import StrEnum
+from enum import Flag, StrEnum, auto
 
 from foretell.reasons import Reason
 from foretell.text.wording import join_names
 
-ASSUMPTIONS = frozenset(
-    {Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE, Reason.RENDERED_STANDALONE, Reason.REPAIRED}
-)
-INFORMATIONAL = frozenset(
-    {
-        Reason.DEFAULT_VALUES,
-        Reason.ASKS_CLUSTER,
-        Reason.NOT_EVALUATED,
-        Reason.NOT_CHECKED,
-        Reason.SKIPPED_RELATED_SOURCES,
-        Reason.BEHIND,
-        Reason.NOT_DEPLOYED,
-        Reason.NOTE,
-    }
-)
+
+class Consequence(Flag):
+    """The effects of a diagnostic on the headline, the risk and the verdicts."""
+
+    NONE = 0
+    UNKNOWN = auto()
+    """The headline has "Can't tell" or "partly unknown", and the risk is `unknown`."""
+    UNKNOWN_IF_EMPTY = auto()
+    """A diff is shown as usual, but an empty one doesn't prove "No changes"."""
+    ASSUMED = auto()
+    """The report lists the diagnostic as an assumption."""
+    REVIEW = auto()
+    """The risk is at least `review`."""
+    INCOMPLETE_INPUT = auto()
+    """A mandatory rule doesn't pass, unless its policy has `onIncomplete: warn`."""
+    UNPROVEN_FINDINGS = auto()
+    """Findings don't block, because a guessed input may have caused them."""
+
+
+_HIDDEN = Consequence.UNKNOWN | Consequence.INCOMPLETE_INPUT
+_ASSUMED = Consequence.ASSUMED | Consequence.REVIEW
+_GUESSED = _ASSUMED | Consequence.INCOMPLETE_INPUT | Consequence.UNPROVEN_FINDINGS
+
+CONSEQUENCES: Mapping[Reason, Consequence] = {
+    Reason.NOT_FETCHED: _HIDDEN,
+    Reason.NOT_ALLOWED: _HIDDEN,
+    Reason.OTHER_REVISION: _HIDDEN,
+    Reason.MISSING_SOURCE: _HIDDEN,
+    Reason.OWN_ARTIFACT: _HIDDEN,
+    Reason.UNSUPPORTED: _HIDDEN,
+    Reason.UNKNOWN_FIELD: _HIDDEN,
+    Reason.MALFORMED_YAML: _HIDDEN,
+    Reason.ENCRYPTED: _HIDDEN,
+    Reason.PLUGIN: _HIDDEN,
+    Reason.UNKNOWN_CLUSTERS: _HIDDEN,
+    Reason.CLUSTER_DATA: _HIDDEN,
+    Reason.MISSING_SETTING: _HIDDEN,
+    Reason.HIDDEN_VALUE: _HIDDEN,
+    Reason.UNSEEN_CHANGE: _HIDDEN,
+    Reason.NEW_USE: _HIDDEN,
+    Reason.RANDOM: _HIDDEN,
+    Reason.NOT_COMPARABLE: _HIDDEN,
+    Reason.SEVERAL_DEFINITIONS: _HIDDEN,
+    Reason.ONE_SIDE: _HIDDEN,
+    Reason.TIMING: _HIDDEN,
+    Reason.RESUMED: _HIDDEN,
+    Reason.OUTDATED_DEPENDENCY: _HIDDEN,
+    Reason.OTHER_STACK: _HIDDEN,
+    Reason.INCOMPLETE_PLAN: _HIDDEN,
+    Reason.LIMIT: _HIDDEN,
+    Reason.OLD_ERROR: _HIDDEN,
+    Reason.NEW_ERROR: _HIDDEN,
+    # Rules get everything that a repair deploys. Blocking it would keep the base broken.
+    Reason.UNREADABLE_BASE: Consequence.UNKNOWN,
+    Reason.REPAIRED: _ASSUMED | Consequence.UNKNOWN_IF_EMPTY,
+    Reason.PLACEHOLDER: _GUESSED | Consequence.UNKNOWN_IF_EMPTY,
+    # If the source is really another repository, an empty diff is still right.
+    Reason.ASSUMED_SOURCE: _GUESSED,
+    # After an empty diff, `planning/fallback/` reports the changed file as not covered.
+    Reason.RENDERED_STANDALONE: _GUESSED,
+    Reason.UNPINNED: Consequence.REVIEW | Consequence.INCOMPLETE_INPUT,
+    Reason.NOT_FOLLOWED: Consequence.REVIEW | Consequence.INCOMPLETE_INPUT,
+    Reason.NOT_EVALUATED: Consequence.UNKNOWN_IF_EMPTY,
+    Reason.DEFAULT_VALUES: Consequence.NONE,
+    Reason.ASKS_CLUSTER: Consequence.NONE,
+    Reason.NOT_CHECKED: Consequence.NONE,
+    Reason.SKIPPED_RELATED_SOURCES: Consequence.NONE,
+    Reason.BEHIND: Consequence.NONE,
+    Reason.NOT_DEPLOYED: Consequence.NONE,
+    Reason.NOTE: Consequence.NONE,
+}
 
 ABOUT_DESTINATION = frozenset(
     {
@@ -81,12 +133,16 @@ class Diagnostic:
 
     @property
     def is_assumption(self) -> bool:
-        return self.reason in ASSUMPTIONS
+        return Consequence.ASSUMED in CONSEQUENCES[self.reason]
 
     @property
     def hides_objects(self) -> bool:
         """Whether a part of the deployment is missing from the plan, or can't be compared."""
-        return self.reason not in ASSUMPTIONS and self.reason not in INFORMATIONAL
+        return Consequence.UNKNOWN in CONSEQUENCES[self.reason]
+
+    @property
+    def is_note(self) -> bool:
+        return not (self.is_assumption or self.hides_objects)
 
 
 class AssumptionKind(StrEnum):
@@ -135,26 +191,52 @@ def make_suggestion(**settings: object) -> str:
     return json.dumps(settings)
 
 
+def assess_completeness(
+    diagnostics: Iterable[Diagnostic], change_flags: Iterable[bool | None] = ()
+) -> Consequence:
+    """Return the consequences of all diagnostics of a target. A complete result has none.
+
+    Args:
+        change_flags: The `has_changes` of each result. If no diagnostic explains an unknown one,
+            it may hide anything.
+
+    >>> assess_completeness([Diagnostic(Reason.ENCRYPTED, "db.yaml is encrypted")]).name
+    'UNKNOWN|INCOMPLETE_INPUT'
+    """
+    consequences = Consequence.NONE
+    for diagnostic in diagnostics:
+        # An assumption counts even if it's pre-existing, because this diff rests on it too.
+        hides_only_unchanged_objects = diagnostic.hides_objects and diagnostic.is_preexisting
+        if not hides_only_unchanged_objects:
+            consequences |= CONSEQUENCES[diagnostic.reason]
+
+    if None in change_flags and Consequence.UNKNOWN not in consequences:
+        consequences |= _HIDDEN
+    return consequences
+
+
 def is_unknown(diagnostics: Iterable[Diagnostic]) -> bool:
     """Return whether the change may have an effect that the plan doesn't show."""
-    return any(
-        diagnostic.hides_objects and not diagnostic.is_preexisting for diagnostic in diagnostics
-    )
+    return Consequence.UNKNOWN in assess_completeness(diagnostics)
 
 
-def diagnose_no_changes(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
-    """For an empty diff, return one diagnostic that makes it Unknown, or none if it's reliable.
+def diagnose_no_changes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
+    """For an empty diff, return one diagnostic that makes it Unknown, if it needs one.
 
     Equal renders don't prove "No changes" if they used a substitute for a real input, such as an
     empty `.env` file, or a helmfile's unevaluated `requiredEnv`.
     """
-    for diagnostic in diagnostics:
-        if diagnostic.reason is Reason.ASSUMED_SOURCE:
-            continue  # if the source is another repository, this change doesn't reach it at all
-        if diagnostic.is_assumption or diagnostic.reason is Reason.NOT_EVALUATED:
-            detail = f"no object changes, but {diagnostic.detail}"
-            return [Diagnostic(Reason.UNSEEN_CHANGE, detail, diagnostic.subject)]
-    return []
+    causes = [
+        diagnostic
+        for diagnostic in diagnostics
+        if Consequence.UNKNOWN_IF_EMPTY in CONSEQUENCES[diagnostic.reason]
+    ]
+    if not causes or is_unknown(diagnostics):
+        return []
+
+    is_repair = all(cause.reason is Reason.REPAIRED for cause in causes)
+    reason = Reason.UNREADABLE_BASE if is_repair else Reason.UNSEEN_CHANGE
+    return [Diagnostic(reason, f"no object changes, but {causes[0].detail}", causes[0].subject)]
 
 
 def describe_diagnostics(diagnostics: Iterable[Diagnostic]) -> Iterator[str]:
@@ -185,9 +267,9 @@ def _format_sentence(diagnostic: Diagnostic, names: str) -> str:
     detail = diagnostic.detail
 
     # These details need no prefix, as in `Kustomization/flux-system/apps is resumed`.
-    if reason in INFORMATIONAL or reason in (Reason.ASSUMED_SOURCE, Reason.RESUMED):
+    if diagnostic.is_note or reason in (Reason.ASSUMED_SOURCE, Reason.RESUMED):
         return detail
-    if reason in ASSUMPTIONS:
+    if diagnostic.is_assumption:
         return f"{names}: {detail}" if names else detail
 
     if reason is Reason.NEW_ERROR:

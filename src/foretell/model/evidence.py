@@ -132,9 +132,6 @@ class Evidence:
     """For `planning/fallback/`: the result is unknown only because of the `uses` that have a
     diagnostic, so rendering their sources in another way can complete it."""
     remotes: tuple[RemoteChange, ...] = ()
-    is_input_complete: bool | None = None
-    """For policies: whether rules receive the whole change. By default, a mandatory rule denies a
-    partial one. None means yes, unless a result is unknown. Read it through `Done.is_complete`."""
     is_fully_shown: bool = False
     """For `report/risk.py`: the diffs are proven to reflect every edit to templates and values,
     apart from minor version updates. Otherwise, the change needs review."""
@@ -169,7 +166,8 @@ def diagnose_unpinned_remotes(
     for remote in sorted(remote for remote in head if remote.follows):
         name = remote.url.partition("?")[0].rpartition("/")[2]  # a query can hold a token
         detail = f"{name} {remote.follows} resolves to {remote.version}"
-        if remote not in base:
-            detail += ", but can change after this plan"
-        notes.append(Diagnostic(Reason.NOTE, detail, is_preexisting=remote in base))
+        if remote in base:
+            notes.append(Diagnostic(Reason.NOTE, detail, is_preexisting=True))
+        else:
+            notes.append(Diagnostic(Reason.UNPINNED, f"{detail}, but can change after this plan"))
     return notes

@@ -12,12 +12,18 @@ which are kept separately in `Unmasked`, and only in memory (ADR 16).
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any, NewType
 
 from foretell.model.change import Effect, ResourceChange
-from foretell.model.diagnostic import describe_diagnostics
+from foretell.model.diagnostic import (
+    Consequence,
+    assess_completeness,
+    describe_diagnostics,
+    diagnose_no_changes,
+    is_unknown,
+)
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.plan import JsonObject
@@ -180,11 +186,9 @@ class Done(Evidence):
     @property
     def is_complete(self) -> bool:
         """Whether policy rules receive all changes, not counting those in `applications`."""
-        if any(change.can_move for change in self.remotes):
-            return False  # an unpinned chart or branch can get new content after the plan
-        if self.is_input_complete is not None:
-            return self.is_input_complete
-        return all(result.has_changes is not None for result in self.results)
+        change_flags = [result.has_changes for result in self.results]
+        consequences = assess_completeness(self.diagnostics, change_flags)
+        return Consequence.INCOMPLETE_INPUT not in consequences
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,6 +211,30 @@ class Unsupported:
 
 
 Outcome = Done | Pending | Unsupported
+
+
+def require_proof_of_no_changes(done: Done) -> Done:
+    """Turn each "No changes" into Unknown if a diagnostic contradicts it, also in applications."""
+    applications = {
+        name: require_proof_of_no_changes(application)
+        for name, application in done.applications.items()
+    }
+    done = replace(done, applications=applications)
+
+    input_kinds = (VALUES, UNRENDERED)  # a diff of inputs says nothing about the deployed objects
+    object_diffs = [result for result in done.results if result.kind not in input_kinds]
+    if any(result.has_changes is not False for result in object_diffs):
+        return done
+
+    diagnostics = (*done.diagnostics, *diagnose_no_changes(done.diagnostics))
+    if not is_unknown(diagnostics):
+        return done
+
+    results = tuple(
+        result if result.kind in input_kinds else replace(result, has_changes=None)
+        for result in done.results
+    )
+    return replace(done, results=results, diagnostics=diagnostics)
 
 
 def _get_evidence_fields(evidence: Evidence) -> dict[str, Any]:

@@ -18,7 +18,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from foretell.model.change import ResourceChange
-from foretell.model.diagnostic import Diagnostic, describe_diagnostics
+from foretell.model.diagnostic import (
+    Consequence,
+    Diagnostic,
+    assess_completeness,
+    describe_diagnostics,
+)
 from foretell.model.evidence import SourceUse
 from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.invocation import Status
@@ -121,6 +126,12 @@ class TargetRollup:
             for agent in self.agents
             for diagnostic in agent.invocation.evidence.diagnostics
         )
+
+    @property
+    def consequences(self) -> Consequence:
+        """The effects of its diagnostics and unknown results."""
+        change_flags = [result.has_changes for result in self.results]
+        return assess_completeness(self.diagnostics, change_flags)
 
     @property
     def names(self) -> TargetNames | None:

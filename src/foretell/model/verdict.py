@@ -16,7 +16,7 @@ from enum import StrEnum
 from typing import Any
 
 from foretell.errors import InvalidRequest
-from foretell.model.diagnostic import Diagnostic
+from foretell.model.diagnostic import Consequence, Diagnostic, assess_completeness
 from foretell.model.digest import digest
 from foretell.model.finding import Check, Severity
 from foretell.model.inventory import Policy
@@ -31,7 +31,6 @@ from foretell.model.plan import JsonObject
 from foretell.model.result import KindChanges
 from foretell.model.roles import Role
 from foretell.model.target import SelectorMatcher
-from foretell.reasons import Reason
 
 FINDINGS_POLICY = "findings"
 """The built-in policy whose rules are the checks. It denies findings with the severity `fails`."""
@@ -197,12 +196,7 @@ def evaluate_findings(
     results: Iterable[KindChanges], diagnostics: Iterable[Diagnostic] = ()
 ) -> tuple[Verdict, ...]:
     """Return a denial for each built-in check that predicts a failure. An admin can override it."""
-    # A finding doesn't block if a guessed input, such as a placeholder value, may have caused it.
-    # `REPAIRED` is no such guess: it only means that the base revision couldn't be rendered.
-    is_assumed = any(
-        diagnostic.is_assumption and diagnostic.reason is not Reason.REPAIRED
-        for diagnostic in diagnostics
-    )
+    is_assumed = Consequence.UNPROVEN_FINDINGS in assess_completeness(diagnostics)
 
     messages = defaultdict[str, list[str]](list)
     for finding in (finding for result in results for finding in result.findings):

@@ -30,7 +30,7 @@ from foretell.discovery.target import Tool
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.model.commit import InventorySuggestions
-from foretell.model.diagnostic import INFORMATIONAL, Diagnostic, is_unknown
+from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
 from foretell.reasons import Reason
@@ -95,7 +95,7 @@ def _list_warnings(rollup: TargetRollup) -> list[Diagnostic]:
 
     warnings = []
     for diagnostic in rollup.diagnostics:
-        may_be_cause = has_unknown_result and diagnostic.reason in INFORMATIONAL
+        may_be_cause = has_unknown_result and diagnostic.is_note
         if diagnostic.is_assumption or may_be_cause or not diagnostic.is_preexisting:
             warnings.append(diagnostic)
     return warnings

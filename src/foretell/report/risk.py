@@ -20,7 +20,7 @@ from collections.abc import Sequence
 from foretell.model.change import Action, Effect, Impact, ResourceChange
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport, Risk
-from foretell.model.diagnostic import is_unknown
+from foretell.model.diagnostic import Consequence
 from foretell.model.evidence import RemoteChange
 from foretell.model.file_formats import is_renderer_code
 from foretell.model.finding import Check, Finding, is_preexisting_limit
@@ -93,14 +93,13 @@ def _has_unknown_changes(rollup: TargetRollup) -> bool:
     return (
         rollup.has_changes is None
         or any(agent.has_changes is None for agent in rollup.agents)
-        or any(result.has_changes is None for result in rollup.results)
-        or is_unknown(rollup.diagnostics)
+        or Consequence.UNKNOWN in rollup.consequences
     )
 
 
 def _may_hide_changes(rollup: TargetRollup) -> bool:
     """Return whether deploying the target could change more than its diffs show."""
-    if rollup.assumptions:  # it was rendered with guessed settings
+    if Consequence.REVIEW in rollup.consequences:
         return True
 
     for agent in rollup.agents:

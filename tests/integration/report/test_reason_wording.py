@@ -90,6 +90,19 @@ class Commit:
 
 
 @dataclass(frozen=True)
+class Chart:
+    """A commit to `charts/web`, which the `helm` agent plans."""
+
+    files: Files
+    edits: Files
+
+    async def run(self, planner: Planner) -> Sequence[Diagnostic]:
+        context = make_commit_context(planner, self.files, self.edits, chart="charts/web")
+        done, _ = await plan_until_done(HelmAgent(planner.tools), context)
+        return done.diagnostics
+
+
+@dataclass(frozen=True)
 class Discovered:
     """A commit to a repository with one target, which is planned on discovery's assumption."""
 
@@ -178,7 +191,7 @@ class BlockedStack:
         return outcome.diagnostics
 
 
-Scenario = Commit | Discovered | PullRequest | RandomField | TerraformPlan | BlockedStack
+Scenario = Commit | Chart | Discovered | PullRequest | RandomField | TerraformPlan | BlockedStack
 
 
 def adding(deployers: str, files: Files | None = None, **config: Any) -> Commit:
@@ -342,6 +355,12 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
         "files": Commit({"cluster/a.yaml": DEPLOYMENT}, {"cluster/b.yaml": SCALED["base/web.yaml"]})
     },
     Reason.ONE_SIDE: {"base-only": Commit(ARGO, {ROOT: application(plugin={"name": "vault"})})},
+    Reason.UNREADABLE_BASE: {
+        "repaired-yaml": Commit(
+            ARGO | {"base/flags.yaml": manifest("ConfigMap", "flags") + "data: {a: b, <<: {a: c}}"},
+            {"base/flags.yaml": manifest("ConfigMap", "flags", data={"a": "b"})},
+        )
+    },
     Reason.TIMING: {
         "old-spec": Commit(ARGO, {ROOT: "", **SCALED}, has_mandatory_rules=True),
         "planned-path": adding(flux(path="cluster")),
@@ -416,6 +435,9 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
             TargetBranch("main", merge_base="new", tip="new"), deployed_commit="old"
         )
     },
+    Reason.NOT_FOLLOWED: {
+        "application": Chart(CHART, {"charts/web/templates/app.yaml": application(path="base")})
+    },
     Reason.NOTE: {
         "fails-as-upgrade": Commit(RELEASE | FAILS_AS_UPGRADE, NEW_VALUES),
         "outdated-copy": adding(application(path="charts/web"), OUTDATED_CHART),
@@ -429,7 +451,10 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
         ),
     },
 }
-WITHOUT_SCENARIO = {Reason.NOT_EVALUATED: "it needs helmfile, which the fast tests don't install"}
+WITHOUT_SCENARIO = {
+    Reason.NOT_EVALUATED: "it needs helmfile, which the fast tests don't install",
+    Reason.UNPINNED: "it needs a registry",
+}
 CASES = [(reason, name) for reason, scenarios in SCENARIOS.items() for name in scenarios]
 
 

@@ -156,6 +156,20 @@ async def test_an_edit_behind_a_value_from_ci_is_unknown_until_it_is_configured(
     assert bool(result.changes) is (risk == "review")
 
 
+@pytest.mark.parametrize(("on_incomplete", "code"), [("block", 3), ("warn", 0)])
+async def test_a_mandatory_rule_does_not_pass_such_an_edit(
+    shop: Shop, database: str, on_incomplete: str, code: int
+) -> None:
+    rule = {"name": "any", "enforcement": "mandatory", "rego": "package foretell\ndeny := set()"}
+    policy = {"name": "all", "onIncomplete": on_incomplete, "rules": [{"planValidationOpa": rule}]}
+    files = CHART | workflow("stage") | {"foretell.yaml": json.dumps({"policies": [policy]})}
+    branches = shop.propose(files | {TEMPLATE: CONFIG_MAP}, {TEMPLATE: CONFIG_MAP + ONLY_IN_PROD})
+
+    result = await plan_in_both(shop, database, branches, [policy])
+
+    assert result.code == code
+
+
 async def test_a_diff_in_another_template_does_not_hide_such_an_edit(shop: Shop) -> None:
     other = CONFIG_MAP.replace("web", "other")
     helper = '{{ define "isProd" }}{{ if eq .Values.stage "prod" }}yes{{ end }}{{ end }}'

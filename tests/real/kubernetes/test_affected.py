@@ -414,7 +414,7 @@ async def test_changed_values_leave_unseen_uses_unproven(
     template = f"apiVersion: v1\nkind: Secret\nmetadata: {{name: db}}\nstringData:\n  word: {word}"
     files = CHART | {"charts/web/templates/values.yaml": template}
     done = await planner.commit(files, EDITED_CHART, HelmAgent, chart="charts/web")
-    assert (done.results[0].has_changes, done.is_complete) == (has_changes, True)
+    assert (done.results[0].has_changes, done.is_complete) == (has_changes, has_changes is False)
     assert ("but no object does" in done.message) is (has_changes is False)
 
 

@@ -269,7 +269,7 @@ async def test_a_range_is_shown_and_a_new_one_is_incomplete_input(
         await trust(planner).commit(release(remote.url, "1.2.3"), ranged),
         await trust(planner).commit(wrappers[0], wrappers[1], HelmAgent, chart="shop"),
     ):
-        assert re.search(r"web \^1 .* 1\.2\.3", join_details(new, Reason.NOTE))
+        assert re.search(r"web \^1 .* 1\.2\.3", join_details(new, Reason.UNPINNED))
         assert [change.can_move for change in new.remotes] == [True]
         assert not new.is_complete
 
@@ -326,7 +326,7 @@ async def test_a_kustomization_reads_an_oci_artifact(planner: Planner, remote: F
             "modify Deployment/shop/web",
             "modify OCIRepository/default/web",
         ]
-    assert re.search(r"web 1\.x .* 1\.1\.0\+build\.7", join_details(done, Reason.NOTE))
+    assert re.search(r"web 1\.x .* 1\.1\.0\+build\.7", join_details(done, Reason.UNPINNED))
     assert "no such version" in (await plan(tag="1.1")).failure
     assert "Flux refuses `@`" in (await plan(tag=f"1.2.0@{digest}")).failure
 
@@ -348,7 +348,7 @@ async def test_a_branch_of_another_repository_needs_no_entry(planner: Planner) -
 
         done = await plan({}, "charts/web", repoAliases=[])
         assert "add ConfigMap/default/web" in list_changes(done)
-        assert "charts main" in join_details(done, Reason.NOTE)
+        assert "charts main" in join_details(done, Reason.UNPINNED)
         assert "add Deployment/default/web" in list_changes(
             await plan({}, ".", repoAliases=[f"{url}/acme/fleet"])
         )

@@ -490,13 +490,13 @@ LEGITIMATE = {
     "chart-becomes-plain": Case(
         {"web/templates/pod.yaml": GOOD},
         (),
-        reason=Reason.MALFORMED_YAML,
+        reason=Reason.UNREADABLE_BASE,
         files=CHART | {"web/templates/pod.yaml": GOOD + "items: []"} | listed(web()),
     ),
     "directory-becomes-plain": Case(
         APP,
         (),
-        reason=Reason.MALFORMED_YAML,
+        reason=Reason.UNREADABLE_BASE,
         files={"app/web/pod.yaml": GOOD + "a: !b c"} | listed(),
     ),
     "repaired-kustomization": Case(

@@ -109,7 +109,7 @@ def _mark_as_assumed(done: Done, assumption: Assumption, context: DispatchContex
             done = _report_certain_errors(done, context)
 
     diagnostic = _make_diagnostic(done, assumption, context)
-    return replace(done, diagnostics=(*done.diagnostics, diagnostic), is_input_complete=False)
+    return replace(done, diagnostics=(*done.diagnostics, diagnostic))
 
 
 def _make_diagnostic(done: Done, assumption: Assumption, context: DispatchContext) -> Diagnostic:

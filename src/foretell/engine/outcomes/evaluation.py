@@ -18,7 +18,7 @@ from foretell.model.context import DispatchContext
 from foretell.model.finding import Amendment, sort_findings
 from foretell.model.inventory import Policy
 from foretell.model.names import TargetNames
-from foretell.model.result import Done
+from foretell.model.result import Done, require_proof_of_no_changes
 from foretell.model.verdict import Verdict, evaluate_findings
 
 
@@ -41,6 +41,7 @@ async def evaluate_response(
     response = apply_assumption(context, response)
     applications: list[PlannedApplication] = []
     if isinstance(response, Done):
+        response = require_proof_of_no_changes(response)
         response = _add_display_names(response, context)
         context = replace(context, observed_version=response.observed_version)
         applications = list_applications(context, response)

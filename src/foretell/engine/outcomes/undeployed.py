@@ -146,9 +146,7 @@ def _accept_unreachable_sources(*, vs_deployed: Done, vs_branch: Done) -> Done:
         for diagnostic in vs_deployed.diagnostics
     ]
     results = [result for result in vs_deployed.results if result.kind != UNRENDERED]
-    return replace(
-        vs_deployed, results=tuple(results), diagnostics=tuple(diagnostics), is_input_complete=True
-    )
+    return replace(vs_deployed, results=tuple(results), diagnostics=tuple(diagnostics))
 
 
 def _exempt(outcome: Done) -> Done:

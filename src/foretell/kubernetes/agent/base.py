@@ -32,14 +32,9 @@ from foretell.kubernetes.agent.manifests import (
 )
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.model.context import DispatchContext, Side
-from foretell.model.diagnostic import (
-    Diagnostic,
-    describe_diagnostics,
-    diagnose_no_changes,
-    is_unknown,
-)
+from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, KindResult, Outcome
+from foretell.model.result import Done, KindResult, Outcome, require_proof_of_no_changes
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
@@ -118,7 +113,8 @@ class KubernetesAgent(Agent, Generic[C]):
             )
         else:
             diff = await self._diff_or_report_unknown(sides)
-        return replace(_apply_diagnostics(diff), phases=sides.phases.list_phases())
+        diff = require_proof_of_no_changes(_fail_on_new_errors(diff))
+        return replace(diff, phases=sides.phases.list_phases())
 
     async def _diff_or_report_unknown(self, sides: ConfiguredSides[C]) -> Done:
         """Call `diff_sides`. Ambiguous YAML may still deploy, so report it as Unknown."""
@@ -200,30 +196,16 @@ class ManifestAgent(KubernetesAgent[C]):
         return None if proposed is None else await self.render(proposed)
 
 
-def _apply_diagnostics(done: Done) -> Done:
-    """Adjust the verdict of an outcome, and of each application in it, to its diagnostics.
-
-    A diagnostic is something that the plan couldn't determine. If it may hide a change, "No
-    changes" becomes Unknown (None). If it's an error that the change causes, the target fails.
-    """
-    object_diff, *other_results = done.results
-    diagnostics = list(dict.fromkeys(done.diagnostics))
-    if object_diff.has_changes is False:
-        may_hide_changes = is_unknown(diagnostics)
-        if not may_hide_changes:
-            # An empty diff proves nothing if it was rendered with guessed inputs.
-            diagnostics += diagnose_no_changes(diagnostics)
-            may_hide_changes = is_unknown(diagnostics)
-        if may_hide_changes:
-            object_diff = replace(object_diff, has_changes=None)
-
+def _fail_on_new_errors(done: Done) -> Done:
+    """Fail an outcome, and each application in it, that has an error which the change causes."""
+    diagnostics = tuple(dict.fromkeys(done.diagnostics))
     errors = [diagnostic for diagnostic in diagnostics if diagnostic.reason is Reason.NEW_ERROR]
     return replace(
         done,
-        results=(object_diff, *other_results),
-        diagnostics=tuple(diagnostics),
+        diagnostics=diagnostics,
         failure=done.failure or "; ".join(describe_diagnostics(errors)),
         applications={
-            name: _apply_diagnostics(application) for name, application in done.applications.items()
+            name: _fail_on_new_errors(application)
+            for name, application in done.applications.items()
         },
     )

@@ -225,11 +225,11 @@ class HelmAgent(SourceAgent[HelmConfig]):
 
 def _flag_deployers(diff: Done, render: Render) -> Done:
     """Mark the diff as limited by Flux or Argo CD objects, which this agent doesn't follow."""
-    if any((manifest.group, manifest.kind) in SPEC_READERS for manifest in render.objects):
-        diff = replace(diff, notes=(*diff.notes, _HAS_DEPLOYERS_NOTE))
     if changes_a_deployer(diff.results[0]):
-        # Policy rules can't see the objects that a changed Application, say, would deploy.
-        diff = replace(diff, is_input_complete=False)
+        diagnostic = Diagnostic(Reason.NOT_FOLLOWED, _HAS_DEPLOYERS_NOTE)
+        return replace(diff, diagnostics=(*diff.diagnostics, diagnostic))
+    if any((manifest.group, manifest.kind) in SPEC_READERS for manifest in render.objects):
+        return replace(diff, notes=(*diff.notes, _HAS_DEPLOYERS_NOTE))
     return diff
 
 

@@ -20,6 +20,7 @@ from foretell.kubernetes.gitops.problem_changes import (
     is_repaired,
     list_new_problems,
     list_removed_problems,
+    only_repairs_yaml,
 )
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import SkippedGenerator
@@ -89,7 +90,11 @@ def _is_incomplete_in_base(pair: SourcePair) -> bool:
 
 def diagnose_left_out_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[Diagnostic]:
     """Yield a diagnostic for each object that is left out, unless an error explains its absence."""
-    yield from _describe_objects(left_out.head, pairs.base, action_if_missing="added")
+    repaired_deployers = {pair.source.title for pair in pairs.affected if only_repairs_yaml(pair)}
+    repaired = {obj for obj in left_out.head if repaired_deployers.intersection(obj.deployers)}
+    describe_new = partial(_describe_objects, other_revision=pairs.base, action_if_missing="added")
+    yield from describe_new(repaired, Reason.UNREADABLE_BASE)
+    yield from describe_new(left_out.head - repaired, Reason.ONE_SIDE)
 
     failing_deployers = {
         render.source.title
@@ -97,11 +102,17 @@ def diagnose_left_out_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator
         if any(problem.is_error and not problem.flux_check for problem in render.problems)
     }
     unexplained = [obj for obj in left_out.base if failing_deployers.isdisjoint(obj.deployers)]
-    yield from _describe_objects(unexplained, pairs.head, action_if_missing="deleted")
+    yield from _describe_objects(
+        unexplained, Reason.ONE_SIDE, pairs.head, action_if_missing="deleted"
+    )
 
 
 def _describe_objects(
-    objects: Collection[RenderedObject], other_revision: Sequence[Render], *, action_if_missing: str
+    objects: Collection[RenderedObject],
+    reason: Reason,
+    other_revision: Sequence[Render],
+    *,
+    action_if_missing: str,
 ) -> Iterator[Diagnostic]:
     if not objects:
         return
@@ -109,7 +120,7 @@ def _describe_objects(
     for obj in sorted(objects, key=lambda obj: obj.key):
         action = "modified" if obj.key in other_keys else action_if_missing
         detail = f"may be {action}, but one side isn't fully rendered"
-        yield Diagnostic(Reason.ONE_SIDE, detail, obj.title)
+        yield Diagnostic(reason, detail, obj.title)
 
 
 def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, RenderedObject]]:

@@ -8,6 +8,7 @@ from collections import Counter
 
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs
 from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.reasons import Reason
 
 
 def list_removed_problems(pair: SourcePair) -> list[RenderProblem]:
@@ -50,6 +51,13 @@ def is_repaired(pair: SourcePair) -> bool:
         elif problem.lacks_objects:
             return False  # a limit of Foretell: these objects may well be deployed
     return has_failed
+
+
+def only_repairs_yaml(pair: SourcePair) -> bool:
+    """Return whether the source's only problem is ambiguous YAML in the base."""
+    if pair.head and pair.head.problems:
+        return False
+    return {problem.reason for problem in list_removed_problems(pair)} == {Reason.MALFORMED_YAML}
 
 
 def _subtract_problems(render: Render | None, other: Render | None) -> list[RenderProblem]:

@@ -4,11 +4,10 @@ A target is one cluster, application or Terraform stack in a plan. Its `TargetRo
 of its results, findings and policy verdicts.
 """
 
-from foretell.model import diagnostic
 from foretell.model.change import ResourceChange
+from foretell.model.diagnostic import Consequence
 from foretell.model.finding import Check, Severity
 from foretell.model.invocation import Status
-from foretell.model.result import UNRENDERED
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
 from foretell.reasons import Reason
@@ -29,12 +28,9 @@ def is_unknown(rollup: TargetRollup) -> bool:
 
 
 def is_partly_unknown(rollup: TargetRollup) -> bool:
-    """Return whether a target has known changes, and sources that couldn't be rendered."""
-    has_render_problems = any(
-        result.kind == UNRENDERED and result.has_changes is None for result in rollup.results
-    )
+    """Return whether a target has known changes, and may have others."""
     is_changed = classify_target(rollup) is TargetCategory.CHANGED
-    return is_changed and (has_render_problems or diagnostic.is_unknown(rollup.diagnostics))
+    return is_changed and Consequence.UNKNOWN in rollup.consequences
 
 
 def fails_on_assumption(rollup: TargetRollup) -> bool:

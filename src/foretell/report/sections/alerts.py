@@ -15,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Container, Iterator, Sequence
 
 from foretell.model.changed_file import ChangedFile
-from foretell.model.diagnostic import INFORMATIONAL, Diagnostic, describe_diagnostics
+from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.result import join_notes
@@ -151,7 +151,7 @@ def _list_agent_notes(invocation: InvocationState) -> list[str]:
     informational = [
         diagnostic
         for diagnostic in evidence.diagnostics
-        if diagnostic.reason in INFORMATIONAL and not diagnostic.is_preexisting
+        if diagnostic.is_note and not diagnostic.is_preexisting
     ]
     notes = [*describe_diagnostics(informational), *evidence.notes]
     if not invocation.results:  # no agent has run, and the message has the reason

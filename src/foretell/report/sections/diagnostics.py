@@ -7,7 +7,7 @@ docs/reference/unknown.md describes the reasons in detail.
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from foretell.model.diagnostic import Diagnostic
+from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.rollup import TargetRollup
 from foretell.reasons import Reason
 from foretell.report.changes.sentences import reword_titles
@@ -54,6 +54,7 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
     Reason.NOT_COMPARABLE: Explanation("an object can't be compared", _REVIEW),
     Reason.SEVERAL_DEFINITIONS: Explanation("an object is defined twice", "Keep one definition"),
     Reason.ONE_SIDE: Explanation("only one side can be rendered", _REVIEW),
+    Reason.UNREADABLE_BASE: Explanation("its old version can't be read", _REVIEW),
     Reason.TIMING: Explanation("it depends on the order of deployment", _REVIEW),
     Reason.OWN_ARTIFACT: Explanation("its artifact isn't built yet", "Review the changed files"),
     Reason.RESUMED: Explanation("it's resumed", "Check what was merged while it was suspended"),
@@ -72,11 +73,7 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
 
 def list_open_diagnostics(rollup: TargetRollup) -> list[Diagnostic]:
     """Return the diagnostics that make a target unknown, in whole or in part."""
-    return [
-        diagnostic
-        for diagnostic in rollup.diagnostics
-        if diagnostic.hides_objects and not diagnostic.is_preexisting
-    ]
+    return [diagnostic for diagnostic in rollup.diagnostics if is_unknown([diagnostic])]
 
 
 def name_cause(rollup: TargetRollup) -> str:

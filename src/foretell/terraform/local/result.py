@@ -16,7 +16,7 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.digest import Key
-from foretell.model.result import PLAN_KIND, Done, KindResult
+from foretell.model.result import PLAN_KIND, Done, KindResult, require_proof_of_no_changes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.terraform.diagnostics import format_warnings
@@ -78,12 +78,7 @@ async def report_outcome(
         compared=ComparedRevisions(proposed_commit=files.commit, merged_into=files.merged_into),
         apply_command=prepared.format_apply_command(),
     )
-    if not outcome.diagnostics:
-        return done
-
-    # The plan may have read outdated inputs, so "no changes" (False) becomes "unknown" (None).
-    result = replace(plan_result.result, has_changes=plan_result.result.has_changes or None)
-    return replace(done, results=(result,), is_input_complete=False)
+    return require_proof_of_no_changes(done)
 
 
 def _report_without_plan(outcome: StackOutcome) -> Done:

@@ -42,7 +42,7 @@ _REFUSED_ACTIONS: Final = (
     "apply` yourself, because no approval covers provider actions"
 )
 _UNREADABLE_BASE: Final = Diagnostic(
-    Reason.ONE_SIDE,
+    Reason.UNREADABLE_BASE,
     "cannot tell whether the backend changes, because `init` fails for the base's backend",
 )
 _NO_BACKEND_NOTE: Final = (

@@ -1,4 +1,4 @@
-"""Combine an application's diffs in all clusters into one outcome, and record how complete it is.
+"""Combine an application's diffs in all clusters into one outcome.
 
 A *diagnostic* is something that the plan couldn't determine. One that hides objects, such as a
 chart that can't be downloaded, removes the result's content hash. Unless it's pre-existing, it also
@@ -11,7 +11,6 @@ from dataclasses import replace
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.gitops.compare.applications import ApplicationObjects
 from foretell.kubernetes.gitops.compare.cluster_diff import ClusterComparer, ClusterDiff
-from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import digest
@@ -41,10 +40,7 @@ async def combine_cluster_diffs(
 ) -> Done:
     """Return the application's outcome, still without findings and with unmasked diagnostics."""
     result = _merge_cluster_results([diff.result for diff in diffs])
-    if any(
-        diagnostic.hides_objects or diagnostic.is_assumption
-        for diagnostic in application.diagnostics
-    ):
+    if not all(diagnostic.is_note for diagnostic in application.diagnostics):
         # The hash wouldn't cover the missing objects, or the real inputs behind an assumption.
         result = replace(result, content_hash="", plan_key_id="")
 
@@ -69,39 +65,7 @@ async def combine_cluster_diffs(
         notes=tuple(dict.fromkeys(note for diff in diffs for note in diff.notes)),
         diagnostics=tuple(diagnostics),
         is_fully_shown=shows_deployed_objects and all(diff.is_fully_shown for diff in diffs),
-        is_input_complete=_is_policy_input_complete(application, diffs, comparer.left_out),
     )
-
-
-def _is_policy_input_complete(
-    application: ApplicationObjects, diffs: Sequence[ClusterDiff], left_out: LeftOut
-) -> bool:
-    """Return whether policy rules get every object that the application deploys."""
-    if any(diff.result.has_changes is None for diff in diffs):
-        return False
-
-    reasons = {
-        diagnostic.reason
-        for diagnostic in application.diagnostics
-        if is_unknown([diagnostic])
-        or diagnostic.reason in (Reason.PLACEHOLDER, Reason.ASSUMED_SOURCE)
-    }
-    return not reasons or _only_repairs_yaml(reasons, application, left_out)
-
-
-def _only_repairs_yaml(
-    reasons: set[Reason], application: ApplicationObjects, left_out: LeftOut
-) -> bool:
-    """Return whether the only problem is ambiguous YAML in the base, which the head repairs.
-
-    The new objects can't be compared then (`ONE_SIDE`), but rules still get them.
-    """
-    if reasons not in ({Reason.MALFORMED_YAML}, {Reason.MALFORMED_YAML, Reason.ONE_SIDE}):
-        return False
-    if left_out.base:
-        return False
-    head_renders = (pair.head for pair in application.pairs if pair.head and pair.is_affected)
-    return not any(render.problems for render in head_renders)
 
 
 def _merge_cluster_results(results: Sequence[KindResult]) -> KindResult:

@@ -27,6 +27,7 @@ from foretell.kubernetes.gitops.problem_changes import (
     is_repaired,
     list_new_problems,
     list_removed_problems,
+    only_repairs_yaml,
 )
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.problems import (
@@ -204,8 +205,11 @@ def _diagnose_removed_problems(pair: SourcePair) -> Iterator[Diagnostic]:
         yield Diagnostic(Reason.REPAIRED, f"it renders again. Before, it failed: {error}", title)
         return
 
+    is_yaml_repair = only_repairs_yaml(pair)
     for problem in problems:
-        if problem.missing_input:
+        if is_yaml_repair:
+            yield Diagnostic(Reason.UNREADABLE_BASE, problem.message, title)
+        elif problem.missing_input:
             yield _describe_placeholder(problem, pair)
         elif problem.lacks_objects or not problem.flux_check:  # a Flux check alone hides nothing
             prefix = "the current side: " if problem.is_error else ""
