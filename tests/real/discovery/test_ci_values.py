@@ -188,6 +188,69 @@ async def test_a_diff_in_another_template_does_not_hide_such_an_edit(shop: Shop)
     assert (result.risk, len(result.changes)) == ("unknown", 1)
 
 
+IS_PROD = 'eq .Values.stage "prod"'
+SIZE = "\n  size: small\n"
+HIDDEN_SIZES = {
+    "if": ONLY_IN_PROD,
+    "else": "{{ if ne .Values.stage `prod` }}\n{{ else }}" + SIZE + "{{ end }}",
+    "else if": "{{ if false }}\n{{ else if " + IS_PROD + " }}" + SIZE + "{{ end }}",
+    "nested": "{{ if " + IS_PROD + " }}{{ if true }}{{ end }}" + SIZE + "{{ end }}",
+    "variable": "{{ $a := .Values.stage }}{{ if eq $a `prod` }}" + SIZE + "{{ end }}",
+    "with": "{{ with .Values }}{{ if eq .stage `prod` }}" + SIZE + "{{ end }}{{ end }}",
+    "index": '{{ if eq (index .Values "stage") `prod` }}' + SIZE + "{{ end }}",
+    "ternary": "  size: {{ ternary `small` `tiny` (" + IS_PROD + ") }}",
+    "assigned above": "{{ $a := `small` }}" + ONLY_IN_PROD.replace("small", "{{ $a }}"),
+    "helper inside": ONLY_IN_PROD.replace("small", '{{ include "size" . }}'),
+    "inside a helper": '{{ include "web.prod" . }}',
+    "value": ONLY_IN_PROD.replace("small", "{{ .Values.size }}"),
+}
+SHOWN_SIZES = {
+    "printed": "  image: small:{{ .Values.image.tag }}",
+    "after a branch": ONLY_IN_PROD.replace("size: small", "a: b") + SIZE,
+    "other condition": "  a: {{ .Values.stage }}\n{{ if .Values.size }}" + SIZE + "{{ end }}",
+    "map with defaults": "{{ with .Values.image }}\n  image: small:{{ .tag }}\n{{ end }}",
+    "value in the diff": "{{ if .Values.stage }}\n  size: {{ .Values.size }}\n{{ end }}",
+}
+
+
+@pytest.mark.parametrize("name", HIDDEN_SIZES | SHOWN_SIZES)
+async def test_a_visible_edit_does_not_hide_one_in_a_branch(shop: Shop, name: str) -> None:
+    files = {
+        TEMPLATE: CONFIG_MAP + (HIDDEN_SIZES | SHOWN_SIZES)[name],
+        "chart/values-prod.yaml": "size: small",
+        "chart/templates/_size.tpl": '{{ define "size" }}small{{ end }}',
+        "chart/templates/_prod.tpl": '{{ define "web.prod" }}' + ONLY_IN_PROD + "{{ end }}",
+    }
+    edits = {
+        path: text.replace("small", "large").replace("red", "blue") for path, text in files.items()
+    }
+
+    result = await plan(shop, workflow("stage", "image.tag") | files, edits)
+
+    assert "color: blue" in result.comment
+    assert ("large" in result.changes[0]["diff"]) is (name in SHOWN_SIZES)
+    assert result.risk == ("unknown" if name in HIDDEN_SIZES else "review")
+
+
+async def test_an_edit_shows_if_the_condition_around_its_template_is_true(shop: Shop) -> None:
+    template = "{{- if .Values.stage }}\n" + CONFIG_MAP + "{{- end }}\n"
+    files = workflow("stage") | {TEMPLATE: template}
+
+    result = await plan(shop, files, {TEMPLATE: template.replace("red", "blue")})
+
+    assert (result.risk, len(result.changes)) == ("review", 1)
+
+
+async def test_a_new_template_may_use_a_shared_helper_with_a_branch(shop: Shop) -> None:
+    template = CONFIG_MAP + '  a: {{ include "a" . }}'
+    helper = '{{ define "a" }}{{ if .Values.stage }}b{{ end }}{{ end }}'
+    files = workflow("stage") | {TEMPLATE: template, "chart/templates/_a.tpl": helper}
+
+    result = await plan(shop, files, {"chart/templates/db.yaml": template.replace("web", "db")})
+
+    assert (result.risk, len(result.changes)) == ("review", 1)
+
+
 async def test_an_edit_that_does_not_depend_on_a_printed_value_has_no_changes(shop: Shop) -> None:
     lines = "  tag: {{ .Values.image.tag }}\n{{ if false }}\n  size: small\n{{ end }}"
 

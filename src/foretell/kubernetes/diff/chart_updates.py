@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from foretell.kubernetes.diff.chart_versions import ChartVersion, ValuesFingerprint
+from foretell.kubernetes.diff.chart_versions import ChartVersion, ValueDependency, ValuesFingerprint
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.model.change import Action, ResourceChange
@@ -26,6 +26,7 @@ APIS_SUGGESTION = make_suggestion(apiVersions=["v1"])
 KUBE_VERSION_SUGGESTION = make_suggestion(kubeVersion="1.34")
 
 _DIGEST = re.compile(r"(?:sha256:)?[0-9a-f]{64}")
+_WORD = re.compile(r"\w+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,25 +117,66 @@ def _diagnose_ci_values(
     """Report each template whose change may only show with the values that CI sets."""
     old_dependencies = {use.template: use for use in old.ci_dependencies}
     new_dependencies = {use.template: use for use in new.ci_dependencies}
+    changes_code = old.code_digest != new.code_digest
     only_values_change = _changes_values(old, new) and not changes
 
     for template, dependency in sorted((old_dependencies | new_dependencies).items()):
-        is_edited = old_dependencies.get(template) != new_dependencies.get(template)
-        if is_edited and old.code_digest != new.code_digest:
-            subject = f"the templates of the chart {new.name} change"
+        old_use = old_dependencies.get(template)
+        new_use = new_dependencies.get(template)
+        # A deleted object has no file, so it may come from this template.
+        shown = [change for change in changes if change.file.endswith(template) or not change.file]
+
+        same_objects = f"of the chart {new.name} change, but {template} renders the same objects"
+        if changes_code and old_use != new_use and not shown:
+            cause = f"the templates {same_objects}"
         elif only_values_change and dependency.is_conditional:
-            subject = f"the values of the chart {new.name} change"
+            cause = f"the values {same_objects}"
+        elif changes_code and _changes_branch(old, new, template, shown):
+            cause = f"{template} of the chart {new.name} has changed lines inside a condition"
+        elif old_use and new_use and _hides_changed_value(old_use, new_use, shown):
+            cause = f"{template} of the chart {new.name} uses a changed value inside a condition"
         else:
             continue
 
-        # A deleted object has no file, so it may come from this template.
-        if not any(change.file.endswith(template) or not change.file for change in changes):
-            detail = (
-                f"{subject}, but {template} renders the same objects. It depends on "
-                f"{join_names(dependency.keys)}, which your CI passes with `--set`. To plan with "
-                "the real value, add it to `values` in the inventory"
-            )
-            yield Diagnostic(Reason.HIDDEN_VALUE, detail)
+        detail = (
+            f"{cause}. It depends on {join_names(dependency.keys)}, which your CI passes with "
+            "`--set`. To plan with the real value, add it to `values` in the inventory"
+        )
+        yield Diagnostic(Reason.HIDDEN_VALUE, detail)
+
+
+def _changes_branch(
+    old: ChartVersion, new: ChartVersion, template: str, shown: Sequence[ResourceChange]
+) -> bool:
+    """Return whether a template has an edit in code that the values from CI select."""
+    old_branches = {use.template: use.branches for use in old.ci_dependencies}
+    new_branches = {use.template: use.branches for use in new.ci_dependencies}
+    actions = {change.action for change in shown}
+
+    # A template that comes or goes has the branches of shared helpers, such as the one for names.
+    if template not in old_branches and Action.MODIFY not in actions:
+        return bool(set(new_branches[template]).difference(*old_branches.values()))
+    if template not in new_branches and Action.MODIFY not in actions:
+        return bool(set(old_branches[template]).difference(*new_branches.values()))
+    return old_branches.get(template, ()) != new_branches.get(template, ())
+
+
+def _hides_changed_value(
+    old: ValueDependency, new: ValueDependency, shown: Sequence[ResourceChange]
+) -> bool:
+    """Return whether a branch reads a value whose edit isn't in the template's diff."""
+    diff = "".join(change.diff for change in shown)
+    changed_lines = [line for line in diff.splitlines() if line.startswith(("+", "-"))]
+    shown_words = set(_WORD.findall(" ".join(changed_lines)))
+
+    for path, new_text in new.branch_values.items():
+        old_text = old.branch_values.get(path, new_text)
+        if old_text == new_text:
+            continue
+        edited_words = set(_WORD.findall(old_text)) ^ set(_WORD.findall(new_text))
+        if not edited_words or not edited_words - {"null"} <= shown_words:
+            return True
+    return False
 
 
 def _diagnose_empty_diff(

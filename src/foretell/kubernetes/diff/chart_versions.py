@@ -5,7 +5,7 @@ them to detect problems that no rendered object shows, such as a misspelled valu
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
@@ -37,12 +37,16 @@ class ValueDependency:
         keys: The values, such as `image.tag`.
         is_conditional: The values may decide which of its other lines are rendered.
         digest: Covers the code whose output depends on the values.
+        branches: A digest of each part of that code which the values select or switch off.
+        branch_values: The other values that those parts read, as JSON. They may be secrets.
     """
 
     template: str
     keys: tuple[str, ...]
     is_conditional: bool
     digest: str
+    branches: tuple[str, ...] = field(compare=False)
+    branch_values: Mapping[str, str] = field(repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,18 +11,22 @@ YAML. The analysis searches the text of each template and of the helpers that it
 Throughout, `paths` are the values to look for, and `name` is a template's path in the chart.
 """
 
+import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import product
+from typing import Any
 
 from foretell.kubernetes.diff.chart_versions import ValueDependency
-from foretell.kubernetes.helm.actions import ACTION, remove_comments
+from foretell.kubernetes.helm.actions import ACTION, remove_comments, separate_strings
 from foretell.kubernetes.helm.archives import read_loaded_files
+from foretell.kubernetes.helm.branches import find_branches
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.metadata import read_definitions
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.model.digest import digest
-from foretell.text.nested import get_maps
+from foretell.text.nested import get_field, get_maps
 
 _REFERENCE = re.compile(rb"\.Values\b((?>\.\w++)*+)")
 """Captures `.image.tag` in `.Values.image.tag`."""
@@ -34,6 +38,11 @@ _CONTROLS = re.compile(rb"%b(?:%b)\b|%b" % (_WORD_START, _BRANCHES, _ASSIGNMENT)
 _PASSES_ON = re.compile(
     rb"%b(?:%b|%b)\b|\.Files\b|%b" % (_WORD_START, _BRANCHES, _FUNCTIONS, _ASSIGNMENT)
 )
+_CHOOSES = re.compile(rb"%b(?:%b|eq|ne)\b" % (_WORD_START, _BRANCHES))
+_OPENS_BRANCH = re.compile(rb"\{\{-?\s*+(?:if|else|with|range)\b")
+_BUILT_IN_FIELD = re.compile(rb"\.(?:Values|Release|Chart)\b[.\w]*+")
+_KEY = re.compile(rb'[."`]([\w-]++)')
+"""Captures `tag` in `$image.tag` and in `index . "tag"`."""
 _DEPENDENCY_CONDITION = re.compile(rb"""\bcondition: *+["']?([\w.,-]++)""")
 """Captures `db.on,global.db` in `condition: db.on,global.db`."""
 _HELPER_START = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
@@ -56,10 +65,11 @@ class _Use:
 
 
 def find_value_dependencies(
-    chart: Chart, paths: Sequence[ValuePath]
+    chart: Chart, paths: Sequence[ValuePath], values: Mapping[str, Any], rendered: Collection[str]
 ) -> tuple[ValueDependency, ...]:
     """Read a chart's files, and return the templates that depend on one of the values."""
-    return tuple(ChartTemplates(read_loaded_files(chart.path)).find_dependent_templates(paths))
+    templates = ChartTemplates(read_loaded_files(chart.path))
+    return tuple(templates.find_dependent_templates(paths, values, rendered))
 
 
 class ChartTemplates:
@@ -76,8 +86,15 @@ class ChartTemplates:
             for helper, body in zip(parts[::2], parts[1::2], strict=True):
                 self._includable[helper.decode(errors="replace")] = body
 
-    def find_dependent_templates(self, paths: Sequence[ValuePath]) -> list[ValueDependency]:
-        """Return an entry for each template that renders objects and reads one of the values."""
+    def find_dependent_templates(
+        self, paths: Sequence[ValuePath], values: Mapping[str, Any], rendered: Collection[str]
+    ) -> list[ValueDependency]:
+        """Return an entry for each template that renders objects and reads one of the values.
+
+        Args:
+            values: The values of the plan's render, including the chart's defaults.
+            rendered: The repository paths of the templates that have objects in that render.
+        """
         switches = self._find_subchart_switches(paths)
 
         templates = []
@@ -101,6 +118,11 @@ class ChartTemplates:
             if any(b".Files" in use.action for use in uses):
                 affected += self._join_readable_files()
 
+            read_paths = sorted({path for use in uses for path in use.paths})
+            has_output = any(file.endswith(name) for file in rendered)
+            branches = self._find_branches(name, read_paths, values, has_output=has_output)
+            other_paths = self._list_references(b"}}".join(branches), name).difference(paths)
+
             keys = {".".join(path) for path in reported_paths}
             templates.append(
                 ValueDependency(
@@ -108,6 +130,14 @@ class ChartTemplates:
                     keys=tuple(sorted(keys)),
                     is_conditional=bool(passed_on),
                     digest=digest("dependency", affected.decode(errors="replace")),
+                    branches=tuple(digest("branch", branch.hex()) for branch in branches),
+                    branch_values={
+                        ".".join(path): json.dumps(
+                            get_field(values, *path), sort_keys=True, default=str
+                        )
+                        for path in other_paths
+                        if path
+                    },
                 )
             )
         return templates
@@ -127,6 +157,57 @@ class ChartTemplates:
 
         uses = self._find_all_uses(code, name, paths)
         return {path for use in uses if use.passes_on or use.action in lines for path in use.paths}
+
+    def _find_branches(
+        self, name: str, paths: Sequence[ValuePath], values: Mapping[str, Any], *, has_output: bool
+    ) -> list[bytes]:
+        """Return the code of a template and its helpers that the values select or switch off."""
+
+        def reads_value(action: bytes) -> bool:
+            actions = ACTION.findall(self._append_includes(action + b"}}"))
+            return any(self._is_decided_by(other, name, paths, values) for other in actions)
+
+        template = remove_comments(self._files[name])
+        branches = list(find_branches(template, reads_value, has_output=has_output))
+        for helper in self._list_includes(template):
+            branches += find_branches(remove_comments(helper), reads_value, has_output=False)
+
+        # A single action can choose too, as with `ternary` or a helper that tests its argument.
+        for action in ACTION.findall(self._read_with_includes(name)):
+            if _OPENS_BRANCH.match(action) or not self._is_decided_by(action, name, paths, values):
+                continue
+            if _CHOOSES.search(separate_strings(self._append_includes(action + b"}}"))):
+                branches.append(action + b"}}")
+        return [remove_comments(self._append_includes(branch)) for branch in branches]
+
+    def _is_decided_by(
+        self, action: bytes, name: str, paths: Sequence[ValuePath], values: Mapping[str, Any]
+    ) -> bool:
+        """Return whether one of the values may decide if an action is true or false."""
+        # Inside `{{ with .Values.image }}`, `image.tag` is just `.tag`.
+        keys = _KEY.findall(_BUILT_IN_FIELD.sub(b"", action))
+        if any(path[-1].encode() in keys for path in paths):
+            return True
+
+        for reference, path in product(self._list_references(action, name), paths):
+            is_value = reference[: len(path)] == path
+            # A map that has other keys is true with or without the value.
+            is_empty_parent = path[: len(reference)] == reference and not get_field(
+                values, *reference
+            )
+            if is_value or is_empty_parent:
+                return True
+        return False
+
+    def _list_references(self, code: bytes, name: str) -> set[ValuePath]:
+        """Return the values that code reads through `.Values`, as paths in the outermost chart."""
+        paths = set[ValuePath]()
+        for reference in set(_REFERENCE.findall(code)):
+            keys = tuple(reference.decode().split(".")[1:])
+            # In the subchart `db`, `.Values.port` is the user's `db.port`. `global` is shared.
+            subcharts = [] if keys[:1] == ("global",) else self._list_subchart_keys(name)
+            paths.update((*prefix, *keys) for prefix in product(*subcharts))
+        return paths
 
     def _remove_archive_version(self, name: str) -> str:
         """Turn `charts/db-1.0.0.tgz/a` into `charts/db/a`, to pair templates across an update."""
@@ -172,7 +253,10 @@ class ChartTemplates:
         return remove_comments(self._append_includes(self._files.get(name, b"")))
 
     def _append_includes(self, text: bytes) -> bytes:
-        """Append each helper and file whose name is a string in `text`, recursively."""
+        return b"\n".join([text, *self._list_includes(text)])
+
+    def _list_includes(self, text: bytes) -> list[bytes]:
+        """Return each helper and file whose name is a string in `text`, recursively."""
         included: set[str] = set()
         pending = [text]
         while pending:
@@ -181,16 +265,18 @@ class ChartTemplates:
                 if name in self._includable and name not in included:
                     included.add(name)
                     pending.append(self._includable[name])
-        return b"\n".join([text, *(self._includable[name] for name in sorted(included))])
+        return [self._includable[name] for name in sorted(included)]
 
     def _find_direct_uses(self, code: bytes, name: str, paths: Sequence[ValuePath]) -> list[_Use]:
         """Return the actions in `code` that refer to one of the values through `.Values`."""
-        subchart_keys = self._list_subchart_keys(name)
         uses = []
         for action in ACTION.findall(code):
-            read = set[ValuePath]()
-            for reference in _REFERENCE.findall(action):
-                read.update(_select_read_paths(paths, reference.decode(), subchart_keys))
+            # Either may be longer: reading a map reads all of it, and `--set` can set a map.
+            read = {
+                path
+                for reference, path in product(self._list_references(action, name), paths)
+                if path[: len(reference)] == reference[: len(path)]
+            }
             if read:
                 passes_on = bool(_PASSES_ON.search(action))
                 uses.append(_Use(action, frozenset(read), passes_on=passes_on))
@@ -210,23 +296,6 @@ class ChartTemplates:
             aliases = [entry.get("alias") for entry in entries if entry.get("name") == chart_name]
             levels.append({str(alias or chart_name) for alias in aliases} or {str(chart_name)})
         return levels
-
-
-def _select_read_paths(
-    paths: Sequence[ValuePath], reference: str, subchart_keys: list[set[str]]
-) -> Iterator[ValuePath]:
-    """Yield the paths that a reference such as `.image.tag` reads."""
-    keys = reference.split(".")[1:]
-    allowed_by_depth = [{key} for key in keys]
-    # In the subchart `db`, `.Values.port` is the user's `db.port`. `global` is shared.
-    if keys[:1] != ["global"]:
-        allowed_by_depth = subchart_keys + allowed_by_depth
-
-    for path in paths:
-        # Either may be longer: reading a map reads all of it, and `--set` can set a map.
-        common_depth = min(len(path), len(allowed_by_depth))
-        if all(path[depth] in allowed_by_depth[depth] for depth in range(common_depth)):
-            yield path
 
 
 def list_subcharts(template: str) -> list[str]:

@@ -104,8 +104,7 @@ async def _render_chart(context: RenderContext, release: Release) -> RenderResul
     if release.has_variants:
         result = replace(result, variants=await _render_variants(context, release, attempt.inputs))
 
-    is_random = result.second_render is not None
-    description = await _describe(context, release, attempt.inputs, ci_keys, is_random=is_random)
+    description = await _describe(context, release, attempt.inputs, result, ci_keys=ci_keys)
     problems = [*result.problems, *attempt.problems, *await _list_encrypted_files(context, release)]
     if chart.may_deploy_other_dependencies:
         problems.append(_OUTDATED_DEPENDENCY)
@@ -122,9 +121,9 @@ async def _describe(
     context: RenderContext,
     release: Release,
     inputs: HelmInputs,
-    ci_keys: list[ValuePath],
+    result: RenderResult,
     *,
-    is_random: bool,
+    ci_keys: list[ValuePath],
 ) -> ChartVersion:
     description = describe_chart(inputs)
     description = replace(
@@ -132,12 +131,13 @@ async def _describe(
         # Editing the list of `valuesFiles` gives the chart a new version: see `VersionMetadata` in
         # helmchart_controller.go (source-controller 1.10.3).
         version="+".join((description.version, *release.default_values)),
-        is_random=is_random,
+        is_random=result.second_render is not None,
         is_rendered_by_helm_4=not (await get_helm(context.tools)).is_version_3,
     )
     if ci_keys:
+        rendered = {document.file for document in result.documents}
         dependencies = await context.tools.isolation.run(
-            find_value_dependencies, inputs.chart, ci_keys
+            find_value_dependencies, inputs.chart, ci_keys, inputs.computed_values, rendered
         )
         description = replace(description, ci_dependencies=dependencies)
     return description

@@ -378,7 +378,7 @@ def test_a_subchart_reads_values_under_its_name_or_aliases(
     (tmp_path / "Chart.yaml").write_text(json.dumps({"dependencies": entries}))
     chart = Chart("web", tmp_path, None, read_chart(tmp_path))
 
-    (template,) = find_value_dependencies(chart, [("db", "on"), ("a", "on"), ("b", "on")])
+    (template,) = find_value_dependencies(chart, [("db", "on"), ("a", "on"), ("b", "on")], {}, ())
 
     assert template.keys == keys
 
@@ -416,5 +416,5 @@ def test_a_packed_template_keeps_its_name_in_an_update() -> None:
         "charts/db-1.0.0.tgz/Chart.yaml": b"name: db",
         "charts/db-1.0.0.tgz/templates/a.yaml": b"{{ .Values.port }}",
     }
-    (entry,) = ChartTemplates(files).find_dependent_templates([("db", "port")])
+    (entry,) = ChartTemplates(files).find_dependent_templates([("db", "port")], {}, ())
     assert entry.template == "charts/db/templates/a.yaml"
