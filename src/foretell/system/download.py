@@ -1,8 +1,8 @@
 """Download from a URL in a repository's files, such as that of a Helm chart.
 
 The URL and its redirects are untrusted. So each redirect is a new request, which `Network` checks
-again, and the `Authorization` header goes only to the origin (scheme, host and port) of the
-requested URL.
+again, and the `Authorization` header and the client certificate go only to the origin (scheme, host
+and port) of the requested URL.
 """
 
 import asyncio
@@ -46,6 +46,16 @@ class Downloader:
     tls: TlsFiles = field(default_factory=TlsFiles)
     timeout: timedelta = timedelta(minutes=2)
 
+    def for_link(self, source: Url, destination: Url) -> "Downloader":
+        """Return the downloader for a URL that the server at `source` has supplied.
+
+        Another origin gets neither the `Authorization` header nor the client certificate. It's
+        verified with the same CAs, because a private repository's storage often shares its CA.
+        """
+        if destination.origin == source.origin:
+            return self
+        return replace(self, authorization="", tls=replace(self.tls, certificate="", key=""))
+
     async def read(self, url: Url) -> bytes:
         """Return a file. Raises AgentUnavailable if a retry may help, else AgentRejected."""
         response = await self.request(url)
@@ -81,10 +91,7 @@ class Downloader:
         url = requested_url
         for _ in range(_MAX_REDIRECTS + 1):
             is_same_origin = url.origin == requested_url.origin
-            headers = {"Accept": accept}
-            if is_same_origin and self.authorization:
-                headers["Authorization"] = self.authorization
-            response = await self._send(url, headers)
+            response = await self.for_link(requested_url, url)._send(url, accept)
 
             is_redirect = 300 <= response.status < 400 and "location" in response.headers
             if not is_redirect:
@@ -98,7 +105,11 @@ class Downloader:
                 raise InvalidRequest("it redirects to an invalid URL") from None
         raise InvalidRequest(f"more than {_MAX_REDIRECTS} redirects")
 
-    async def _send(self, url: Url, headers: dict[str, str]) -> Response:
+    async def _send(self, url: Url, accept: str) -> Response:
+        headers = {"Accept": accept}
+        if self.authorization:
+            headers["Authorization"] = self.authorization
+
         proxy = await self.network.choose_proxy(url)
         options = HttpOptions(
             tls=_make_tls_context(self.tls, os.getenv("SSL_CERT_FILE"), os.getenv("SSL_CERT_DIR")),

@@ -26,6 +26,7 @@ class Server:
         self.pages: dict[str, bytes | Answer] = {}
         self.faults: list[int] = []
         self.requests: list[tuple[str, str]] = []
+        self.paths_with_certificate: list[str] = []
 
     def answer(self, path: str, authorization: str) -> Answer:
         self.requests.append((path, authorization))
@@ -62,6 +63,8 @@ class Server:
 def serve(certificate: Path | None = None) -> Iterator[Server]:
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
+            if certificate and self.connection.getpeercert():
+                site.paths_with_certificate.append(self.path)
             status, headers, body = site.answer(self.path, self.headers.get("Authorization", ""))
             self.send_response(status)
             for name, value in {**headers, "Content-Length": str(len(body))}.items():
@@ -76,6 +79,8 @@ def serve(certificate: Path | None = None) -> Iterator[Server]:
         if certificate:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(certificate)
+            context.load_verify_locations(certificate)  # a client may present the same one
+            context.verify_mode = ssl.CERT_OPTIONAL
             http.socket = context.wrap_socket(http.socket, server_side=True)
         site = Server(f"http{'s' if certificate else ''}://127.0.0.1:{http.server_port}")
         site.publish("1.0.0", "1.2.0+build.7", "1.10.0-rc.1", "2.0.0")

@@ -5,8 +5,10 @@ from base64 import b64encode
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from datetime import timedelta
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 from uuid import UUID
 
 import pytest
@@ -16,6 +18,7 @@ from foretell.errors import AgentError, AgentRejected, AgentUnavailable, Version
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
 from foretell.kubernetes.helm.pull.index import IndexEntry, read_versions
 from foretell.kubernetes.helm.pull.named_sources import list_named_sources
+from foretell.kubernetes.helm.pull.oci import OciRepository
 from foretell.kubernetes.helm.pull.puller import _choose_tag, pull_chart
 from foretell.kubernetes.sources.config import make_config_reader
 from foretell.model.context import Checkout
@@ -23,6 +26,7 @@ from foretell.model.plan import WorkspaceId
 from foretell.system import download
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.memory_cache import MemoryCache
+from foretell.system.network import UNRESTRICTED, TlsFiles
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, make_side
 from tests.support.git import write_files
@@ -136,6 +140,44 @@ async def test_the_credentials_and_the_ca_of_helm_apply(
         with pytest.raises(AgentRejected) as caught:
             await pull(start_run(tools), replace(chart, version="2.0.0"))
     assert BASIC[6:] not in caught.value.message
+
+
+@pytest.mark.parametrize("link", ["redirect", "index"])
+async def test_only_the_repository_gets_its_client_certificate(
+    tools, certificate: Path, tmp_path: Path, link: str
+) -> None:
+    with serve(certificate) as server, serve(certificate) as other:
+        files = dict.fromkeys(("caFile", "certFile", "keyFile"), str(certificate))
+        config = {"repositories": [{"url": server.url, **files}]}
+        (tmp_path / "repositories.yaml").write_text(json.dumps(config))
+        if link == "index":
+            server.publish("1.0.0", address=f"{other.url}/")
+        else:
+            server.pages["/1.0.0"] = (302, {"Location": "/moved"}, b"")
+            server.pages["/moved"] = (302, {"Location": f"{other.url}/1.0.0"}, b"")
+        await pull(tools, server.name_chart("1.0.0"))
+
+    assert server.paths_with_certificate == [path for path, _ in server.requests]
+    assert other.requests == [("/1.0.0", "")]
+    assert not other.paths_with_certificate
+
+
+async def test_only_the_registry_gets_its_client_certificate(certificate: Path) -> None:
+    tls = TlsFiles(ca=str(certificate), certificate=str(certificate))
+    downloader = download.Downloader(UNRESTRICTED, max_bytes=1024, tls=tls)
+    digest = f"sha256:{sha256(b'1.0.0').hexdigest()}"
+    blob = f"/v2/team/web/blobs/{digest}"
+    with serve(certificate) as server, serve(certificate) as other:
+        server.credentials = f"Bearer {CANARY}"
+        server.challenge = f'Bearer realm="{other.url}/token"'
+        server.pages[blob] = (307, {"Location": f"{other.url}/1.0.0"}, b"")
+        other.pages["/token"] = json.dumps({"token": CANARY}).encode()
+        url = server.name_chart("1.0.0", is_oci=True).url
+        await OciRepository(url, downloader, AsyncMock(return_value=None)).read_layer(digest)
+
+    assert server.paths_with_certificate == [blob, blob]
+    assert len(other.requests) == 2
+    assert not other.paths_with_certificate
 
 
 @pytest.mark.parametrize("user", ["me", "<token>"])

@@ -130,7 +130,9 @@ class OciRepository:
         query = {"service": fields.get("service", ""), "scope": self._scope}
         url = parse_url(f"{realm}{'&' if '?' in realm else '?'}{urlencode(query)}")
 
-        downloader = replace(self._downloader, authorization=credentials.authorization)
+        # The token server needs the password even at another origin, as with Docker Hub.
+        downloader = self._downloader.for_link(self._url, url)
+        downloader = replace(downloader, authorization=credentials.authorization)
         body = _read_json(await downloader.request(url))
         token = str(get_field(body, "token") or get_field(body, "access_token") or "")
         # The token goes into a header, so accept only printable ASCII without spaces.

@@ -167,10 +167,8 @@ class _Puller:
         except (InvalidRequest, ValueError):
             raise AgentRejected("the index has no http or https URL for it") from None
 
-        # An index can point to any host, which must not receive the repository's password.
-        is_same_origin = address.origin == url.origin
-        client = downloader if is_same_origin else replace(downloader, authorization="")
-        content = read_body(await client.request(address))
+        # An index can point to any host, which must not receive the repository's credentials.
+        content = read_body(await downloader.for_link(url, address).request(address))
         return verify_digest(content, f"sha256:{entry.sha256}") if entry.sha256 else content
 
     async def _find_in_registry(self, wanted: str) -> _ResolvedVersion:
