@@ -19,7 +19,12 @@ import sys
 SOCKET_CALLS = {"x86_64": 41, "aarch64": 198}
 """The system call number of socket(2) for each supported processor."""
 
+# <linux/audit.h> and <asm/unistd.h>
+_AUDIT_ARCHITECTURES = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}
+_X32_SYSCALL_BIT = 0x40000000
+
 # System call numbers that are the same on both processors.
+_IO_URING_CALLS = (425, 426, 427)  # setup, enter and register
 _SYS_LANDLOCK_CREATE_RULESET = 444
 _SYS_LANDLOCK_ADD_RULE = 445
 _SYS_LANDLOCK_RESTRICT_SELF = 446
@@ -43,8 +48,11 @@ _PR_SET_NO_NEW_PRIVS = 38
 _SECCOMP_MODE_FILTER = 2
 _SECCOMP_RET_ALLOW = 0x7FFF0000
 _SECCOMP_RET_ERRNO = 0x00050000
+_NUMBER_OFFSET = 0  # in `struct seccomp_data`
+_ARCHITECTURE_OFFSET = 4
 _BPF_LOAD_WORD = 0x20  # BPF_LD | BPF_W | BPF_ABS
 _BPF_JUMP_IF_EQUAL = 0x15  # BPF_JMP | BPF_JEQ | BPF_K
+_BPF_JUMP_IF_AT_LEAST = 0x35  # BPF_JMP | BPF_JGE | BPF_K
 _BPF_RETURN = 0x06  # BPF_RET | BPF_K
 _EACCES = 13
 
@@ -73,25 +81,36 @@ def get_landlock_version() -> int:
 
 
 def _deny_sockets() -> None:
-    """Make socket(2) fail with EACCES, by means of a seccomp filter.
+    """Make socket(2) and its substitutes fail with EACCES, by means of a seccomp filter.
 
-    Landlock doesn't cover UDP, and a network namespace isn't always available. The filter compares
-    only the native number of that call. It doesn't check the architecture, or cover io_uring.
+    Landlock doesn't cover UDP, and a network namespace isn't always available. The architecture is
+    checked first, because a 64-bit process can also make 32-bit calls, which have other numbers.
+    io_uring is denied because it can create a socket without calling socket(2).
     """
-    instructions = (
-        _encode_instruction(_BPF_LOAD_WORD, 0),  # offset 0 has the number of the system call
-        _encode_instruction(_BPF_JUMP_IF_EQUAL, SOCKET_CALLS[os.uname().machine], skip_if_false=1),
-        _encode_instruction(_BPF_RETURN, _SECCOMP_RET_ERRNO | _EACCES),
-        _encode_instruction(_BPF_RETURN, _SECCOMP_RET_ALLOW),
-    )
+    machine = os.uname().machine
+    deny = _encode_instruction(_BPF_RETURN, _SECCOMP_RET_ERRNO | _EACCES)
+    instructions = [
+        _encode_instruction(_BPF_LOAD_WORD, _ARCHITECTURE_OFFSET),
+        _encode_instruction(_BPF_JUMP_IF_EQUAL, _AUDIT_ARCHITECTURES[machine], skip_if_true=1),
+        deny,
+        _encode_instruction(_BPF_LOAD_WORD, _NUMBER_OFFSET),
+        # x32 calls report the architecture x86-64. No native call has such a high number.
+        _encode_instruction(_BPF_JUMP_IF_AT_LEAST, _X32_SYSCALL_BIT, skip_if_false=1),
+        deny,
+    ]
+    for number in (SOCKET_CALLS[machine], *_IO_URING_CALLS):
+        instructions += [_encode_instruction(_BPF_JUMP_IF_EQUAL, number, skip_if_false=1), deny]
+    instructions.append(_encode_instruction(_BPF_RETURN, _SECCOMP_RET_ALLOW))
+
     code = ctypes.create_string_buffer(b"".join(instructions))
     sock_fprog = struct.pack("HP", len(instructions), ctypes.addressof(code))
     _check(_libc.prctl(_PR_SET_SECCOMP, _SECCOMP_MODE_FILTER, sock_fprog, 0, 0))
 
 
-def _encode_instruction(opcode: int, operand: int, *, skip_if_false: int = 0) -> bytes:
-    """Return a `struct sock_filter`. A jump skips that many instructions if its test fails."""
-    skip_if_true = 0
+def _encode_instruction(
+    opcode: int, operand: int, *, skip_if_true: int = 0, skip_if_false: int = 0
+) -> bytes:
+    """Return a `struct sock_filter`. A jump skips that many instructions after its test."""
     return struct.pack("HBBI", opcode, skip_if_true, skip_if_false, operand)
 
 
