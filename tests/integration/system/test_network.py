@@ -3,6 +3,7 @@
 import asyncio
 import os
 import socket
+import subprocess
 import sys
 from collections.abc import AsyncIterator
 from contextlib import closing, suppress
@@ -15,7 +16,8 @@ from foretell.errors import AgentRejected, InvalidRequest, Unavailable
 from foretell.system.download import Downloader
 from foretell.system.git import Checkouts
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from foretell.system.isolation.process import Limits
+from foretell.system.isolation.landlock_child import get_landlock_version
+from foretell.system.isolation.process import Limits, describe_network_isolation
 from foretell.system.network import UNRESTRICTED, Network
 from foretell.text.urls import parse_url, parse_url_or_path
 
@@ -191,3 +193,34 @@ async def test_a_tool_cannot_ignore_the_proxy(server: FakeServer) -> None:
     assert (await PUBLIC_ONLY.run(argv, limits=LIMITS, env={})).returncode == 1
     network = Network(("127.0.0.1",))
     assert (await network.run(argv, limits=LIMITS, env={})).returncode == 0
+
+
+RUN_TWO_TOOLS = """
+import asyncio, datetime, sys
+from foretell.system.isolation.process import Limits
+from foretell.system.network import Network
+
+limits = Limits(datetime.timedelta(seconds=30), 1024**3, 65_536, network=True)
+for _ in range(2):
+    tool = Network(tuple(sys.argv[1:])).run(["true"], limits=limits, env={})
+    assert asyncio.run(tool).returncode == 0
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("has_landlock", "private_hosts", "warnings"),
+    [(False, [], 1), (False, ["127.0.0.1"], 0), (True, [], 0)],
+)
+def test_a_missing_port_rule_is_logged_once(
+    has_landlock: bool, private_hosts: list[str], warnings: int
+) -> None:
+    if not describe_network_isolation().startswith("unshare") or get_landlock_version() < 4:
+        pytest.skip("needs user namespaces, and Landlock of Linux 6.7")
+
+    argv = [sys.executable, "-c", RUN_TWO_TOOLS, *private_hosts]
+    if not has_landlock:
+        script = Path(__file__).parents[2] / "support/tools/like_macos.py"
+        argv = ["unshare", "-Urm", sys.executable, str(script), *argv]
+    output = subprocess.check_output(argv, stderr=subprocess.STDOUT, text=True)
+    assert output.count("network.not_restricted") == warnings

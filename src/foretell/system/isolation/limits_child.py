@@ -42,27 +42,41 @@ def _set_resource_limit(name: str, value: int) -> None:
             raise
 
 
+def has_port_rules() -> bool:
+    """Return whether this Linux kernel can enforce `PORT`. That needs Landlock of Linux 6.7."""
+    ruleset_fd = _create_port_ruleset()
+    if ruleset_fd < 0:
+        return False
+    os.close(ruleset_fd)
+    return True
+
+
+def _create_port_ruleset() -> int:
+    """Return the descriptor of a ruleset that denies TCP connections, or -1 on failure."""
+    import ctypes  # only the port limit needs these modules
+    import struct
+
+    # `struct landlock_ruleset_attr`: the rights to deny for files (none), and for the network.
+    ruleset = struct.pack("QQ", 0, _LANDLOCK_ACCESS_NET_CONNECT_TCP)
+    return int(ctypes.CDLL(None).syscall(_SYS_LANDLOCK_CREATE_RULESET, ruleset, len(ruleset), 0))
+
+
 def _allow_only_port(port: int) -> None:
     """Deny TCP connections to all other ports. This doesn't restrict the host, or UDP.
 
-    If the kernel has no network rules in Landlock, as before Linux 6.7, nothing is denied and the
-    tool still starts. Source: landlock(7).
+    If that fails, the tool doesn't start, so check `has_port_rules` first. Source: landlock(7).
     """
-    import ctypes  # only this limit needs these modules
+    import ctypes
     import struct
 
-    libc = ctypes.CDLL(None)
-    # `struct landlock_ruleset_attr`: the rights to deny for files (none), and for the network.
-    ruleset = struct.pack("QQ", 0, _LANDLOCK_ACCESS_NET_CONNECT_TCP)
-    ruleset_fd = libc.syscall(_SYS_LANDLOCK_CREATE_RULESET, ruleset, len(ruleset), 0)
-    if ruleset_fd < 0:
-        return
-
+    libc = ctypes.CDLL(None, use_errno=True)
+    ruleset_fd = _create_port_ruleset()
     rule = struct.pack("QQ", _LANDLOCK_ACCESS_NET_CONNECT_TCP, port)  # landlock_net_port_attr
     libc.syscall(_SYS_LANDLOCK_ADD_RULE, ruleset_fd, _LANDLOCK_RULE_NET_PORT, rule, 0)
 
     libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)  # the next call requires it
-    libc.syscall(_SYS_LANDLOCK_RESTRICT_SELF, ruleset_fd, 0)
+    if libc.syscall(_SYS_LANDLOCK_RESTRICT_SELF, ruleset_fd, 0) < 0:
+        sys.exit(f"cannot restrict connections with Landlock: {os.strerror(ctypes.get_errno())}")
     os.close(ruleset_fd)
 
 
