@@ -31,8 +31,10 @@ def list_terraform_ambiguities(
 
     yield from finder.list_ambiguities()
 
+    # The head replaces the base, so that a change which resolves an ambiguity doesn't report it.
+    newest = {stack.names: stack for stack in sorted(stacks, key=lambda stack: stack.revision)}
     stacks_by_text = defaultdict(list)
-    for stack in stacks:
+    for stack in newest.values():
         if is_enabled(stack, settings):
             for text in list_stack_ambiguities(stack, settings):
                 stacks_by_text[text].append(stack)

@@ -47,6 +47,10 @@ variable "level" {}
 resource "terraform_data" "a" {}
 resource "terraform_data" "b" { input = "${terraform_data.a.id}-${var.level}" }
 """
+REPLICAS = """\
+variable "replicas" { default = 0 }
+resource "terraform_data" "database" { count = var.replicas }
+"""
 BACKEND = 'terraform {\n  backend "local" {\n    workspace_dir = "STATES"\n  }\n}\n'
 GUARD = """\
 policies:
@@ -452,6 +456,62 @@ def test_a_guess_never_creates_anything(shop: Shop, github: GithubShop) -> None:
     github.merge(1)
     assert "1 applied, 2 skipped as a guess" in shop.run("apply", 1)
     assert sorted(path.name for path in stacks.states.glob("[a-z]*")) == ["live"]
+
+
+def use_server_workflow(shop: Shop, inventory: str) -> None:
+    """Deploy a stack with a variable that only the Atlantis server sets."""
+    use_only_dns(shop, inventory, REPLICAS)
+    shop.stacks.write("atlantis.yaml", "projects: [{dir: live/dev/dns, workflow: custom}]")
+    shop.stacks.run(shop.tool, "dev/dns", "init")
+    shop.stacks.run(shop.tool, "dev/dns", "apply", "-auto-approve", "-var=replicas=1")
+
+
+@pytest.mark.parametrize("inventory", [GUESSES, DISCOVERY.replace("blue", "default")])
+def test_a_stack_with_a_server_workflow_is_applied_only_with_declared_variables(
+    shop: Shop, github: GithubShop, inventory: str
+) -> None:
+    use_server_workflow(shop, inventory)
+    github.push()
+    state = shop.stacks.states / "default"
+    old_state = state.read_text()
+
+    shop.append(DNS, 'resource "terraform_data" "cache" {}\n')
+    github.open(1)
+    github.merge(1)
+    assert "`custom`" in shop.run("apply", 1)
+    assert state.read_text() == old_state
+    assert "`custom`" in github.read(1)[0]
+    assert "terraform_data.database" not in github.read(1)[0]
+
+    declared = DISCOVERY.replace("workspace: blue", "vars: {replicas: '1'}")
+    shop.stacks.write("foretell.yaml", declared)
+    github.push()
+    shop.append(DNS, 'resource "terraform_data" "queue" {}\n')
+    github.open(2)
+    github.merge(2)
+    assert "1 applied" in shop.run("apply")
+    assert all(f'"{name}"' in state.read_text() for name in ("database", "cache", "queue"))
+
+
+def test_an_older_hash_does_not_apply_a_stack_with_a_server_workflow(shop: Shop) -> None:
+    use_server_workflow(shop, GUESSES)
+    shop.stacks.replace("atlantis.yaml", "custom", "default")
+    shop.stacks.commit()
+    approval = re.findall(r"p2:\w{64}", shop.run("plan --local --base HEAD -o json"))[0]
+    shop.stacks.replace("atlantis.yaml", "default", "custom")
+    shop.setenv("KEY", KEY)
+    assert "`custom`" in shop.run(f"apply live/dev/dns --key-env KEY --expect-plan {approval}", 1)
+    assert '"database"' in (shop.stacks.states / "default").read_text()
+
+
+def test_dropping_a_server_workflow_is_the_cause_of_its_deletions(shop: Shop) -> None:
+    use_server_workflow(shop, GUESSES)
+    shop.stacks.commit()
+    shop.stacks.replace("atlantis.yaml", ", workflow: custom", "")
+    shop.append(DNS, "# Edited.\n")
+    output = shop.run("plan --local --base HEAD -o markdown")
+    assert "terraform_data.database" in output
+    assert "planned on the base" not in output
 
 
 @pytest.mark.parametrize(

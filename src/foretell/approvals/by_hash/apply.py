@@ -95,6 +95,7 @@ async def prepare_apply(
         needs_clean_copy=_is_from_foretell_plan(request, settings),
         log=log,
     ) as source:
+        source.rules.reject_ambiguous(source.stack, backend)
         source = source.add_inventory_inputs(backend)
         yield await _build_apply(request, source, environment, settings)
 

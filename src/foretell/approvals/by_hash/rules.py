@@ -23,7 +23,7 @@ from foretell.engine.local import open_runner
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.steps.fan_out import build_targets
 from foretell.engine.steps.submit import Submission, make_plan
-from foretell.errors import AgentError
+from foretell.errors import AgentError, InvalidRequest
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.context import AgentRef, Checkout, DispatchContext, Side, Version
@@ -77,6 +77,19 @@ class StackRules:
             target for target in self.targets if target.config and target.may_use(backend, stack)
         ]
         return matching[0] if len(matching) == 1 else None
+
+    def reject_ambiguous(self, stack: Stack | None, backend: StateBackend) -> None:
+        """Raise InvalidRequest if the apply agrees only with targets whose settings are uncertain.
+
+        Such a target gets no plan hash, but a hash can be older than the ambiguity.
+        """
+        ambiguities = [
+            target.context.side.guesses.ambiguity
+            for target in self.targets
+            if target.config and target.may_use(backend, stack)
+        ]
+        if ambiguities and all(ambiguities):
+            raise InvalidRequest(ambiguities[0])
 
     async def evaluate(
         self, stack: Stack | None, result: KindResult, backend: StateBackend

@@ -10,17 +10,26 @@
 
 This plans `db` in the workspace `prod` with `db/prod.tfvars`. Steps are never run: all of their
 strings are joined, and searched for flags. See "Repo Level atlantis.yaml Config" in Atlantis' docs.
+
+A project can also name a workflow that only the Atlantis server defines. Planning it without that
+workflow's variables could invent a deletion, so its stack is ambiguous until they are declared.
 """
 
 import re
 import shlex
 from collections import defaultdict
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 import msgspec
 
-from foretell.discovery.terraform.variants import StackVariant
+from foretell.discovery.terraform.variants import (
+    VARIABLE_OPTIONS,
+    FoundStack,
+    StackAmbiguity,
+    StackVariant,
+)
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.sources.files import RevisionTree
 from foretell.model.secret_reference import read_secret_reference
@@ -31,6 +40,7 @@ from foretell.text.wording import join_names
 from foretell.text.yaml.reading import load_documents
 
 ATLANTIS_FILE = "atlantis.yaml"
+_BUILT_IN_WORKFLOW = "default"
 _FLAG = re.compile(r"(?s)--?(var-file|backend-config|var)=(.+)")
 _SPACE_AFTER_FLAG = re.compile(r"(?<![\w-])(--?(?:var-file|backend-config|var)) ++")
 _UNSUPPORTED_SETTING = re.compile(
@@ -70,12 +80,14 @@ class AtlantisProject:
     Attributes:
         name: Distinguishes a directory's projects. Empty for the only one in the default workspace.
         unsupported_settings: Settings that affect the plan but aren't reproduced, like `-target`.
+        server_workflow: The name of its workflow, if that is neither built in nor in the file.
     """
 
     name: str
     workspace: str
     flags: tuple[_Flag, ...]
     unsupported_settings: tuple[str, ...]
+    server_workflow: str | None
 
     def make_variant(self, directory: str, revision: RevisionTree) -> StackVariant:
         """Return the Terraform options of this project, which is in `directory`."""
@@ -147,8 +159,47 @@ def read_atlantis_config(revision: RevisionTree) -> AtlantisConfig:
     return AtlantisConfig(projects)
 
 
+def flag_server_workflow(stack: FoundStack, projects: Sequence[AtlantisProject]) -> FoundStack:
+    """Add an ambiguity if the stack may get undeclared variables from the Atlantis server.
+
+    Args:
+        projects: The projects in the stack's directory.
+    """
+    variant = stack.variant
+    workflows = {
+        f"`{project.server_workflow}`"
+        for project in _match_projects(variant, projects)
+        if project.server_workflow
+    }
+    if not workflows or variant.lists_variables:
+        return stack
+
+    text = (
+        f"Its Atlantis workflow {' or '.join(sorted(workflows))} isn't defined in {ATLANTIS_FILE}. "
+        "Declare the variables that it passes in `vars` or `varFiles`, or set `vars: {}` if there "
+        "are none."
+    )
+    if variant.var_files:
+        text += f" It may need {join_names(variant.var_files)}."
+    # A result shows only the first ambiguity, and the workflow may be the cause of the others.
+    ambiguity = StackAmbiguity(text, VARIABLE_OPTIONS, needs_variables=True)
+    return replace(stack, variant=replace(variant, ambiguities=(ambiguity, *variant.ambiguities)))
+
+
+def _match_projects(
+    variant: StackVariant, projects: Sequence[AtlantisProject]
+) -> Sequence[AtlantisProject]:
+    """Narrow a directory's projects by workspace and then by name, as far as any of them match."""
+    workspace = variant.workspace or DEFAULT_WORKSPACE
+    candidates = [project for project in projects if project.workspace == workspace] or projects
+    names = (variant.name, *variant.name.split("/"))  # a listed stack can be named `prod/eu`
+    return [project for project in candidates if project.name in names] or candidates
+
+
 def _read_project(project: _Project, config: _Config) -> AtlantisProject:
-    steps = get_field(config.workflows, project.workflow or "default", "plan", "steps")
+    workflow = project.workflow or _BUILT_IN_WORKFLOW
+    is_defined = workflow == _BUILT_IN_WORKFLOW or workflow in (config.workflows or {})
+    steps = get_field(config.workflows, workflow, "plan", "steps")
     without_comments = (_QUOTED_OR_COMMENT.sub(r"\1", text) for text in find_strings(steps))
     command = _expand_variables(" ".join(without_comments), project)
     return AtlantisProject(
@@ -156,6 +207,7 @@ def _read_project(project: _Project, config: _Config) -> AtlantisProject:
         workspace=project.workspace,
         flags=_find_flags(command),
         unsupported_settings=tuple(_UNSUPPORTED_SETTING.findall(command)),
+        server_workflow=None if is_defined else workflow,
     )
 
 

@@ -39,7 +39,7 @@ _TEMPLATE_FIELDS = ("directory.path", "environment.name", "resource.name", "dire
 
 
 def format_stack_list(stacks_by_directory: Mapping[str, Sequence[FoundStack]]) -> list[str]:
-    """Return the YAML lines below `stacks:`. An ambiguous directory is commented out."""
+    """Return the YAML lines below `stacks:`. A line that would hide an ambiguity is a comment."""
     all_stacks = [stack for stacks in stacks_by_directory.values() for stack in stacks]
     shared = _choose_options(all_stacks, _NO_OPTIONS)
     overrides = _dump_overrides(_NO_OPTIONS, shared)
@@ -49,12 +49,20 @@ def format_stack_list(stacks_by_directory: Mapping[str, Sequence[FoundStack]]) -
     for directory, stacks in sorted(stacks_by_directory.items()):
         line = format_directory_line(directory, stacks, shared)
         ambiguities = [ambiguity for stack in stacks for ambiguity in stack.variant.ambiguities]
-        if ambiguities:
-            comment = " ".join(ambiguities[0].text.split())  # a newline would end the comment
-            lines += [f"  # {comment} Correct the next line, and remove its `#`.", f"  # {line}"]
+        reminders = {ambiguity.text for ambiguity in ambiguities if ambiguity.needs_variables}
+        lines += map(_format_comment, sorted(reminders))
+
+        questions = [ambiguity.text for ambiguity in ambiguities if not ambiguity.needs_variables]
+        if questions:
+            comment = _format_comment(questions[0])
+            lines += [f"{comment} Correct the next line, and remove its `#`.", f"  # {line}"]
         else:
             lines.append(f"  {line}")
     return lines
+
+
+def _format_comment(text: str) -> str:
+    return f"  # {' '.join(text.split())}"  # a newline would end the comment
 
 
 def format_directory_line(
@@ -112,10 +120,14 @@ def _choose_options(stacks: Sequence[FoundStack], inherited: StackOptions) -> St
         winner, _ = votes.most_common(1)[0]
         return cast("_T", json.loads(winner))
 
+    # Generated variables would count as the user's declaration, even if the stack inherits them.
+    omits_variables = any(
+        ambiguity.needs_variables for stack in stacks for ambiguity in stack.variant.ambiguities
+    )
     return StackOptions(
         workspace=vote(lambda options: options.workspace),
-        var_files=vote(lambda options: options.var_files),
-        vars=vote(lambda options: options.vars),
+        var_files=[] if omits_variables else vote(lambda options: options.var_files),
+        vars={} if omits_variables else vote(lambda options: options.vars),
         backend_files=vote(lambda options: options.backend_files),
         backend_config=vote(lambda options: options.backend_config),
     )

@@ -21,7 +21,12 @@ import msgspec
 
 from foretell.discovery.names import PathNames, make_slug
 from foretell.discovery.terraform.directories import StackDirectories
-from foretell.discovery.terraform.variants import STATE_OPTIONS, FoundStack, StackVariant
+from foretell.discovery.terraform.variants import (
+    STATE_OPTIONS,
+    VARIABLE_OPTIONS,
+    FoundStack,
+    StackVariant,
+)
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import (
     OLD_DIRECTORY_VARIABLE,
@@ -103,8 +108,9 @@ class StackList:
         self, directory: str, entry: StackPathModel, environment: StackEnvironmentModel
     ) -> FoundStack:
         names = _apply_label(self._directories.read_names(directory), environment.name)
+        templates = _merge_options((self._model, entry, environment))
         options = _render_options(
-            layers=(self._model, entry, environment),
+            templates,
             variables=make_template_variables(directory, names),
             location=f"discovery.stacks, for {directory or '.'} in {environment.name}",
         )
@@ -116,6 +122,7 @@ class StackList:
             backend_values=options.backend_config,
             values={name: _format_value(value) for name, value in options.vars.items()},
             is_guess=False,
+            lists_variables=any(option in templates for option in VARIABLE_OPTIONS),
         )
         return FoundStack(directory, names, variant)
 
@@ -149,13 +156,17 @@ def _apply_label(path_names: PathNames, label: str) -> PathNames:
     return PathNames(path_names.deployment, environment, resource or path_names.cluster)
 
 
-def _render_options(
-    layers: Iterable[StackOptionsModel], variables: Mapping[str, Mapping[str, str]], location: str
-) -> StackOptions:
-    """Merge the layers, of which the last wins, and render them. `location` prefixes errors."""
+def _merge_options(layers: Iterable[StackOptionsModel]) -> dict[str, object]:
+    """Return the options that the layers set explicitly. The last layer wins."""
     keys = set(StackOptionsModel.model_fields)
     dumps = [layer.model_dump(include=keys, by_alias=True, exclude_unset=True) for layer in layers]
-    templates = merge_config(*dumps)
+    return merge_config(*dumps)
+
+
+def _render_options(
+    templates: Mapping[str, object], variables: Mapping[str, Mapping[str, str]], location: str
+) -> StackOptions:
+    """Render and validate the options. `location` prefixes errors."""
     try:
         options = msgspec.convert(render_in_process(templates, variables), StackOptions)
     except (InvalidRequest, msgspec.ValidationError) as error:

@@ -20,7 +20,11 @@ from functools import cached_property
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.layout import RepositoryLayout
-from foretell.discovery.terraform.atlantis import read_atlantis_config
+from foretell.discovery.terraform.atlantis import (
+    AtlantisProject,
+    flag_server_workflow,
+    read_atlantis_config,
+)
 from foretell.discovery.terraform.carry_over import carry_over_stacks
 from foretell.discovery.terraform.detected import StackDetector
 from foretell.discovery.terraform.directories import StackDirectories
@@ -68,15 +72,27 @@ class RepositoryStackFinder:
         stacks = {}
         for revision in self.directories.list_revisions(directory):
             if self._lists:
-                stacks[revision] = self._lists[revision].list_stacks(directory)
+                unchecked = self._lists[revision].list_stacks(directory)
             else:
-                stacks[revision] = self._detector.list_stacks(directory, revision)
+                unchecked = self._detector.list_stacks(directory, revision)
+            projects = self._list_projects(directory, revision)
+            stacks[revision] = [flag_server_workflow(stack, projects) for stack in unchecked]
 
         is_declared = bool(self._lists) or directory in self._atlantis_directories
         if is_declared and stacks.keys() == {BASE, HEAD}:
             base, head = self._files.revisions
             stacks[BASE], stacks[HEAD] = carry_over_stacks(stacks[BASE], stacks[HEAD], base, head)
         return stacks
+
+    def _list_projects(self, directory: str, revision: RevisionIndex) -> list[AtlantisProject]:
+        """Return a directory's Atlantis projects, plus the base's for workspaces that lost theirs.
+
+        Removing a project leaves its stack deployed with the variables of its old workflow.
+        """
+        projects = self._atlantis[revision].projects.get(directory, [])
+        workspaces = {project.workspace for project in projects}
+        old_projects = self._atlantis[BASE].projects.get(directory, [])
+        return projects + [old for old in old_projects if old.workspace not in workspaces]
 
     @cached_property
     def _candidates(self) -> set[str]:

@@ -16,6 +16,8 @@ OptionName = Literal["workspace", "varFiles", "vars", "backendFiles", "backendCo
 
 STATE_OPTIONS: tuple[OptionName, ...] = ("workspace", "backendConfig", "backendFiles")
 """The options that select a Terraform state."""
+VARIABLE_OPTIONS: tuple[OptionName, ...] = ("vars", "varFiles")
+"""The options that declare a stack's variables, even if they are empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,10 +25,15 @@ class StackAmbiguity:
     """A question that the user must resolve before a stack is planned.
 
     Setting any of the options in `keys` under `discovery.overrides` resolves it.
+
+    Attributes:
+        needs_variables: Listing the stack resolves most ambiguities. This one remains until the
+            list also declares the variables, so a generated list must leave them out.
     """
 
     text: str
     keys: tuple[OptionName, ...]
+    needs_variables: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +47,7 @@ class StackVariant:
         values: Passed as `-var NAME=VALUE`.
         is_guess: False if `discovery.stacks` or `atlantis.yaml` declares it. A guess without an
             existing state is reported as Unknown, and not as a plan to create everything.
+        lists_variables: Whether `discovery.stacks` sets one of `VARIABLE_OPTIONS` for it.
     """
 
     name: str = ""
@@ -50,6 +58,7 @@ class StackVariant:
     values: Mapping[str, str] = field(default_factory=dict, hash=False)
     ambiguities: tuple[StackAmbiguity, ...] = ()
     is_guess: bool = True
+    lists_variables: bool = False
 
     @property
     def files(self) -> tuple[str, ...]:

@@ -99,7 +99,8 @@ class BaseComparer:
         findings = await self._compare_states(context.current, head_run.installation.backend)
 
         pending: frozenset[str] = frozenset()
-        if context.mode is ComparisonMode.REVISIONS:
+        # With uncertain settings, the base's plan could invent the deletion that the change causes.
+        if context.mode is ComparisonMode.REVISIONS and not context.current.guesses.ambiguity:
             with suppress(AgentError, InvalidRequest):  # the change may repair a broken base
                 pending = await self._find_pending(
                     context.current, head_run, has_new_outputs=has_new_outputs
