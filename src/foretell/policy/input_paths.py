@@ -12,12 +12,17 @@ kind of any name, so an unknown one isn't always a mistake:
     input.pulumi.changes      accepted: it has the fields of a kind, and resembles no known key
     input.manifests.changes   reported with `may_be_plugin_kind`: probably a typo
     input.spec.replicas       reported: no kind has the field `replicas`
+
+A module may support several shapes of input, so that it also runs in Conftest. A path through a
+constant such as `tfplan := input`, or into the text of a Terraform change, is therefore reported
+only if a `deny` or `warn` rule requires it and has no fallback.
 """
 
 import difflib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
+from itertools import chain
 from typing import Any
 
 from foretell.inventory.validation import suggest
@@ -38,7 +43,7 @@ from foretell.model.result import PLAN_KIND, UNRENDERED, Kind, KindResult
 from foretell.model.side_builder import SideBuilder
 from foretell.model.target import Target
 from foretell.policy.input import MANIFEST_KINDS, make_policy_input
-from foretell.policy.rego import Module, Reference, RefPath, Segment
+from foretell.policy.rego import Definition, Module, Reference, RefPath, Segment
 from foretell.text.diff.fields import FieldAction, FieldChange
 
 CONFTEST_HINT = "If the rule was written for Conftest, set the option `conftest` to its directory"
@@ -77,7 +82,58 @@ def find_undefined_paths(module: Module) -> Iterator[UndefinedPath]:
     if module.replaces_input:
         return
 
-    references = [reference for reference in module.references if reference.path[:1] == ("input",)]
+    yield from _check_references(module.references)
+    yield from _find_paths_without_fallback(module)
+
+
+def _find_paths_without_fallback(module: Module) -> Iterator[UndefinedPath]:
+    """Yield the undefined paths that a `deny` or `warn` rule requires, also through other rules."""
+    definitions = chain.from_iterable(module.definitions.values())
+    references = {reference for definition in definitions for reference in definition.references}
+    problems = (*_check_references(references), *_find_reads_of_plan_text(references))
+    undefined = {problem.reference: problem for problem in problems}
+
+    # Reading `input.plan.proposed.resource_changes` is a fallback for `input.resource_changes`.
+    paths = [reference.path for reference in references - undefined.keys()]
+    nested_keys = {key for path in paths for key in path[3:] if path[1] not in _CONFTEST_KEYS}
+    fallback_keys = nested_keys.intersection(_CONFTEST_KEYS)
+    missing = {reference for reference in undefined if fallback_keys.isdisjoint(reference.path[:3])}
+    missing_by_rule: dict[str, set[Reference]] = {}
+
+    def find_missing(definition: Definition) -> set[Reference]:
+        inherited = (missing_by_rule[name] for name in definition.dependencies)
+        return missing.intersection(definition.references).union(*inherited)
+
+    queried_rules = {*module.deny_rules, *module.warn_rules}
+    for name, alternatives in module.definitions.items():
+        missing_sets = list(map(find_missing, alternatives))
+        # Each `deny contains …` is a check of its own, so it's no fallback for the others.
+        are_separate_checks = name in queried_rules and alternatives[0].is_partial
+        has_fallback = not are_separate_checks and not all(missing_sets)
+        missing_by_rule[name] = set() if has_fallback else set().union(*missing_sets)
+
+    for name in queried_rules:
+        yield from (undefined[reference] for reference in missing_by_rule[name])
+
+
+def _find_reads_of_plan_text(references: Iterable[Reference]) -> Iterator[UndefinedPath]:
+    """Yield the references to a field or element of a Terraform change's `before` or `after`."""
+    for reference in references:
+        match reference.path:
+            case ("input", "plan", "changes", int() | None, "before" | "after" as side, _, *_):
+                explanation = (
+                    f"`input.plan.changes[_].{side}` is plain text and has no fields: did you mean "
+                    f"`input.plan.proposed.resource_changes[_].change.{side}`?"
+                )
+                # A plug-in can return a `plan` whose changes are JSON.
+                yield UndefinedPath(reference, explanation, may_be_plugin_kind=True)
+            case _:
+                pass
+
+
+def _check_references(references: Iterable[Reference]) -> Iterator[UndefinedPath]:
+    """Yield the references to fields that the example input doesn't have."""
+    references = [reference for reference in references if reference.path[:1] == ("input",)]
     # If a rule reads `input.pulumi.changes`, then a bare `input.pulumi` is accepted too.
     plugin_roots = {
         reference.path[:2] for reference in references if _is_clearly_plugin_path(reference.path)

@@ -6,8 +6,8 @@ is a tuple of segments: `input.a[_]` is `("input", "a", ANY_INDEX)`.
 
 import json
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 Segment = str | int | None
@@ -48,6 +48,23 @@ class Reference:
 
 
 @dataclass(frozen=True, slots=True)
+class Definition:
+    """One definition or `else` branch of a rule or function, and the values that it requires.
+
+    It doesn't require a value that may be undefined: one after `not`, or the key of `object.get`.
+
+    Attributes:
+        references: Their paths also expand the package's constants, such as `tfplan := input`.
+        dependencies: The names of the rules and functions that it uses.
+        is_partial: It adds to a set, as in `deny contains …`.
+    """
+
+    references: Sequence[Reference] = ()
+    dependencies: Sequence[str] = ()
+    is_partial: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Module:
     """A parsed Rego module.
 
@@ -55,6 +72,7 @@ class Module:
         package: The package's full path, such as `("data", "main")` for `package main`.
         rules: The names of all rules except functions.
         replaces_input: Whether a rule other than a test has `with input as …`.
+        definitions: Those of each rule and function. A name comes after its dependencies.
     """
 
     text: str
@@ -63,6 +81,7 @@ class Module:
     functions: Sequence[str]
     references: Sequence[Reference]
     replaces_input: bool
+    definitions: Mapping[str, Sequence[Definition]] = field(default_factory=dict)
 
     @property
     def deny_rules(self) -> list[str]:

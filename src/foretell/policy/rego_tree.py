@@ -14,11 +14,11 @@ The tree is JSON from OPA. To see one, run `opa parse --format=json FILE`. `inpu
 This module reduces that to the *path* `("input", "a", ANY_INDEX)`.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from foretell.policy.rego import ANY_INDEX, Module, Reference, RefPath, Segment
+from foretell.policy.rego import ANY_INDEX, Definition, Module, Reference, RefPath, Segment
 
 _UNKNOWN_PATH: Final[RefPath] = ()
 """The path of a value that isn't a reference, such as a literal or a call's result. It's falsy."""
@@ -33,10 +33,12 @@ class _VariableDeclaration:
     Attributes:
         pattern: The syntax tree of one variable, or of several as in `[key, value]`.
         value_path: The path of the value that they get.
+        is_unification: It uses `=`, which only compares a variable that already has a value.
     """
 
     pattern: Any
     value_path: RefPath = _UNKNOWN_PATH
+    is_unification: bool = False
 
 
 def read_module(tree: Mapping[str, Any], text: str) -> Module:
@@ -63,8 +65,84 @@ def read_module(tree: Mapping[str, Any], text: str) -> Module:
         rules=list(dict.fromkeys(rule_names)),
         functions=function_names,
         references=references,
-        replaces_input=_replaces_input(non_test_rules),
+        replaces_input="input" in _find_replaced_names(non_test_rules),
+        definitions=_read_definitions(rules, imports),
     )
+
+
+def _read_definitions(rules: Sequence[Any], imports: _Bindings) -> dict[str, list[Definition]]:
+    """Return the definitions by name. Dependencies are read first, as they may be constants."""
+    unread = _group_branches(rules)
+    bindings = dict(imports)
+    definitions: dict[str, list[Definition]] = {}
+
+    def read_branch(branch: Any) -> Definition:
+        is_partial = "key" in branch["head"]
+        if any(_find_replaced_names(branch)):  # `with` can give a constant any value
+            return Definition(is_partial=is_partial)
+
+        names = {node["value"] for node in _walk(branch) if node.get("type") == "var"}
+        for declaration in _list_declarations(branch):
+            if not declaration.is_unification:
+                names -= set(_find_bound_variables(declaration.pattern))
+
+        for name in sorted(names):
+            read_rule(name)
+        return Definition(
+            references=list(_read_references(branch, bindings)),
+            dependencies=[name for name in names if name in definitions],
+            is_partial=is_partial,
+        )
+
+    def read_rule(name: str) -> None:
+        if name not in unread:
+            return
+        branches = unread.pop(name)
+        definitions[name] = [read_branch(_remove_optional_reads(branch)) for branch in branches]
+        if path := _read_constant(branches, bindings):
+            bindings[name] = path
+
+    for name in list(unread):
+        read_rule(name)
+    return definitions
+
+
+def _group_branches(rules: Sequence[Any]) -> dict[str, list[Any]]:
+    """Group the rules by name, with each `else` branch as a rule of its own."""
+    branches: dict[str, list[Any]] = {}
+    for rule in rules:
+        name = rule["head"]["ref"][0]["value"]
+        branch = rule
+        while branch:
+            branches.setdefault(name, []).append({"head": branch["head"], "body": branch["body"]})
+            branch = branch.get("else")
+    return branches
+
+
+def _read_constant(branches: Sequence[Any], bindings: _Bindings) -> RefPath:
+    """Return the path of a rule's value, if it has only one, as in `tfplan := input`."""
+    match branches:
+        case [{"head": {"ref": [_name], "value": value}} as rule] if path := _read_path(value):
+            if "args" in rule["head"] or any(_find_replaced_names(rule)):
+                return _UNKNOWN_PATH
+            return _expand_variable(path, _make_scope(rule, bindings)).path
+        case _:
+            return _UNKNOWN_PATH
+
+
+def _remove_optional_reads(node: Any) -> Any:
+    """Return a copy of a node without negated expressions and the keys of `object.get`."""
+    match node:
+        case {"negated": True}:
+            return {"terms": []}
+        case [function, parent, _key, default] if _read_object_get(node):
+            return _remove_optional_reads([function, parent, default])
+        case list():
+            return list(map(_remove_optional_reads, node))
+        case dict():
+            return {key: _remove_optional_reads(child) for key, child in node.items()}
+        case _:
+            return node
 
 
 def _read_references(node: Any, bindings: _Bindings) -> Iterator[Reference]:
@@ -99,27 +177,37 @@ def _read_object_get(call: Any) -> RefPath:
 
 def _read_body(node: Mapping[str, Any], bindings: _Bindings) -> Iterator[Reference]:
     """Yield the references in a rule, comprehension or `every`. Each opens a new variable scope."""
+    scope = _make_scope(node, bindings)
+    for declaration in _list_declarations(node):
+        if declaration.value_path[-1:] == (ANY_INDEX,):
+            yield _make_implied_reference(declaration.value_path, scope)
+
+    for key, child in node.items():
+        is_outside_scope = key in ("domain", "else")  # `every x in DOMAIN`, and an `else` branch
+        yield from _read_references(child, bindings if is_outside_scope else scope)
+
+
+def _make_scope(node: Mapping[str, Any], bindings: _Bindings) -> _Bindings:
+    """Return the variables inside a rule, comprehension or `every`."""
     declarations = _list_declarations(node)
 
     # Local variables hide outer ones of the same name, in the whole body.
     scope = dict(bindings)
     for declaration in declarations:
-        scope |= dict.fromkeys(_find_bound_variables(declaration.pattern), _UNKNOWN_PATH)
+        if not declaration.is_unification:
+            scope |= dict.fromkeys(_find_bound_variables(declaration.pattern), _UNKNOWN_PATH)
+
+    if (domain := _read_path(node.get("domain"))) and node["value"]["type"] == "var":
+        scope[node["value"]["value"]] = _expand_variable((*domain, None), bindings).path
 
     # Bind them in source order, because one can build on another: `a := input.a; b := a.b`.
     for declaration in declarations:
-        path = declaration.value_path
-        if path == _UNKNOWN_PATH:
-            continue
-        pattern = declaration.pattern
-        if isinstance(pattern, dict) and pattern["type"] == "var":
-            scope[pattern["value"]] = _expand_variable(path, scope).path
-        if path[-1] == ANY_INDEX:
-            yield _make_implied_reference(path, scope)
-
-    for key, child in node.items():
-        is_outside_scope = key in ("domain", "else")  # `every x in DOMAIN`, and an `else` branch
-        yield from _read_references(child, bindings if is_outside_scope else scope)
+        match declaration.pattern:
+            case {"type": "var", "value": name} if declaration.value_path and not scope.get(name):
+                scope[name] = _expand_variable(declaration.value_path, scope).path
+            case _:
+                pass
+    return scope
 
 
 def _list_declarations(node: Mapping[str, Any]) -> list[_VariableDeclaration]:
@@ -129,7 +217,8 @@ def _list_declarations(node: Mapping[str, Any]) -> list[_VariableDeclaration]:
     if "domain" in node:  # every key, value in domain { … }
         declarations.append(_VariableDeclaration([node["key"], node["value"]]))
     for expression in node["body"]:
-        declarations += _read_declarations(expression["terms"])
+        if not expression.get("negated"):
+            declarations += _read_declarations(expression["terms"])
     return declarations
 
 
@@ -147,6 +236,11 @@ def _read_declarations(terms: Any) -> list[_VariableDeclaration]:
         # pattern := value
         case [{"type": "ref", "value": [{"value": "assign"}]}, pattern, value]:
             return [_VariableDeclaration(pattern, _read_path(value))]
+        # variable = value
+        case [{"type": "ref", "value": [{"value": "eq"}]}, pattern, value]:
+            if _read_path(pattern) in (("input",), ("data",)):  # these always have a value
+                return []
+            return [_VariableDeclaration(pattern, _read_path(value), is_unification=True)]
         case _:
             return []
 
@@ -206,11 +300,18 @@ def _make_implied_reference(path: RefPath, bindings: _Bindings) -> Reference:
     return replace(_expand_variable(path, bindings), literal_path=path[:-1])
 
 
-def _replaces_input(node: Any) -> bool:
-    """Return whether the node has `with input as …`. Then the fields of `input` are unknown."""
+def _find_replaced_names(tree: Any) -> Iterator[Segment]:
+    """Yield the first segment of the target of each `with TARGET as …`."""
+    for node in _walk(tree):
+        for entry in node.get("with", ()):
+            yield from _read_path(entry["target"])[:1]
+
+
+def _walk(node: Any) -> Iterator[Mapping[str, Any]]:
+    """Yield all maps in a syntax tree."""
+    if isinstance(node, dict):
+        yield node
+        node = list(node.values())
     if isinstance(node, list):
-        return any(map(_replaces_input, node))
-    if not isinstance(node, dict):
-        return False
-    targets = (_read_path(entry["target"])[:1] for entry in node.get("with", ()))
-    return ("input",) in targets or any(map(_replaces_input, node.values()))
+        for child in node:
+            yield from _walk(child)

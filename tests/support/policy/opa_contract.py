@@ -194,7 +194,7 @@ deny contains "in every kind of expression" if {
 	not input.enviroment.name == "production" # did you mean 'environment'?
 	environment.title == tfplan.resource_changes[0].type # `input.environment` has no `title`
 	count([c | some c in input.plan.changes; c.type == "x"]) > 0 # has no `type`
-	every object in input.manifest { object.kind == "Service" }
+	every object in input.manifest { object.kind == "Service" } # `input.manifest[_]` is a list
 	input["manifest"][_].kind == "Service" # `input.manifest[_]` is a list
 	input.agent_type.name == "helm" # `input.agent_type` is a single value
 }
@@ -205,11 +205,40 @@ f(x) := "a" if x.spec else := "b" if input.resource.labels # `input.resource` ha
 """
 """Each comment is a substring of the error that is expected for its line."""
 
+UNDEFINED_ALIASES = """\
+package main
+
+changes := tfplan.plan.changes
+tfplan := input
+stage := value if value := tfplan.environment
+drift := tfplan.resource_drift # the input has no `resource_drift`
+
+modules contains tfplan.planned_values.root_module # the input has no `planned_values`
+modules contains tfplan.prior_state.values.root_module # the input has no `prior_state`
+
+deny contains "a working definition is no fallback" if tfplan.plan.has_changes
+deny contains "a constant" if tfplan.resource_changes[_].type # the input has no `resource_changes`
+deny contains "a constant with a body" if stage.title # `input.environment` has no `title`
+warn contains "helpers" if count(modules) > count(drift[0].change.prior_state)
+
+deny contains "the text of a Terraform change" if {
+	input.plan.changes[_].after.acl # is plain text
+	some first in changes
+	first.before[_].acl # is plain text
+	second := changes[index]
+	second.after.acl # is plain text
+	third = changes[_]
+	third.after.acl # is plain text
+	every fourth in changes { fourth.after.acl } # is plain text
+}
+"""
+
 POSSIBLE_PATHS = {
     "content that agents, inventories and requests choose": """\
 deny contains "x" if {
 	input.plan.proposed.resource_changes[_].change.after.tags.team
-	input.plan.changes[_].after.tags.team
+	input.plan.changes[_].fields[_].new.team
+	contains(input.plan.changes[_].after, "team")
 	input.manifest.proposed[0].spec.template.spec.containers[_].image
 	input.resource.config.region.name
 	input.environment.metadata["example.com/tier"]
@@ -250,6 +279,38 @@ deny contains "x" if {
 }
 
 is_large if input.spec.replicas > 5""",
+    "constants with several values": """\
+a := input if input.agent_type == "x" else := input.plan.proposed
+b := input if not input.plan
+b := input.plan.proposed
+default c := {"variables": 1}
+c := input if input.agent_type == "x"
+d := object.get(input, ["plan", "proposed"], input)
+deny contains "x" if [a.variables, b.variables, c.variables, d.variables]""",
+    "fallbacks": """\
+doc := input
+raw := doc.resource_changes
+a := raw if raw else := doc.plan.changes
+b := raw
+b := doc.plan.changes if not raw
+default c := []
+c := doc.resource_changes
+d := object.get(doc, "resource_changes", doc.plan.changes)
+e := input.plan.changes[0].after.size if true else := 0
+deny contains "x" if [a, b, c, d, e]
+warn := ["x"] if raw else := ["y"]""",
+    "a definition for each shape of the input": """\
+doc := input
+deny contains doc.resource_changes[_].address
+deny contains doc.plan.proposed.resource_changes[_].address""",
+    "a hidden or replaced constant": """\
+doc := input
+f(doc) := 1 if doc.spec else := doc.kind
+is_large if doc.spec.replicas > 5
+deny contains doc.kind if { some doc in input.manifest.proposed; f(doc) }
+deny contains "x" if { every doc in input.manifest.proposed { doc.spec } }
+deny contains "x" if [doc.data | [doc] := input.manifest.proposed]
+deny contains "x" if is_large with doc as input.manifest.proposed[0]""",
 }
 
 
@@ -328,13 +389,16 @@ class OpaContract:
         assert verdict.status is VerdictStatus.ERRORED
         assert "JSON" in verdict.message
 
-    async def test_an_undefined_reference_is_an_error_at_its_line(self, opa: Opa) -> None:
+    @pytest.mark.parametrize("rego", [UNDEFINED_PATHS, UNDEFINED_ALIASES], ids=["paths", "aliases"])
+    async def test_an_undefined_reference_is_an_error_at_its_line(
+        self, opa: Opa, rego: str
+    ) -> None:
         with pytest.raises(InvalidRequest) as raised:
-            await opa.check([make_rule(UNDEFINED_PATHS)])
+            await opa.check([make_rule(rego)])
         errors = raised.value.problems
         expected = {
             f"policy/rule:{number}": line.partition("# ")[2]
-            for number, line in enumerate(UNDEFINED_PATHS.splitlines(), 1)
+            for number, line in enumerate(rego.splitlines(), 1)
             if "# " in line
         }
         assert {error.where for error in errors} == expected.keys()
