@@ -64,13 +64,18 @@ class PolicySides:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class ChangeValues:
-    """The unmasked attributes of a `ResourceChange`, with `before` and `after` parsed."""
+    """The unmasked attributes of a `ResourceChange`, with `before` and `after` parsed.
+
+    Attributes:
+        has_implicit_namespace: The namespace in `after` is a default, which the render lacks.
+    """
 
     name: str
     namespace: str
     before: Any
     after: Any
     fields: tuple[FieldChange, ...] = ()
+    has_implicit_namespace: bool = False
 
 
 @dataclass(frozen=True, slots=True, repr=False)

@@ -199,7 +199,7 @@ def _select_documents(policy_input: JsonObject) -> list[Any]:
     if plan := get_map(policy_input, PLAN_KIND, "proposed"):
         documents.append(plan)
 
-    for kind in policy_input:
+    for kind in policy_input:  # including `AS_RENDERED`
         for change in get_maps(policy_input, kind, "changes"):
             if change.get("action") not in (Action.DELETE, Action.NO_OP):
                 documents += get_maps(change, "after")

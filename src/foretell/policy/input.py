@@ -12,7 +12,8 @@ Users' rules depend on these keys: after a rename, a rule that reads the old key
 """
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
@@ -29,6 +30,12 @@ from foretell.text.yaml import load_documents
 
 MANIFEST_KINDS: Final = frozenset({"manifest", "cr", "values"})
 """Kinds whose text is a stream of manifests: for these, rules get a list of objects."""
+AS_RENDERED: Final = "(as rendered)"
+"""A key of the input that only Conftest policies get. It has `changes`, like a kind.
+
+These repeat each object that has a default namespace, but without it, as `conftest test` would read
+it. Policies need both forms: one may require a namespace, and another may forbid `kube-system`.
+"""
 
 
 def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -> JsonObject:
@@ -47,7 +54,28 @@ def make_policy_input(context: DispatchContext, results: Sequence[KindResult]) -
     if "config" in resource:  # it may contain a literal password instead of a secret reference
         names = SecretNames(context.compare.mask_names, context.compare.show_names)
         resource["config"] = Secrets(names).mask_value(resource["config"])
+
+    if changes := [change for result in results for change in _list_changes_as_rendered(result)]:
+        document[AS_RENDERED] = {"changes": changes}
     return document
+
+
+def _list_changes_as_rendered(result: KindResult) -> Iterator[JsonObject]:
+    """Yield the changes whose new object has a default namespace, with that removed."""
+    if result.unmasked is None:
+        return
+
+    pairs = list(zip(result.resources, result.unmasked.changes, strict=True))
+    pairs += [(variant.change, variant.values) for variant in result.unmasked.variants]
+    for change, values in pairs:
+        if values.has_implicit_namespace:
+            after = [_remove_namespace(manifest) for manifest in values.after]
+            yield _format_change(change, replace(values, after=after))
+
+
+def _remove_namespace(manifest: JsonObject) -> JsonObject:
+    metadata = {key: value for key, value in manifest["metadata"].items() if key != "namespace"}
+    return {**manifest, "metadata": metadata}
 
 
 def _parse_result(result: KindResult) -> KindDocument:

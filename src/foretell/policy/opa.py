@@ -24,6 +24,7 @@ from foretell.model.plan import JsonObject
 from foretell.model.verdict import Rule, Verdict, make_errored_verdicts
 from foretell.policy.batches import BatchEvaluator
 from foretell.policy.conftest_rules import ConftestRules
+from foretell.policy.input import AS_RENDERED
 from foretell.policy.input_paths import CONFTEST_HINT
 from foretell.policy.inspection import Inspection, inspect_module
 from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module
@@ -143,7 +144,8 @@ class Opa:
     ) -> list[RuleResult]:
         native_results = {}
         if sources := {rule.rego for rule in rules if not rule.conftest}:
-            native_results = await self._evaluate_sources(sources, dump_input(document))
+            native_input = {key: value for key, value in document.items() if key != AS_RENDERED}
+            native_results = await self._evaluate_sources(sources, dump_input(native_input))
 
         results = []
         for rule in rules:

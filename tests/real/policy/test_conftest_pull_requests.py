@@ -3,9 +3,11 @@
 import json
 from typing import Any
 
+import pytest
+
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop
-from tests.support.everyday.routes import App, write_helm
+from tests.support.everyday.routes import ROUTES, App, write_helm
 from tests.support.everyday.server import plan_in_both
 
 POLICIES = {
@@ -52,6 +54,32 @@ async def test_a_pull_request_cannot_edit_a_helper_or_add_an_exception(shop: Sho
     assert result.code == 3
     assert "too many replicas" in result.comment
     assert "policy platform changed" in result.comment
+
+
+NAMESPACE_POLICY = """package main
+    deny contains "no namespace" if not input.metadata.namespace
+    deny contains "wrong namespace" if input.metadata.namespace == "default"
+    deny contains "too many replicas" if input.spec.replicas > 5"""
+ACCOUNT = "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: explicit, namespace: default}"
+
+
+@pytest.mark.parametrize("route", ["helm", "flux", "argo-cd", "helmfile"])
+async def test_the_policies_get_an_object_as_rendered_and_as_deployed(
+    shop: Shop, database: str, route: str
+) -> None:
+    policies = {"main.rego": NAMESPACE_POLICY}
+    base = ROUTES[route]({"web": App()}) | write_inventory(conftest=policies)
+    head = ROUTES[route]({"web": App({"replicas": 9}, files={"templates/account.yaml": ACCOUNT})})
+    branches = shop.propose(base, head)
+
+    result = await plan_in_both(shop, database, branches, make_policies(conftest=policies))
+
+    assert result.code == 3
+    assert "Deployment/web: no namespace" in result.text
+    assert "Deployment/web: wrong namespace" in result.text
+    assert "ServiceAccount/explicit: wrong namespace" in result.text
+    assert "ServiceAccount/explicit: no namespace" not in result.text
+    assert "Service/web: no namespace" not in result.text
 
 
 NEVER_FIRES = 'package main\ndeny contains "no" if input.kind == "Deployment"'

@@ -12,7 +12,14 @@ import pytest
 from foretell.errors import InvalidRequest
 from foretell.inventory.bundle import merge_files
 from foretell.inventory.load import load_inventory, parse_inventory
+from foretell.kubernetes.diff import CompareOptions, compare, make_kind_result
+from foretell.model.context import Side, Version
+from foretell.model.digest import Key
+from foretell.model.result import Kind
 from foretell.model.verdict import Rule, VerdictStatus, list_rules
+from foretell.policy.input import make_policy_input
+from foretell.testing.agents import make_context
+from tests.support.policy.opa_contract import make_rule
 from tests.support.tools.downloads import make_opa
 
 FindTool = Callable[[str], Path]
@@ -144,6 +151,32 @@ async def test_the_output_has_the_limits_of_a_native_rule(
     rule = load_rule(tmp_path, {"a.rego": f"package main\n{rego}"})
     (verdict,) = await make_opa(real_tool("opa")).evaluate([rule], POLICY_INPUT)
     assert error in verdict.message
+
+
+async def test_only_conftest_policies_get_the_objects_without_their_default_namespace(
+    real_tool: FindTool, tmp_path: Path
+) -> None:
+    def render(name: str) -> str:
+        return f"---\n{{apiVersion: v1, kind: Pod, metadata: {{name: {name}}}}}\n"
+
+    rego = """package main
+        deny contains "no namespace" if not input.metadata.namespace
+        warn contains "once" if input.metadata.name == "web" """
+    native = "package main\ndeny contains o.kind if { o := input[_].changes[_].after[_]\n"
+    native += "not o.metadata.namespace }"
+    rules = [load_rule(tmp_path, {"a.rego": rego}), make_rule(native)]
+    options = CompareOptions(default_namespace="shop", proposed_variants=render("variant"))
+    comparison = compare(render("same"), render("same") + render("web"), options)
+    result = make_kind_result(Kind("manifest"), comparison, Key(bytes(32)))
+
+    context = make_context("helm", current=None, proposed=Side(Version("v"), {}, {}, {}, {}, {}))
+    policy_input = make_policy_input(context, [result])
+    verdict, native_verdict = await make_opa(real_tool("opa")).evaluate(rules, policy_input)
+
+    denials = [denial.message for denial in verdict.denials]
+    assert denials == ["Pod/variant: no namespace", "Pod/web: no namespace"]
+    assert verdict.warnings == ("Pod/web: once",)
+    assert native_verdict.status is VerdictStatus.PASSED
 
 
 def test_a_directory_without_policies_is_an_error(tmp_path: Path) -> None:

@@ -253,6 +253,7 @@ def _add_render_options(
         parsed={**old.parsed, **new.parsed},
         current_variants=old.variants,
         proposed_variants=new.variants,
+        implicit_namespaces=new.implicit_namespaces,
         current_source=old.name or "the current side",
         proposed_source=new.name or "the proposed side",
     )

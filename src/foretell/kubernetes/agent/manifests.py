@@ -12,6 +12,7 @@ from typing import Any
 
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.helm_objects import ObjectKey, remove_objects
+from foretell.kubernetes.diff.identity import Identity
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.inputs import encode
 from foretell.model.diagnostic import Diagnostic
@@ -44,6 +45,7 @@ class Manifests:
             first upgrade. Policy rules get them, but the diff doesn't.
         is_partial: The side has more objects, which are compared elsewhere or not at all.
         parsed: The documents that are already parsed, by their text including its `---`.
+        implicit_namespaces: The objects whose namespace was filled in after rendering.
     """
 
     text: str = field(repr=False)
@@ -59,6 +61,7 @@ class Manifests:
     variants: str = field(default="", repr=False)
     is_partial: bool = False
     parsed: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
+    implicit_namespaces: frozenset[Identity] = field(default=frozenset(), repr=False)
 
     @property
     def has_random_values(self) -> bool:
@@ -70,7 +73,7 @@ class Manifests:
         if self.cache_key:
             return digest("manifests", self.cache_key, repr(self.releases), self.variants)
         content = self.text, self.second_render, self.values, self.related, self.variants
-        deployers = encode((self.releases, self.deleted_scopes))
+        deployers = encode((self.releases, self.deleted_scopes, sorted(self.implicit_namespaces)))
         return digest("manifests", *content, deployers, self.is_partial)
 
     def without(self, keys: Collection[ObjectKey]) -> "Manifests":

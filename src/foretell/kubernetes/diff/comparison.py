@@ -173,7 +173,8 @@ def _collect_changes(
         # A mask can cover a field's name, so the real fields may have a higher impact.
         changes.append(raise_impact(diff.change, reported.fields))
         deployed = _make_change_values(diff.original, diff.change) if diff.original else reported
-        change_values.append(deployed)
+        is_implicit = diff.identity in sides.implicit_namespaces
+        change_values.append(replace(deployed, has_implicit_namespace=is_implicit))
 
     unmasked = Unmasked(
         current=[diff.deployed.old for diff in diffs if diff.is_in_base],
@@ -181,7 +182,12 @@ def _collect_changes(
         changes=tuple(change_values),
         secrets=sides.secrets.list_values(),
         variants=tuple(
-            make_variant(identity, sides.old.get(identity), manifest)
+            make_variant(
+                identity,
+                sides.old.get(identity),
+                manifest,
+                has_implicit_namespace=identity in sides.implicit_namespaces,
+            )
             for identity, manifest in sides.variants
         ),
     )

@@ -45,6 +45,11 @@ class Manifest:
     value: KubeObject
     location: str
 
+    @property
+    def has_implicit_namespace(self) -> bool:
+        """Whether the object gets a default namespace, because it sets none."""
+        return bool(self.identity.namespace) and not self.value["metadata"].get("namespace")
+
 
 @dataclass(frozen=True, slots=True)
 class ParsedRender:

@@ -48,6 +48,7 @@ class CompareOptions:
     Attributes:
         default_namespace: The namespace of objects that don't set one.
         current_namespace: If not empty, overrides `default_namespace` for the current manifests.
+        implicit_namespaces: The proposed objects whose namespace the caller has already filled in.
         names: The field names whose values count as secrets.
         current_second_render, proposed_second_render: A second render of the same input. Values
             that differ from the first render are random, and don't count as changes.
@@ -65,6 +66,7 @@ class CompareOptions:
 
     default_namespace: str = ""
     current_namespace: str = ""
+    implicit_namespaces: frozenset[Identity] = frozenset()
     ignore: tuple[IgnoreRule, ...] = ()
     names: SecretNames = DEFAULT_NAMES
     current_second_render: ManifestInput | None = None

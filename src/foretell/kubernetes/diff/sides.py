@@ -37,6 +37,7 @@ class Sides:
         old_identities, new_identities: Each object's identity as it was first rendered. For
             example, `test-<random>` maps to `test-k2jf8`.
         variants: Definitions that the head can deploy, but that differ from those in `new`.
+        implicit_namespaces: The objects in `new` and `variants` that have a default namespace.
     """
 
     old: Objects
@@ -48,6 +49,7 @@ class Sides:
     old_identities: dict[Identity, Identity]
     new_identities: dict[Identity, Identity]
     variants: tuple[Definition, ...]
+    implicit_namespaces: frozenset[Identity]
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +94,9 @@ def read_sides(
 
     uncertain = _find_uncertain_objects(base, head, unstable, old=old, new=new)
 
-    variants = _read_new_variants(base, head, options)
+    raw_variants = _make_raw_renders(options.current_variants, options.proposed_variants, options)
+    base_variants, head_variants = parse_renders(raw_variants)
+    variants = _select_new_variants(base, head, (base_variants, head_variants))
     secrets.collect([manifest for _, manifest in variants])
 
     # A placeholder would hide values from policy rules, so add each render of a changed object.
@@ -111,6 +115,22 @@ def read_sides(
         old_identities=base.original_identities,
         new_identities=head.original_identities,
         variants=tuple(variants),
+        implicit_namespaces=_find_implicit_namespaces(head, head_variants, options),
+    )
+
+
+def _find_implicit_namespaces(
+    head: _RenderedRevision, variants: ParsedRender, options: CompareOptions
+) -> frozenset[Identity]:
+    """Return the objects that get a default namespace, also under their names with `<random>`."""
+    identities = options.implicit_namespaces.union(
+        manifest.identity
+        for render in (head.as_written, variants)
+        for manifest in render.overridden + render.manifests
+        if manifest.has_implicit_namespace
+    )
+    return identities.union(
+        stable for stable, original in head.original_identities.items() if original in identities
     )
 
 
@@ -239,15 +259,13 @@ def _group_conflicting_definitions(
     return conflicts
 
 
-def _read_new_variants(
-    base: _RenderedRevision, head: _RenderedRevision, options: CompareOptions
+def _select_new_variants(
+    base: _RenderedRevision, head: _RenderedRevision, variants: tuple[ParsedRender, ParsedRender]
 ) -> list[Definition]:
     """Return the overridden definitions and `proposed_variants` that the change introduces."""
-    raw_renders = _make_raw_renders(options.current_variants, options.proposed_variants, options)
     normalizer = Normalizer()
     base_variants, head_variants = (
-        normalizer.normalize_all(render.overridden + render.manifests)
-        for render in parse_renders(raw_renders)
+        normalizer.normalize_all(render.overridden + render.manifests) for render in variants
     )
 
     # A definition isn't new if the base already had it, or if the diff shows it.

@@ -47,7 +47,9 @@ def select_new_definitions(
             yield identity, value
 
 
-def make_variant(identity: Identity, old: KubeObject | None, new: KubeObject) -> ObjectVariant:
+def make_variant(
+    identity: Identity, old: KubeObject | None, new: KubeObject, *, has_implicit_namespace: bool
+) -> ObjectVariant:
     """Describe a variant as a change of the current object `old`. Nothing is masked."""
     fields = find_field_changes(LocatedValue(old), LocatedValue(new)) if old else ()
     change = ResourceChange(
@@ -61,6 +63,11 @@ def make_variant(identity: Identity, old: KubeObject | None, new: KubeObject) ->
         reason="not in the diff",
     )
     values = ChangeValues(
-        identity.name, identity.namespace, before=[old] if old else [], after=[new], fields=fields
+        identity.name,
+        identity.namespace,
+        before=[old] if old else [],
+        after=[new],
+        fields=fields,
+        has_implicit_namespace=has_implicit_namespace,
     )
     return ObjectVariant(assess_change(change), values)

@@ -88,6 +88,7 @@ class RenderedObject:
             `(ROOT_TITLE, "Kustomization/flux-system/apps", "HelmRelease/shop/web")`.
         name_affixes: The prefixes and suffixes that kustomize may have added to the name.
         placeholders: The texts in it that stand for unreadable or secret values.
+        has_implicit_namespace: The namespace in `value` is a default, which the render lacks.
     """
 
     group: str
@@ -103,6 +104,7 @@ class RenderedObject:
     deployers: tuple[str, ...] = ()
     name_affixes: tuple[str, ...] = ()
     placeholders: tuple[Placeholder, ...] = ()
+    has_implicit_namespace: bool = field(default=False, compare=False)
 
     @property
     def key(self) -> tuple[str, ...]:

@@ -203,6 +203,7 @@ def _make_object(
         is_in_crds=document.is_in_crds,
         cluster=document.cluster,
         placeholders=tuple(sorted(placeholders)),
+        has_implicit_namespace=manifest.has_implicit_namespace,
     )
 
 

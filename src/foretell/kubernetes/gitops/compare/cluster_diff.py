@@ -209,6 +209,11 @@ def _select_objects(
         parsed={join_documents([obj]): obj.value for obj in both_renders + revision.nested_objects},
         releases=tuple(_list_releases(revision, comparable, cluster)),
         variants=join_unique(obj for obj in variants if obj.cluster == cluster),
+        implicit_namespaces=frozenset(
+            obj.identity
+            for obj in both_renders + revision.variants
+            if obj.cluster == cluster and obj.has_implicit_namespace
+        ),
     )
 
 
