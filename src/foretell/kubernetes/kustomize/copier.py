@@ -50,6 +50,7 @@ from foretell.system.reads import Reads
 from foretell.text.yaml import check_key_case, dump
 
 _MAX_KUSTOMIZATIONS = 1000
+_HELM_FIELDS = ("helmcharts", "helmglobals", "helmchartinflationgenerator")
 _SSH_USER = re.compile(r"[\w-]+@[^/]*/")
 _EDITED_FIELDS = (
     "namespace", "namePrefix", "nameSuffix", "images", "replicas", "patches", "components",
@@ -121,13 +122,35 @@ class KustomizationCopier:
                 self._build.charts[f"{self._copy_name}/{file}"] = chart
                 content.setdefault("resources", []).append(file)
 
-        unknown_fields = [key for key in content if key.lower() not in KUSTOMIZATION_FIELDS]
-        kustomization.reject_unsupported(*unknown_fields)
+        for key in content:
+            if key.lower() not in KUSTOMIZATION_FIELDS:
+                self._reject_unknown_field(key)
 
         path = self._directory.path
         original = self._reader.find_kustomization(path) or path / "kustomization.yaml"
         self._add_file("kustomization.yaml", dump(content).encode(), original)
         return f"../{self._copy_name}"
+
+    def _reject_unknown_field(self, key: str) -> None:
+        """Fail like `Unmarshal` in types/kustomization.go (Kustomize 5.8.1), which is strict."""
+        kustomization = self._kustomization
+        if kustomization.get_str("apiVersion").startswith("kustomize.toolkit.fluxcd.io/"):
+            if not (self._directory.is_built_by_flux or self._parents):
+                kustomization.reject_unsupported(key)  # `kubectl apply -f` accepts the file
+            raise AgentRejected(
+                f"{kustomization.prefix}this is a Flux Kustomization, but kustomize reads a file "
+                "of this name as its own configuration. Rename the file"
+            )
+
+        # Flux rewrites the kustomization in its `path`, and drops the unknown fields: see
+        # `WriteFile` in kustomize_generator.go (fluxcd/pkg/kustomize 1.35.7).
+        is_dropped = self._directory.is_built_by_flux and not self._parents
+        if is_dropped or key.lower() in _HELM_FIELDS:
+            kustomization.reject_unsupported(key)
+        else:
+            raise AgentRejected(
+                f"{kustomization.prefix}kustomize has no field {key}. Correct or remove it"
+            )
 
     def _check_nesting(self) -> None:
         if self._directory.path in self._parents:

@@ -1,0 +1,52 @@
+"""Flux and Argo CD objects outrank guesses from the repository's layout."""
+
+import pytest
+
+from tests.support.everyday.plans import Shop
+from tests.support.everyday.routes import URL
+from tests.support.kubernetes.gitops import manifest
+
+OLD = manifest("ConfigMap", "web", data={"color": "red"})
+NEW = OLD.replace("red", "blue")
+
+
+def flux(kind: str, name: str, **spec: object) -> str:
+    return manifest(kind, f"{name}, namespace: flux-system", interval="1m", **spec)
+
+
+def kustomization(name: str, path: str, source: str = "flux-system", **spec: object) -> str:
+    reference = {"kind": "GitRepository", "name": source}
+    return flux("Kustomization", name, path=path, prune=True, sourceRef=reference, **spec)
+
+
+def app(path: str, source: str = "flux-system") -> str:
+    return kustomization("web", path, source, targetNamespace="shop")
+
+
+def bootstrap(path: str = "./k8s", url: str = URL) -> dict[str, str]:
+    source = flux("GitRepository", "flux-system", url=url, ref={"branch": "main"})
+    return {
+        "k8s/flux-system/gotk-sync.yaml": source + kustomization("flux-system", path),
+        "k8s/flux-system/kustomization.yaml": "resources: [gotk-sync.yaml]",
+    }
+
+
+@pytest.mark.parametrize(
+    ("path", "content", "risk"),
+    [
+        ("apps/bus", app("./bus"), "blocked"),
+        ("apps", app("./bus"), "blocked"),
+        ("apps/bus", "resource: [bus.yaml]", "blocked"),
+        ("apps", "{resources: [web.yaml], note: Flux drops this}", "unknown"),
+        ("by-hand", app("./bus"), "unknown"),
+    ],
+    ids=["Flux object", "Flux object in the path", "typo", "field that Flux drops", "not built"],
+)
+async def test_a_kustomization_that_kustomize_rejects_blocks(
+    shop: Shop, path: str, content: str, risk: str
+) -> None:
+    files = bootstrap() | {"k8s/web.yaml": app("./apps"), "apps/web.yaml": OLD}
+
+    result = await shop.plan(files, {f"{path}/kustomization.yaml": content}, "--no-validate")
+
+    assert result.risk == risk
