@@ -50,3 +50,27 @@ async def test_a_kustomization_that_kustomize_rejects_blocks(
     result = await shop.plan(files, {f"{path}/kustomization.yaml": content}, "--no-validate")
 
     assert result.risk == risk
+
+
+@pytest.mark.parametrize(
+    ("bootstrap_url", "url", "is_local"),
+    [
+        (URL, URL.replace("shop", "operator"), False),
+        (URL.replace("shop", "old"), URL.replace("shop", "operator"), False),
+        (URL.replace("shop", "old"), URL.replace("shop", "old"), True),
+        (URL, URL.replace("github", "mirror"), True),
+    ],
+    ids=["other", "other after a rename", "renamed", "mirror"],
+)
+async def test_a_path_of_the_same_name_does_not_make_a_source_local(
+    shop: Shop, bootstrap_url: str, url: str, is_local: bool
+) -> None:
+    source = flux("GitRepository", "second", url=url, ref={"branch": "main"})
+    files = {"k8s/web.yaml": source + app("./config", "second"), "config/web.yaml": OLD}
+
+    result = await shop.plan(
+        bootstrap(url=bootstrap_url) | files, {"config/web.yaml": NEW}, "--no-validate"
+    )
+
+    (change,) = result.changes
+    assert (change["namespace"] == "shop") is is_local

@@ -4,12 +4,13 @@
     Application other   github.com/acme/warehouse   envs/north    a path of the same name
 
 A deployer whose repository isn't known may read this one under an old URL, so a change to its path
-normally makes it Unknown. But if this repository already deploys that path under its own URL, the
-other URL is taken to be a different repository.
+normally makes it Unknown. But if this repository already has a target for that path, the other
+URL is taken to be a different repository.
 """
 
 from collections.abc import Sequence
 
+from foretell.discovery.target import Tool
 from foretell.model.evidence import SourceUse
 from foretell.model.rollup import TargetRollup
 from foretell.planning.fallback.draft import (
@@ -33,12 +34,14 @@ def dismiss_other_repositories(draft: DraftReport) -> tuple[DraftReport, set[str
 def _find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
     """Return the changed files that are only uncertain because of such deployers, each with a note.
 
-    A path counts only if its own deployer shows a change, so this never leads to "No changes".
+    A path counts only if another target shows a change, so this never leads to "No changes".
     """
     own_paths = set[str | None]()
     for rollup in targets:
         for use in rollup.uses:
-            if use.deployer and use.paths and rollup.has_changes and not use.diagnostic:
+            # A chart without a deployer may lack the values that the other deployer passes.
+            is_whole = use.deployer or rollup.first_agent_name in (Tool.KUSTOMIZE, Tool.MANIFESTS)
+            if is_whole and use.paths and rollup.has_changes and not use.diagnostic:
                 own_paths.add(use.main_path)
 
     notes: dict[str, str] = {}
