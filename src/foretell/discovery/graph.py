@@ -163,10 +163,9 @@ class SourceGraph:
         layout = self.layout
         clusters: set[str] = set()
 
-        # `flux bootstrap` writes `clusters/prod/flux-system/gotk-sync.yaml`.
         for file in layout.files.files:
             if f"/{file}".endswith(f"/{FLUX_SYSTEM}/gotk-sync.yaml") and not is_skipped(file):
-                clusters.add(posixpath.dirname(posixpath.dirname(file)))
+                clusters.add(self._find_bootstrap_directory(file))
 
         for file, objects in layout.gitops_objects.items():
             if not is_skipped(file) and layout.find_chart(file) is None:
@@ -176,6 +175,23 @@ class SourceGraph:
         # A part of a cluster is no cluster, though `clusters/${NAME}` matches `clusters/base` too.
         bases = {part for cluster in clusters for part in self.list_parts(cluster) - {cluster}}
         return sorted(clusters - bases)
+
+    def _find_bootstrap_directory(self, sync_file: str) -> str:
+        """Return the directory from which to follow a `gotk-sync.yaml`.
+
+        `flux bootstrap` writes it to `PATH/flux-system/`. If it has been edited to name other paths
+        of this repository, Flux doesn't apply `PATH`.
+        """
+        flux_system = posixpath.dirname(sync_file)
+        usual_path = posixpath.dirname(flux_system)
+
+        # A patch can correct the path.
+        kustomization = self.layout.kustomizations.get(usual_path, sync_file)
+        files = (kustomization, *self.layout.files.list_children(flux_system))
+        objects = (obj for file in files for obj in self.layout.gitops_objects.get(file, ()))
+        patterns = (path for obj in objects if obj.name in ("", FLUX_SYSTEM) for path in obj.paths)
+        declared = {path for pattern in patterns for path in self.layout.files.find(pattern)}
+        return flux_system if declared and usual_path not in declared else usual_path
 
     def _list_bootstrapped_paths(self, file: str, obj: GitOpsObject) -> list[str]:
         """Return the paths of a FluxInstance, or of a `flux-system` that deploys its own file."""

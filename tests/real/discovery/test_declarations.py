@@ -74,3 +74,18 @@ async def test_a_path_of_the_same_name_does_not_make_a_source_local(
 
     (change,) = result.changes
     assert (change["namespace"] == "shop") is is_local
+
+
+@pytest.mark.parametrize("path", ["./k8s/flux-system", "./k8s/sync"])
+async def test_a_cluster_has_the_path_that_its_bootstrap_declares(shop: Shop, path: str) -> None:
+    files = bootstrap(path) | {
+        "k8s/sync/web.yaml": app("./k8s/web/prod"),
+        "k8s/web/base/kustomization.yaml": "resources: [web.yaml]",
+        "k8s/web/base/web.yaml": OLD,
+        "k8s/web/prod/kustomization.yaml": "resources: [../base]",
+    }
+
+    result = await shop.plan(files, {"k8s/web/base/web.yaml": NEW}, "--no-validate")
+
+    assert [change["namespace"] for change in result.changes] == ["shop"]
+    assert not result.reasons
