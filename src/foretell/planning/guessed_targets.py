@@ -9,11 +9,12 @@ from collections.abc import Sequence, Set
 
 from foretell.discovery.target import Tool
 from foretell.model.diagnostic import AssumptionKind, is_unknown
+from foretell.model.evidence import SourceUse
 from foretell.model.invocation import Status
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
-from foretell.planning.reports import list_targets, remove_targets
+from foretell.planning.reports import list_targets, list_uses, remove_targets
 from foretell.reasons import Reason
 from foretell.report.changes.target_status import is_blocked
 
@@ -25,9 +26,12 @@ def remove_unproven_targets(
 
     - "No changes" although a file changed: the real deployment may use other values.
     - The deletion of plain manifests: if they were applied by hand, their objects stay.
+    - Any result, if a render has revealed a deployer that discovery's text search missed.
 
-    The files then count as unread, and `fallback/` handles them.
+    Files that no other target reads then count as unread, and `fallback/` handles them.
     """
+    followed = [use for use in list_uses(reports) if use.deployer and not use.diagnostic]
+
     unproven = set()
     for rollup in list_targets(reports):
         assumption = change.guesses.assumptions.get(rollup.target.resource_identifier)
@@ -39,10 +43,23 @@ def remove_unproven_targets(
         is_plain = rollup.first_agent_name == Tool.MANIFESTS
         head_files = [change.changes.head / path for path in rollup.changed_files]
         only_deletes = not any(map(os.path.lexists, head_files))
-        if rollup.has_changes is False or (is_plain and only_deletes):
+        is_deployed = rollup.changed_files <= _list_deployed_files(rollup, followed)
+        if rollup.has_changes is False or (is_plain and only_deletes) or is_deployed:
             unproven.add(rollup.target.id)
 
     return remove_targets(reports, unproven)
+
+
+def _list_deployed_files(rollup: TargetRollup, deployers: Sequence[SourceUse]) -> set[str]:
+    """Return the changed files that deployers read through a target's own source."""
+    is_plain = rollup.first_agent_name == Tool.MANIFESTS  # each file is a source of its own
+    sources = [set(use.paths) for use in rollup.uses if use.paths]
+
+    files = set[str]()
+    for deployer in deployers:
+        if is_plain or any(paths.issubset(deployer.paths) for paths in sources):
+            files.update(deployer.files)
+    return files
 
 
 def remove_unused_defaults(

@@ -89,3 +89,19 @@ async def test_a_cluster_has_the_path_that_its_bootstrap_declares(shop: Shop, pa
 
     assert [change["namespace"] for change in result.changes] == ["shop"]
     assert not result.reasons
+
+
+@pytest.mark.parametrize("overlay", [{}, {"tools/web/kustomization.yaml": "resources: [web.yaml]"}])
+async def test_a_generated_deployer_replaces_the_guessed_target(
+    shop: Shop, overlay: dict[str, str]
+) -> None:
+    template = app("./tools/<< inputs.app >>")
+    generator = manifest(
+        "ResourceSet", "tools", inputs=[{"app": "web"}], resourcesTemplate=template
+    )
+    files = bootstrap() | overlay | {"k8s/tools.yaml": generator, "tools/web/web.yaml": OLD}
+
+    result = await shop.plan(files, {"tools/web/web.yaml": NEW}, "--no-validate")
+
+    assert [change["namespace"] for change in result.changes] == ["shop"]
+    assert not result.reasons
