@@ -452,6 +452,7 @@ EXAMPLES = {
     "randomness._LONG_WORD": search(["a/«q8Zt1VnR4kL»"], ["q8Zt-1VnR-4kLw", "q8Zt1VnR4k"]),
     "randomness._LOWERCASE_NAME": fullmatch(["shop-db.v2"], ["Shop", "a3f9c17be2", UUID]),
     "randomness._WORD_SEPARATOR": search(["shop«-»db"], ["shopDb"]),
+    "rotation._CONTEXT": match(["«@db»:5432", "«;\n»port"], [""]),
     "readable._PORT": search(["db«:5432»"], ["db:main", "me:123456"]),
     "readable._OVERLONG_WORD": search(["correcthorsebattery"], ["administrator"]),
     "readable._ACCOUNT": fullmatch(["st7f3a9c", "ops@acme.io"], ["https://in.test/abc"]),

@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from foretell.secrets.masking import Secrets
 from foretell.secrets.readable import looks_non_secret
+from foretell.secrets.rotation import find_rotated_secrets
 from foretell.secrets.sensitivity import normalize_flags
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.order import StackLink
@@ -234,24 +235,8 @@ def find_read_secrets(
             secrets.collect([output.value], True)
 
     # After an upstream has rotated a secret, the old value is only in the reader's resources.
-    if read_secrets := secrets.list_values():
-        for resource_change in plan.document.get("resource_changes") or ():
-            change = get_map(resource_change, "change")
-            old_secrets = _find_rotated(change.get("before"), change.get("after"), read_secrets)
-            secrets.collect(list(old_secrets), True)
+    changes = [(change.before, change.after) for change in plan.changes]
+    rotated = find_rotated_secrets(changes, secrets.list_values())
+    # An old value such as a plain name stays visible, because rules need to match it.
+    secrets.collect([text for text in rotated if not looks_non_secret(text)], True)
     return secrets.list_values()
-
-
-def _find_rotated(before: Any, after: Any, secrets: frozenset[str]) -> Iterator[str]:
-    """Yield each string in `before` that `after` replaces with a string containing a secret."""
-    if isinstance(before, dict) and isinstance(after, dict):
-        for key in before.keys() & after.keys():
-            yield from _find_rotated(before[key], after[key], secrets)
-    elif isinstance(before, list) and isinstance(after, list):
-        for old, new in zip(before, after, strict=False):
-            yield from _find_rotated(old, new, secrets)
-    elif isinstance(before, str) and isinstance(after, str):
-        is_rotated = any(secret in after and secret not in before for secret in secrets)
-        # An old value such as a plain name stays visible, because rules need to match it.
-        if is_rotated and not looks_non_secret(before):
-            yield before

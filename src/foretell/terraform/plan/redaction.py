@@ -23,6 +23,8 @@ from typing import Any, Final
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, SecretNames
+from foretell.secrets.readable import looks_non_secret
+from foretell.secrets.rotation import find_rotated_secrets
 from foretell.secrets.sensitivity import (
     SensitiveFlags,
     SpecialFlag,
@@ -34,7 +36,7 @@ from foretell.secrets.sensitivity import (
 from foretell.terraform.plan.parse import parse_document
 from foretell.terraform.plan.plan import ParsedPlan, list_resources
 from foretell.terraform.plan.sensitive_flags import PlanFlagsBuilder
-from foretell.text.nested import get_map, get_maps
+from foretell.text.nested import find_strings, get_map, get_maps
 
 _OMITTED_SECTIONS: Final = frozenset({"provider_schemas"})
 """Left out of the masked plan: schemas take hundreds of kilobytes and contain no values."""
@@ -55,7 +57,8 @@ class MaskingRules:
 
     Attributes:
         names: Decides which keys hold a secret, such as `password`.
-        secrets: Known secret values, such as tokens in the agent's configuration.
+        secrets: Known secret values, such as tokens in the agent's configuration. The old values
+            that they replace in a plan are masked too.
         patterns: Regular expressions that match secrets.
         paths: Secret attributes, in the form `TYPE.attribute.*.field`.
         schemas: The parsed output of `terraform providers schema -json`, which marks attributes as
@@ -153,7 +156,8 @@ def _flag_document(plan: ParsedPlan, rules: MaskingRules) -> _FlaggedDocument:
 def _collect_document_secrets(
     documents: Sequence[_FlaggedDocument], rules: MaskingRules
 ) -> Secrets:
-    secrets = Secrets(rules.names, rules.secrets, rules.patterns)
+    rotated = {value for flagged in documents for value in _find_old_secrets(flagged, rules)}
+    secrets = Secrets(rules.names, rules.secrets | rotated, rules.patterns)
 
     # `Secrets` requires all object names before the first call of `collect`.
     for flagged in documents:
@@ -164,6 +168,27 @@ def _collect_document_secrets(
             secrets.collect(value, value_flags)
         secrets.collect(_select_other_sections(flagged.document), flagged.flags)
     return secrets
+
+
+def _find_old_secrets(flagged: _FlaggedDocument, rules: MaskingRules) -> set[str]:
+    """Return the values that the plan replaces with one of `rules.secrets`."""
+    document = flagged.document
+    entries = [*get_maps(document, "resource_changes"), *get_maps(document, "resource_drift")]
+    for deferred in get_maps(document, "deferred_changes"):
+        entries.append(get_map(deferred, "resource_change"))
+    changes = [get_map(entry, "change") for entry in entries]
+    changes += get_map(document, "output_changes").values()
+
+    rotated = find_rotated_secrets(
+        ((change.get("before"), change.get("after")) for change in changes),
+        Secrets(values=rules.secrets).list_values(),
+    )
+    if not rotated:
+        return rotated
+
+    # A plain name stays readable if it names a resource, or is still the value of a variable.
+    names = find_strings([document.get("variables"), *_find_object_names(flagged)])
+    return rotated - {name for name in names if name in rotated and looks_non_secret(name)}
 
 
 def _select_other_sections(document: Mapping[str, Any]) -> dict[str, Any]:
