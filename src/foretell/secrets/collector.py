@@ -28,7 +28,7 @@ from foretell.secrets.documents import is_config_file, parse_fields
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.names import SecretNames, is_non_secret_key
 from foretell.secrets.object_names import ObjectNames
-from foretell.secrets.randomness import find_random_words, find_tokens
+from foretell.secrets.randomness import UUID, find_random_words, find_tokens
 from foretell.secrets.readable import field_holds_name, is_account_or_host_field
 from foretell.secrets.scanner import scan_string
 from foretell.secrets.secret_fields import SecretFieldFinder
@@ -38,6 +38,7 @@ from foretell.secrets.tracing import RenderInputs
 from foretell.secrets.walker import Walker, list_descendants
 from foretell.text.encoded_text import decode_text, find_base64_blocks
 from foretell.text.exact_json import parse_json_container
+from foretell.text.nested import find_strings
 
 _USER_KEYS: Final = ("user", "username", "user_name", "login")
 # Limits the recursion on text such as `http://a/?next=http://a/?next=…`.
@@ -206,6 +207,11 @@ class Collector(Walker):
         nested.walk(fields, SpecialFlag.INSIDE_SECRET, key)
         if is_under_secret_name or not is_url_or_multiline(text):
             self._secrets.add(text)  # a password such as `a=b;c=d9Xq1` may parse by chance
+
+        # The walk classifies only values, so it misses a UUID in a key or a comment.
+        in_values = UUID.findall(" ".join(find_strings(fields)))
+        for uuid in set(UUID.findall(text.lower())) - set(map(str.lower, in_values)):
+            self._secrets.add(uuid)
 
     def _decode_and_collect_base64(self, value: Any) -> str:
         """Return a string or integer as text, decoded if it's base64. Return "" for other types.

@@ -94,7 +94,7 @@ def _find_random_parts(value: str) -> list[str]:
     if has_public_id or not _ONE_WORD.fullmatch(value):
         return tokens
 
-    # Join the groups of a UUID or of `q8Zt-1VnR-4kLw-9XbC`: each is too short to look random.
+    # Join the groups of `q8Zt-1VnR-4kLw-9XbC`: each is too short to look random.
     may_be_grouped = len(value) >= _MIN_GROUPED_LENGTH and any(map(str.isdigit, value))
     if may_be_grouped and not resembles_name(value):
         tokens += find_tokens(_SYMBOL.sub("", value))

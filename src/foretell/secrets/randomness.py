@@ -36,6 +36,8 @@ _HEX: Final = re.compile(r"(?i)[a-f]+|[a-f\d]{16,}")
 _UNPRONOUNCEABLE: Final = re.compile(r"(?i)[b-df-hj-np-tv-xz]{7}")
 # A run of 11 or more letters and digits: `q8Zt1VnR4kL`, but not `q8Zt-1VnR-4kLw`.
 _LONG_WORD: Final = re.compile(r"[A-Za-z\d]{11,}")
+# `0b7e41c2-5d3a-4f6e-9a10-884412345678` in either case, but not without its hyphens.
+UUID: Final = re.compile(r"(?i)[a-f\d]{8}(?:-[a-f\d]{4}){3}-[a-f\d]{12}")
 # `shop-db.v2`, but not `Shop`, hex or a UUID. Kubernetes names have up to 253 characters.
 _LOWERCASE_NAME: Final = re.compile(r"(?![a-f\d-]*+\Z)[a-z\d._-]{1,253}")
 _WORD_SEPARATOR: Final = re.compile("[._-]")  # in `shop-db`, but not in `shopDb`
@@ -57,8 +59,9 @@ def is_random(word: str) -> bool:
 
 
 def find_random_words(text: str) -> list[str]:
-    """Return the random words of 11 characters or more. Shorter ones may be abbreviations."""
-    return [word for word in _LONG_WORD.findall(text) if is_random(word)]
+    """Return the UUIDs, and the random words that are too long to be abbreviations."""
+    words = _LONG_WORD.findall(UUID.sub(" ", text))
+    return [*UUID.findall(text), *filter(is_random, words)]
 
 
 def resembles_name(text: str) -> bool:
@@ -66,7 +69,7 @@ def resembles_name(text: str) -> bool:
 
     True for `kvshopprdneu`, but also for some short secrets. Use it only where a name is expected.
     """
-    if not _LOWERCASE_NAME.fullmatch(text):
+    if not _LOWERCASE_NAME.fullmatch(text) or UUID.search(text):
         return False
 
     pair_count = rare_count = 0

@@ -18,6 +18,8 @@ from typing import Final
 
 import re2
 
+from foretell.secrets.randomness import UUID
+
 Span = tuple[int, int]
 """The (start, end) offsets of a substring, as in a slice."""
 
@@ -162,6 +164,8 @@ def _list_plain_forms(secret: str) -> Iterator[str]:
     """Yield the secret and each of its long lines, as is and escaped. Skip PEM headers."""
     plain = secret.strip()
     yield from _list_escaped_forms(plain)
+    if UUID.fullmatch(plain):  # UUIDs are case-insensitive, so tools convert them
+        yield from (plain.lower(), plain.upper())
     if "\n" not in plain:
         return
 

@@ -450,6 +450,7 @@ EXAMPLES = {
     "randomness._HEX": fullmatch(["deadbeefcafe", "e3b0c44298fc1c14"], ["face2024"]),
     "randomness._UNPRONOUNCEABLE": search(["xkqzvwpt"], ["strengths"]),
     "randomness._LONG_WORD": search(["a/«q8Zt1VnR4kL»"], ["q8Zt-1VnR-4kLw", "q8Zt1VnR4k"]),
+    "randomness.UUID": search([f"id«{UUID}»a", UUID.upper()], [UUID.replace("-", "")]),
     "randomness._LOWERCASE_NAME": fullmatch(["shop-db.v2"], ["Shop", "a3f9c17be2", UUID]),
     "randomness._WORD_SEPARATOR": search(["shop«-»db"], ["shopDb"]),
     "rotation._CONTEXT": match(["«@db»:5432", "«;\n»port"], [""]),
