@@ -6,7 +6,7 @@ Finding secrets           `walker` in a document, `scanner` inside a string
   marked as sensitive     `sensitivity`, `secret_manifests`
   by name                 `names`, applied by `secret_fields` (objects) and `notations` (scripts)
   by format               `credentials`, `gitleaks_rules`
-  in Helm values          `tracing`, or `inputs` if the render failed
+  in Helm values          `tracing`, or `inputs` if the render fails or hashes them
   by position             `rotation`, for the old value of a known secret
 Finding their copies      `collector` fills a `secret_set`, `documents` parses,
                           `locator` and `search` search

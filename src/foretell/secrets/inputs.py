@@ -1,4 +1,4 @@
-"""Guess which inputs of a failed render are secret.
+"""Guess which inputs of a render are secret, if they can't be traced into a Secret.
 
 If Helm or Kustomize fails, the report shows a diff of the inputs instead, such as values files and
 patches. Normally an input is masked because it ends up in a rendered Secret. Without a render, this
@@ -8,16 +8,26 @@ module selects:
 - Changed values whose key has a known secret elsewhere. For example, if the base revision rendered
   the old `salt` into a Secret, the new `salt` is secret too.
 - Changed values that look random, except for digests, tags and the like.
+
+A successful render hides the evidence too if it transforms a value, for example with `htpasswd`.
+`find_transformed_secrets` handles that case.
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest
+from foretell.secrets.identifiers import is_host, is_public_identifier
+from foretell.secrets.names import is_non_secret_key
 from foretell.secrets.randomness import find_tokens, resembles_name
-from foretell.text.nested import get_field
+from foretell.secrets.readable import may_be_object_name
+from foretell.secrets.search import find_substrings
+from foretell.secrets.secret_manifests import is_secret_manifest
+from foretell.secrets.tracing import SUSPICIOUS_KEY, may_be_credential
+from foretell.text.nested import find_strings, get_field
 from foretell.text.yaml import load_documents
 
 _MAX_EMBEDDING_DEPTH = 3  # levels of YAML inside a string, such as an inline patch
@@ -40,6 +50,16 @@ _ONE_WORD = re.compile(r"[\w+/=!@#$%^&*?~-]{11,}+")
 # `-` or `!`, but not the `+`, `/` and `=` of base64.
 _SYMBOL = re.compile(r"[!@#$%^&*?~-]")
 _MIN_GROUPED_LENGTH = 16
+# Settings that have digits, but not the passwords `plum7-harbor` or `Winter24`.
+_ORDINARY_VALUE = re.compile(
+    r"""[a-z._-]{1,20}+\d{0,2}          # a host or user: db-main-02
+      | [a-z\d.-]++:\d{2,5}             # with a port: pg16:5432
+      | v?\d++\.\d[\w.+-]*+             # a version: 1.2-alpine3
+      | (?:\d++[hms])++                 # a duration: 1h30m10s
+      | /[a-z\d._/-]++                  # a path: /var/lib/app2
+    """,
+    re.VERBOSE,
+)
 
 
 class _Setting(NamedTuple):
@@ -84,6 +104,49 @@ def find_input_secrets(
         elif "\n" not in setting.value and not _NON_SECRET_KEY.search(setting.key):
             secrets.update(_find_random_parts(setting.value))
     return secrets
+
+
+def find_transformed_secrets(old_values: Any, new_values: Any, objects: Iterable[Any]) -> set[str]:
+    """Return the changed values that look like credentials, and that no object shows.
+
+    Call it for a release in which a Secret changes, with the objects of both revisions.
+    """
+    old = set(_list_settings(old_values))
+    new = set(_list_settings(new_values))
+    changed_by_key = defaultdict[str, set[_Setting]](set)
+    for setting in old ^ new:
+        if not _parse_embedded(setting.value):  # otherwise, its parts are listed too
+            changed_by_key[setting.key].add(setting)
+
+    secrets: set[str] = set()
+    for settings in changed_by_key.values():
+        credentials = {setting.value for setting in settings if _looks_like_credential(setting)}
+        # If one of the two values is a credential, the other is too, even if it's weak.
+        is_replacement = len(settings & old) == len(settings & new) == 1
+        if credentials and is_replacement:
+            credentials = {setting.value for setting in settings}
+        secrets |= credentials
+
+    shown = [obj.get("metadata") if is_secret_manifest(obj) else obj for obj in objects]
+    return secrets - find_substrings(secrets, "\0".join(find_strings(shown)))
+
+
+def _looks_like_credential(setting: _Setting) -> bool:
+    """Return whether a value may be a credential, and isn't a tag, URL, path, host or user."""
+    value = setting.value
+    if _NON_SECRET_KEY.search(setting.key) or "://" in value or is_public_identifier(value):
+        return False
+    if SUSPICIOUS_KEY.search(setting.key):
+        return may_be_credential(value)
+
+    host = value.rpartition("@")[2].partition("/")[0]
+    if (is_host(host) or _ORDINARY_VALUE.fullmatch(value)) and not find_tokens(value):
+        return False
+
+    expects_name = any(map(is_non_secret_key, (setting.key, setting.key.removesuffix("s"))))
+    if expects_name and may_be_object_name(value):
+        return False
+    return any(map(may_be_credential, value.split()))
 
 
 def _find_random_parts(value: str) -> list[str]:

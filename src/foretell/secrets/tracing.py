@@ -37,9 +37,9 @@ _SEPARATORS: Final = re.compile(r"[\s_-]+")
 _URL_HOST: Final = re.compile(r"(?<=://)[a-z\d.-]++(?=(?::\d++)?(?:/|\s|$))")
 # Keys whose values a reviewer must see even if they're part of a secret URL: `dbHost` or
 # `user_name`, but not `hostKey`.
-_CONNECTION_KEY: Final = re.compile(r"(?i)(?:host|user|database|db|bucket)_?(?:name)?\Z")
+_CONNECTION_KEY: Final = re.compile(r"(?i)(?:host|user|login|database|db|bucket)_?(?:name)?\Z")
 # Keys that suggest a secret only if their value ends up in a Secret: `bindpw`, but not `receiver`.
-_SUSPICIOUS_KEY: Final = re.compile(r"(?i)(?:pw|pass|pin|salt|seed|pepper|phrase|community)\Z")
+SUSPICIOUS_KEY: Final = re.compile(r"(?i)(?:pw|pass|pin|salt|seed|pepper|phrase|community)\Z")
 
 
 class RenderInputs:
@@ -76,7 +76,7 @@ class RenderInputs:
             return False
 
         for key in (*input_keys, config_key):
-            if names.is_secret(key, is_variable=True) or _SUSPICIOUS_KEY.search(key):
+            if names.is_secret(key, is_variable=True) or SUSPICIOUS_KEY.search(key):
                 return False
 
         is_short_password = value.isalnum() and not value.islower() and is_random(value)

@@ -121,3 +121,45 @@ async def test_the_values_of_a_chart_that_is_not_rendered_are_left_out(
 
     assert [field["path"] for field in result.changes[0]["fields"]] == ["spec.timeout"]
     assert_absent("canary-weak", result.text + await print_all_formats(shop))
+
+
+@pytest.mark.parametrize("deployer", ["helm", "flux"])
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "htpasswd .Values.login .Values.gate",
+        "print .Values.gate .Values.upstream | sha256sum",
+        'derivePassword 1 "long" .Values.gate .Values.login .Values.upstream',
+    ],
+    ids=["htpasswd", "sha256sum", "derivePassword"],
+)
+async def test_a_value_that_is_hashed_into_a_secret_is_masked(
+    shop: Shop, deployer: str, expression: str
+) -> None:
+    def write(gate: str, number: int) -> dict[str, str]:
+        values = {
+            "gate": gate,
+            "login": f"ops-user{number}",
+            "upstream": f"db{number}.example.com",
+            "greeting": f"visible-{number}-all",
+        }
+        return ROUTES[deployer]({"web": App(values, files=make_secret({"auth": expression}))})
+
+    branches = shop.propose(write("Tr0ub4dor&3x", 1), write("canary-q8Zt1VnR", 2))
+    pull_request = await shop.plan_pull_request(branches)
+    output = pull_request.text + await print_all_formats(shop)
+
+    assert_absent("Tr0ub4dor", output)
+    assert_absent("canary-q8Zt1VnR", output)
+    assert "visible-2-all" in output
+    assert "ops-user2" in output
+    assert "db2.example.com" in output
+
+
+async def test_a_random_value_is_shown_if_no_secret_changes(shop: Shop) -> None:
+    def write(build: str) -> dict[str, str]:
+        return ROUTES["helm"]({"web": App({"build": build}, files=make_secret({"auth": '"a"'}))})
+
+    shop.propose(write("q8Zt1VnR4kLw"), write("Bv85nHs1Jd63"))
+
+    assert "Bv85nHs1Jd63" in await print_all_formats(shop)

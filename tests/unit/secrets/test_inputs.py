@@ -1,11 +1,11 @@
-"""Which inputs of a failed render are masked."""
+"""Which inputs are masked if a render fails or transforms them."""
 
 import json
 from typing import Any
 
 import pytest
 
-from foretell.secrets.inputs import find_input_secrets
+from foretell.secrets.inputs import find_input_secrets, find_transformed_secrets
 
 PLAIN_PASSWORD = "plum harbor"
 
@@ -40,3 +40,39 @@ def test_a_key_made_of_short_groups_is_secret() -> None:
     license_key = "q8Zt-1VnR-4kLw-9XbC"
 
     assert find_added_secrets({"a": license_key, "b": "team-billing-europe-2"}) == {license_key}
+
+
+@pytest.mark.parametrize(
+    "canary", ["Tr0ub4dor&3x", "Winter2024", "P@ssw0rd!", "plum7-harbor", "e3b0c44298fc1c14"]
+)
+def test_both_values_of_a_transformed_credential_are_secret(canary: str) -> None:
+    secrets = find_transformed_secrets({"gate": PLAIN_PASSWORD}, {"gate": canary}, objects=[])
+
+    assert secrets == {PLAIN_PASSWORD, canary}
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        {"upstream": "db2.shop.prod:5432"},
+        {"upstream": "db-main-02"},
+        {"hosts": ["pg16-main"]},
+        {"replicas": 12},
+        {"tag": "sha-3f9a1c7e55b0"},
+        {"callback": "https://shop2.example.com/v2/login"},
+        {"logLevel": "warning"},
+        {"adminUser": "alice2024"},
+        {"contact": "alice2024@example.com"},
+        {"realm": "Staff of shop 2"},
+        {"config": "level: debug\nhost: db2.example.com\n"},
+    ],
+    ids=str,
+)
+def test_an_ordinary_value_beside_a_changed_secret_is_not_secret(values: Any) -> None:
+    assert not find_transformed_secrets({}, values, objects=[])
+
+
+def test_a_value_that_another_object_shows_is_not_secret() -> None:
+    config_map = {"kind": "ConfigMap", "data": {"run": "start q8Zt1VnR4kLw"}}
+
+    assert not find_transformed_secrets({}, {"build": "q8Zt1VnR4kLw"}, [config_map])

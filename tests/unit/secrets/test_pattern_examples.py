@@ -402,6 +402,10 @@ EXAMPLES = {
         ["web@«sha256:3f9a»", "?ref=" + chars(40), "ami-0a1b2c3d4e5f60718"], [chars(40)]
     ),
     "inputs._ONE_WORD": fullmatch(["q8Zt-1VnR-4kLw"], ["two long words", "db.example.com"]),
+    "inputs._ORDINARY_VALUE": fullmatch(
+        ["db-main-02", "pg16:5432", "1.2-alpine3", "1h30m10s", "/var/lib/app2"],
+        ["plum7-harbor", "Winter24"],
+    ),
     "inputs._SYMBOL": search(["a«-»b", "a«!»"], ["a+b/c="]),
     "masking.MASKED_VALUE_PATTERN": fullmatch(
         [
@@ -499,7 +503,7 @@ EXAMPLES = {
     "tracing._SEPARATORS": search(["a«-»b", "a«_»b", "a«\n  »b"], ["a.b"]),
     "tracing._URL_HOST": search(["http://«db-1»:80/api"], ["http://me:pw@db"]),
     "tracing._CONNECTION_KEY": search(["dbHost", "user_name"], ["hostKey"]),
-    "tracing._SUSPICIOUS_KEY": search(["bindpw", "hashSalt"], ["receiver"]),
+    "tracing.SUSPICIOUS_KEY": search(["bindpw", "hashSalt"], ["receiver"]),
 }
 
 MODULES = {

@@ -20,6 +20,7 @@ from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
+from foretell.kubernetes.gitops.compare.shared_secrets import guess_transformed_secrets
 from foretell.kubernetes.gitops.helm_live import pair_with_live_release
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.readers import SPEC_READERS
@@ -209,12 +210,13 @@ class HelmAgent(SourceAgent[HelmConfig]):
     ) -> KindResult:
         names = get_name_patterns(sides.context.compare)
         hmac_key = derive_key_with_id(self.tools.secret_key, "content")
+        transformed = await guess_transformed_secrets([pair], self.tools.isolation)
         values = ComparedValues(
             current=pair.base.merged_values if pair.base else None,
             proposed=pair.head.merged_values if pair.head else None,
             manifests=[join_documents(render.objects) for render in pair.renders],
             related=[layer for render in pair.renders for layer in render.other_values],
-            placeholders=sorted(sides.placeholders),
+            secrets=sorted(transformed.union(sides.placeholders)),
             outside_git=sides.outside_git,
         )
         return await self.tools.cache.get_or_create(

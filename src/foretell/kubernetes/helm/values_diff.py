@@ -26,7 +26,7 @@ class ComparedValues:
         current: None if the release doesn't exist in that revision. Likewise for `proposed`.
         manifests: The rendered objects of each revision.
         related: Other values that may contain secrets, such as the defaults of dependencies.
-        placeholders: The strings that the chart got in place of secret references.
+        secrets: Other strings to mask, such as the placeholders for secret references.
         outside_git: The values that don't come from git, or None if that is unknown.
     """
 
@@ -34,13 +34,13 @@ class ComparedValues:
     proposed: Values | None
     manifests: Sequence[str]
     related: Sequence[Values]
-    placeholders: Sequence[str]
+    secrets: Sequence[str]
     outside_git: Sequence[str] | None
 
 
 def compare_masked_values(values: ComparedValues, names: SecretNames, hmac_key: Key) -> KindResult:
     """Compare the values of both revisions, and mask those that the release uses as secrets."""
-    secrets = Secrets(names, values.placeholders)
+    secrets = Secrets(names, values.secrets)
     secrets.set_inputs([values.current, values.proposed], values.outside_git)
     for manifest in values.manifests:
         collect_secrets(manifest, secrets)

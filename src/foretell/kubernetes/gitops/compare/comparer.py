@@ -29,7 +29,10 @@ from foretell.kubernetes.gitops.compare.cluster_diff import (
 from foretell.kubernetes.gitops.compare.failed_sources import UNKNOWN_RESULT, FailedSources
 from foretell.kubernetes.gitops.compare.findings import add_findings
 from foretell.kubernetes.gitops.compare.outcome import combine_cluster_diffs
-from foretell.kubernetes.gitops.compare.shared_secrets import find_shared_secrets
+from foretell.kubernetes.gitops.compare.shared_secrets import (
+    find_shared_secrets,
+    guess_transformed_secrets,
+)
 from foretell.kubernetes.gitops.compare.target import ComparedTarget, Mask
 from foretell.kubernetes.gitops.compare.uses import (
     is_unknown_only_by_unfollowed_deployers,
@@ -80,6 +83,7 @@ class ApplicationComparer:
         failed_sources = FailedSources(target, pairs, self.tools.isolation)
         shared_secrets = await find_shared_secrets(target, pairs, affected, self.tools.isolation)
         common_secrets = target.placeholders | await failed_sources.guess_secrets()
+        common_secrets |= await guess_transformed_secrets(pairs.affected, self.tools.isolation)
 
         comparer = ClusterComparer(
             self.tools,

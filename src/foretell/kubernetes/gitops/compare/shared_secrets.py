@@ -13,9 +13,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.gitops.compare.applications import NO_APPLICATION, ApplicationObjects
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
-from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
+from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.inventory import CompareSettings
+from foretell.secrets.inputs import find_transformed_secrets
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -66,6 +67,30 @@ async def find_shared_secrets(
         secret_inputs=secret_inputs,
         outside_git=target.outside_git,
     )
+
+
+async def guess_transformed_secrets(
+    pairs: Iterable[SourcePair], isolation: Isolation
+) -> frozenset[str]:
+    """Return the changed Helm values that a chart may have hashed into a Secret."""
+    secrets = set[str]()
+    for pair in pairs:
+        old_values = list(pair.base.values) if pair.base else []
+        new_values = list(pair.head.values) if pair.head else []
+        if old_values == new_values or not any(render.charts for render in pair.renders):
+            continue
+
+        # Compare the raw text: the diff ignores a salted hash, because it differs on each render.
+        if _list_secret_texts(pair.base) != _list_secret_texts(pair.head):
+            objects = _list_unique(list_objects(pair.renders))
+            secrets |= await isolation.run(
+                find_transformed_secrets, old_values, new_values, objects
+            )
+    return frozenset(secrets)
+
+
+def _list_secret_texts(render: Render | None) -> set[str]:
+    return {obj.text for obj in render.objects if obj.kind == "Secret"} if render else set()
 
 
 def _list_application_objects(application: ApplicationObjects) -> list[KubeObject]:
