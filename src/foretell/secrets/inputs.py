@@ -107,7 +107,7 @@ def find_input_secrets(
 
 
 def find_transformed_secrets(old_values: Any, new_values: Any, objects: Iterable[Any]) -> set[str]:
-    """Return the changed values that look like credentials, and that no object shows.
+    """Return the values that look like credentials, and that no object shows.
 
     Call it for a release in which a Secret changes, with the objects of both revisions.
     """
@@ -126,6 +126,12 @@ def find_transformed_secrets(old_values: Any, new_values: Any, objects: Iterable
         if credentials and is_replacement:
             credentials = {setting.value for setting in settings}
         secrets |= credentials
+
+    # A diff shows unchanged values as context. Most are a chart's defaults, so demand more of them.
+    for setting in old & new:
+        is_one_word = len(setting.value.split()) == 1
+        if is_one_word and not resembles_name(setting.value) and _looks_like_credential(setting):
+            secrets.add(setting.value)
 
     shown = [obj.get("metadata") if is_secret_manifest(obj) else obj for obj in objects]
     return secrets - find_substrings(secrets, "\0".join(find_strings(shown)))

@@ -163,3 +163,20 @@ async def test_a_random_value_is_shown_if_no_secret_changes(shop: Shop) -> None:
     shop.propose(write("q8Zt1VnR4kLw"), write("Bv85nHs1Jd63"))
 
     assert "Bv85nHs1Jd63" in await print_all_formats(shop)
+
+
+@pytest.mark.parametrize("deployer", ["helm", "flux"])
+async def test_an_unchanged_password_is_masked_beside_its_edited_user(
+    shop: Shop, deployer: str
+) -> None:
+    def write(login: str) -> dict[str, str]:
+        secret = make_secret({"auth": "htpasswd .Values.login .Values.gate"})
+        return ROUTES[deployer](
+            {"web": App({"gate": "Tr0ub4dor&3x", "login": login}, files=secret)}
+        )
+
+    shop.propose(write("alice"), write("operator"))
+    output = await print_all_formats(shop)
+
+    assert_absent("Tr0ub4dor", output)
+    assert "operator" in output

@@ -72,12 +72,12 @@ async def find_shared_secrets(
 async def guess_transformed_secrets(
     pairs: Iterable[SourcePair], isolation: Isolation
 ) -> frozenset[str]:
-    """Return the changed Helm values that a chart may have hashed into a Secret."""
+    """Return the Helm values that a chart may have hashed into a Secret."""
     secrets = set[str]()
     for pair in pairs:
         old_values = list(pair.base.values) if pair.base else []
         new_values = list(pair.head.values) if pair.head else []
-        if old_values == new_values or not any(render.charts for render in pair.renders):
+        if not any(render.charts for render in pair.renders):
             continue
 
         # Compare the raw text: the diff ignores a salted hash, because it differs on each render.
