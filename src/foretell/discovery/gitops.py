@@ -94,6 +94,7 @@ def mark_targets_without_deployer(
             target.tool in (Tool.TERRAFORM, Tool.HELMFILE)
             or target.path in included
             or target.is_declared
+            or target.is_installed_by_ci
             or graph.list_objects(target.path)  # it contains deployers itself
         )
         if needs_no_deployer:

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Set
 from dataclasses import replace
 
 from foretell.discovery.ambiguities import Ambiguity
+from foretell.discovery.ci_targets import add_ci_releases
 from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.manifest_directories import ManifestDirectories
 from foretell.discovery.names import read_names
@@ -53,7 +54,7 @@ def build_guessed_targets(
             guessed = builder.build(path)
             targets += guessed.targets
             ambiguities += guessed.ambiguities
-    return GuessedTargets(targets, ambiguities)
+    return GuessedTargets(add_ci_releases(builder, targets), ambiguities)
 
 
 def _has_only_terraform(layout: RepositoryLayout, path: str, stacks: Collection[str]) -> bool:

@@ -188,7 +188,7 @@ def _find_assumption(target: DiscoveredTarget, settings: DiscoveryModel) -> Assu
 def _describe_defaults(target: DiscoveredTarget) -> str:
     chart = target.path or "the chart"
     if target.is_beside_values_files:
-        return f"no values file of {chart} is named for production, so its defaults are planned too"
+        return f"{chart} may also be deployed without values, so its defaults are planned too"
     return f"the plan knows only the default values of {chart}"
 
 

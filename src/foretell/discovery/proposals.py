@@ -7,8 +7,8 @@ The targets of a chart with `values-staging.yaml` and `values-prod.yaml` become:
       releaseName: web
       valuesFiles: ["values-{{ environment.name }}.yaml"]
 
-If CI installs the chart, the entry follows those helm commands instead. They are only proposed, and
-never planned, because reading a command without a shell is too uncertain.
+If CI installs the chart, the entry also has the release names, namespaces and boolean values of
+those helm commands.
 """
 
 import re
@@ -17,7 +17,6 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import cast
 
-from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.suggestions import AppEntry, EntryOptions, EnvironmentWithOptions
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.terraform.list_writer import format_listed_path
@@ -27,9 +26,7 @@ from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.model.secret_reference import find_secret_references
 from foretell.text.nested import map_strings
-from foretell.text.wording import join_names
 
-_TEST_FILE = re.compile(r"(?:^|/)(?:ci|tests|e2e|examples?)/")
 _ENVIRONMENT_TEMPLATE = "{{ environment.name }}"
 
 
@@ -47,12 +44,10 @@ class EntryProposals:
 
     Attributes:
         from_workflows: The charts whose entries come from the helm commands of CI.
-        ambiguities: One for each chart to which CI passes a values file that no target has.
     """
 
     entries: Mapping[str, AppEntry]
     from_workflows: Set[str]
-    ambiguities: Sequence[Ambiguity]
 
 
 def propose_entries(files: RepositoryFiles, targets: Sequence[DiscoveredTarget]) -> EntryProposals:
@@ -63,13 +58,13 @@ def propose_entries(files: RepositoryFiles, targets: Sequence[DiscoveredTarget])
         targets_by_path[target.path].append(replace(target, values={}))
 
     from_workflows = set()
-    ambiguities = []
     charts = sorted({target.path for target in targets if target.is_chart})
-    for chart, commands in find_helm_commands(files, charts).items():
+    commands_by_chart = find_helm_commands(files, charts) if charts else {}
+    for chart in charts:
         guesses = targets_by_path[chart]
         if guesses[0].is_declared:
             continue
-        releases = _list_ci_releases(commands, guesses, files)
+        releases = _list_ci_releases(commands_by_chart.get(chart, []), guesses, files)
         if not releases:
             continue
 
@@ -78,13 +73,8 @@ def propose_entries(files: RepositoryFiles, targets: Sequence[DiscoveredTarget])
         targets_by_path[chart] = [*uncovered, *releases]
         from_workflows.add(chart)
 
-        unplanned = ci_files - _collect_values_files(guesses)
-        missed = sorted(file for file in unplanned if not _TEST_FILE.search(file))
-        if missed:
-            ambiguities.append(_describe_missed_values(chart, missed))
-
     entries = {path: make_entry(group) for path, group in targets_by_path.items()}
-    return EntryProposals(entries, from_workflows, ambiguities)
+    return EntryProposals(entries, from_workflows)
 
 
 def _list_ci_releases(
@@ -111,15 +101,6 @@ def _list_ci_releases(
 
 def _collect_values_files(targets: Iterable[DiscoveredTarget]) -> set[str]:
     return {file for target in targets for file in target.files}
-
-
-def _describe_missed_values(chart: str, missed: Sequence[str]) -> Ambiguity:
-    text = (
-        f"Do you deploy {chart or 'the chart'} with {join_names(missed)}? Your CI "
-        "seems to, but this plan doesn't have those values."
-    )
-    # It's shown if `paths` change. A chart at the root ("") would match all, so use its templates.
-    return Ambiguity(text, paths=(chart or "templates", *missed), source=chart)
 
 
 def make_entry(targets: Sequence[DiscoveredTarget]) -> AppEntry:

@@ -94,8 +94,11 @@ def discover_repository(
         *roots.ambiguities,
         *guessed.ambiguities,
         *_list_removal_ambiguities(targets, files),
-        *proposals.ambiguities,
     ]
+    used_by_ci = {
+        path for one in targets if one.is_installed_by_ci for path in (one.path, *one.files)
+    }
+    ambiguities = [ambiguity for ambiguity in ambiguities if ambiguity.paths[0] not in used_by_ci]
     detected = {"repo_aliases": aliases.setting, "branch": origin.choose_branch(settings)}
     return DiscoveredRepository(
         targets=targets,

@@ -48,6 +48,7 @@ class DiscoveredTarget:
         has_declared_name: That entry sets `name`.
         is_beside_values_files: It renders the defaults of a chart whose values files have their
             own targets.
+        is_installed_by_ci: A helm command in the base's CI installs it.
         report_names: The application and destination to show, if they replace `names` in reports.
     """
 
@@ -71,6 +72,7 @@ class DiscoveredTarget:
     is_declared: bool = False
     has_declared_name: bool = False
     is_beside_values_files: bool = False
+    is_installed_by_ci: bool = False
     report_names: TargetNames | None = None
 
     @property

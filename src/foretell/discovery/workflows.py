@@ -16,18 +16,21 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from foretell.discovery.names import is_stage, read_values_environment
+from foretell.discovery.references import has_field
 from foretell.discovery.target import DiscoveredTarget
 from foretell.errors import ForetellError
 from foretell.kubernetes.releases.ci_commands import list_helm_commands
 from foretell.kubernetes.releases.command_parser import HelmCommand
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import BASE, RepositoryFiles
 from foretell.kubernetes.sources.set_values import set_values
 from foretell.text.paths import join, list_parents
+from foretell.text.yaml import load_documents
 
 _LITERAL_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,51}[a-z0-9])?")
 """A release name or namespace without a variable. Helm allows 53 characters for a release."""
 _LITERAL_KEY = re.compile(r"\w++(?>\.\w++)*+")  # such as `ingress.enabled`
-_YAML_SUFFIXES = (".yaml", ".yml")
+_KEY = re.compile(r"""(?<![\w-])([\w-]++)["']?:""")  # in YAML or JSON
+_VALUES_SUFFIXES = (".yaml", ".yml", ".json")
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,15 +44,17 @@ class _ValuesOption:
 def find_helm_commands(
     files: RepositoryFiles, charts: Sequence[str]
 ) -> dict[str, list[HelmCommand]]:
-    """Return the commands for each chart, leaving out those that could mean several charts."""
-    if not charts:
-        return {}
+    """Return the commands for each chart, except tests and those that could mean several.
 
+    Args:
+        charts: The charts that a name or a variable can stand for. A path can be any chart's.
+    """
     commands = defaultdict(list)
     for command in list_helm_commands(files):
         path = join(command.chart)
-        matches = [path] if path in charts else list(filter(command.may_install, charts))
-        if len(matches) == 1:
+        is_path = join(path, "Chart.yaml") in files.files
+        matches = [path] if is_path else list(filter(command.may_install, charts))
+        if len(matches) == 1 and not command.may_be_test:
             commands[matches[0]].append(command)
     return commands
 
@@ -97,13 +102,16 @@ def _guess_environment(values_files: Sequence[str], namespace: str | None) -> st
 
 def _resolve_values_option(pattern: str, chart: str, files: RepositoryFiles) -> _ValuesOption:
     pattern = pattern.removeprefix("*/")  # a leading variable, as in `$CHART_DIR/prod.yaml`
-    if not pattern.endswith(_YAML_SUFFIXES):
+    if not pattern.endswith(_VALUES_SUFFIXES):
         return _ValuesOption()
 
     # The command's working directory is unknown, so use the first one with a match.
     for directory in ("", chart, *list_parents(chart)):
         full_pattern = join(directory, pattern)
-        paths = [path for path in files.find(full_pattern) if path.endswith(_YAML_SUFFIXES)]
+        paths = [path for path in files.find(full_pattern) if path.endswith(_VALUES_SUFFIXES)]
+        paths = [path for path in paths if not _is_preprocessed(path, files)]
+        if "*" in pattern:
+            paths = [path for path in paths if _may_have_values(path, chart, files)]
         if not paths:
             continue
 
@@ -115,6 +123,27 @@ def _resolve_values_option(pattern: str, chart: str, files: RepositoryFiles) -> 
         default = by_environment.pop("", None)  # `app*.yaml` also matches `app.yaml`
         return _ValuesOption(default, by_environment)
     return _ValuesOption()
+
+
+def _is_preprocessed(path: str, files: RepositoryFiles) -> bool:
+    """Return whether helm can't read the base's file, so that CI must fill it in or decrypt it."""
+    try:
+        documents = load_documents(files.revisions[BASE].read(path) or b"", source=path)
+    except ForetellError:
+        return True
+    return not all(isinstance(document.value, dict | None) for document in documents)
+
+
+def _may_have_values(path: str, chart: str, files: RepositoryFiles) -> bool:
+    """Rule out the unrelated files that a pattern such as `$STAGE.yaml` matches."""
+    text = files.read(path)
+    if path == join(chart, "values.yaml") or has_field(text, "apiVersion", r"\w+"):
+        return False
+    if read_values_environment(path):
+        return True
+    return not set(_KEY.findall(text)).isdisjoint(
+        _KEY.findall(files.read(join(chart, "values.yaml")))
+    )
 
 
 def _read_last_variable(pattern: str, path: str) -> str:

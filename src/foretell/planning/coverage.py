@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
@@ -17,6 +18,8 @@ from foretell.engine.coverage.inputs import InputType
 from foretell.engine.coverage.lines import locate_findings
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.metadata import parse_dependency_entries
+from foretell.kubernetes.releases.ci_commands import find_passed_files
+from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
 from foretell.model.plan_report import PlanReport
@@ -38,12 +41,38 @@ def compute_coverage(
     calculator = CoverageCalculator(reports, change.all_inputs, checkouts, change.inventory_paths)
     files = calculator.compute(changes.files)
     files = locate_findings(files, list_targets(reports), changes.base, changes.head)
+    files = _mark_files_of_helm_commands(files, change)
 
     # Blocking comes first, because a file that blocks is never exempt.
     files = _mark_blocking_files(files, change)
     excluded_by = _find_excluded_files(list_uses(reports), is_discovered=change.is_discovered)
     values_files = _find_unread_values_files(files, change, checkouts)
     return tuple(_exempt_if_undeployed(file, excluded_by, values_files) for file in files)
+
+
+def _mark_files_of_helm_commands(
+    files: Sequence[ChangedFile], change: PlannedChange
+) -> tuple[ChangedFile, ...]:
+    """Count an unread file as input if CI passes it to helm, whatever its name and content."""
+    dismissed = [
+        file.path
+        for file in files
+        if file.coverage is Coverage.NO_INPUT or file.input_type in _UNLIKELY_INPUTS
+    ]
+    if not dismissed or not change.is_discovered:
+        return tuple(files)
+
+    repository = open_checkouts(change.changes.base, change.changes.head)
+    passed = find_passed_files(repository).intersection(dismissed)
+    mark = partial(
+        ChangedFile,
+        coverage=Coverage.NOT_COVERED,
+        note="your CI passes it to helm, but no plan has that release: review it yourself",
+        is_unread=True,
+        input_type=str(InputType.HELM),
+        may_have_objects=True,
+    )
+    return tuple(mark(file.path) if file.path in passed else file for file in files)
 
 
 def _mark_blocking_files(
@@ -85,7 +114,7 @@ def _find_unread_values_files(
     """Return the unread YAML files that resemble the values of a discovered chart.
 
     Discovery finds values files by their paths, so it misses one such as `deploy/green.yaml`,
-    which a pipeline passes to helm.
+    which a pipeline in another repository passes to helm.
     """
     candidates = [
         file.path for file in files if file.is_unread and file.input_type == InputType.YAML

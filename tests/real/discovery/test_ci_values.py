@@ -306,6 +306,8 @@ COMMANDS = {
         "ci/deploy.yml": f"deploy:\n  script: helm upgrade web chart {SET_KEY}\n",
     },
     "helm template": run_in_ci(f"helm template chart {SET_KEY} | kubectl apply -f -"),
+    "captured": run_in_ci(f"OUT=$(helm template chart {SET_KEY})", "kubectl apply -f - <<<$OUT"),
+    "after a test": run_in_ci("kind create cluster", f"helm upgrade web chart {SET_KEY}"),
     "array": run_in_ci(f"ARGS=({SET_KEY})", 'helm upgrade web chart "${ARGS[@]}"'),
     "file in git": run_in_ci("helm upgrade web chart -f ops/a.yml") | {"ops/a.yml": "db: {key: a}"},
     "file in a secret": run_in_ci("helm upgrade web chart -f $VALUES"),
@@ -371,3 +373,34 @@ async def test_a_placeholder_is_blamed_although_later_ones_change_nothing(shop: 
     assert (result.code, result.risk) == (0, "unknown")
     assert "db.hosts" in result.get_diagnostic(Reason.HIDDEN_VALUE).detail.partition(". ")[0]
     assert "db.hosts" in result.comment
+
+
+@pytest.mark.parametrize("path", ["deploy/green.json", ".github/helm/prod.yaml"])
+async def test_a_values_file_that_only_ci_names_is_planned(
+    shop: Shop, database: str, path: str
+) -> None:
+    files = {TEMPLATE: CONFIG_MAP + "  stage: {{ .Values.stage }}", path: '{"stage": "one"}'}
+    files |= CHART | run_in_ci(f"helm upgrade web chart -f {path}")
+
+    result = await plan_in_both(shop, database, shop.propose(files, {path: '{"stage": "two"}'}))
+
+    (change,) = result.changes
+    assert "stage: two" in change["diff"]
+    assert result.risk == "review"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "helm upgrade db acme/db -f deploy/green.json",
+        "helm upgrade web chart --set-file config=./deploy/green.json",
+        "FILE=deploy/green.json; helm upgrade web chart -f $FILE",
+        "ARGS='-f deploy/green.json'; helm upgrade web chart $ARGS",
+    ],
+)
+async def test_a_file_of_an_unplanned_command_is_not_covered(shop: Shop, command: str) -> None:
+    files = run_in_ci(command) | {TEMPLATE: CONFIG_MAP}
+
+    result = await plan(shop, files, {"deploy/green.json": "{}", "src/deploy/green.json": "{}"})
+
+    assert result.uncovered_paths == ["deploy/green.json"]

@@ -127,7 +127,6 @@ DIAGNOSTICS: dict[str, tuple[dict[str, str], str, bool]] = {
     "a source that isn't in git": (flux(), MANIFEST, True),
     "a bucket": (flux("Bucket"), MANIFEST, True),
     "only defaults": (OPTIONAL, TEMPLATE, False),
-    "values of CI": (OPTIONAL | WORKFLOW, TEMPLATE, True),
     "shared values": (
         CHART | {"chart/values-prod.yaml": "", "chart/values-common.yaml": "a: red"},
         "chart/values-common.yaml",

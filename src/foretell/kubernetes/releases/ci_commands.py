@@ -4,6 +4,7 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -11,11 +12,13 @@ from foretell.errors import ForetellError
 from foretell.kubernetes.releases.command_parser import (
     UNKNOWN_TEXT,
     HelmCommand,
+    find_values_in_variables,
     parse_helm_commands,
 )
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.text.nested import get_field
 from foretell.text.paths import join
+from foretell.text.stages import is_production
 from foretell.text.yaml import load_documents
 
 _WORKFLOW = re.compile(
@@ -24,6 +27,7 @@ _WORKFLOW = re.compile(
 )
 _SCRIPT = re.compile(r"(?:.*/)?[\w-]++(?:\.sh|\.bash)?")  # `ci/deploy.sh` or `bin/deploy`
 _TASK_FILE = re.compile(r"(?:.*/)?(?:Makefile|[Jj]ustfile|Taskfile\.ya?ml|[\w-]++\.mk)")
+_TEST_DIRECTORY = re.compile(r"(?:^|/)(?:tests|e2e|examples?)/")
 _WORD = re.compile(r"[\w./-]++")
 
 
@@ -34,14 +38,14 @@ def find_set_keys(root: Path, directory: str, chart_name: str) -> list[tuple[str
         root: The checkout of one revision.
         directory: The chart's path in that checkout.
     """
-    commands = _search_all_ci_files(RepositoryFiles([root]), directory, chart_name)
+    commands = _list_commands_for(RepositoryFiles([root]), directory, chart_name)
     return sorted({key for command in commands for key in command.list_set_keys()})
 
 
 def may_set_in_file(root: Path, directory: str, chart_name: str, key: tuple[str, ...]) -> bool:
     """Return whether a CI command passes a values file that has a key, or that isn't in git."""
     files = RepositoryFiles([root])
-    for command in _search_all_ci_files(files, directory, chart_name):
+    for command in _list_commands_for(files, directory, chart_name):
         for pattern in command.options.get("--values", ()):
             # The command can run in any directory, so compare only file names.
             name = posixpath.basename(pattern)
@@ -60,38 +64,81 @@ def sets_value(text: str | bytes, key: tuple[str, ...]) -> bool:
     return False
 
 
-def _search_all_ci_files(
+def _list_commands_for(
     files: RepositoryFiles, directory: str, chart_name: str
 ) -> Iterator[HelmCommand]:
-    """Yield all commands that may deploy a chart.
-
-    Missing one could hide a change. So this searches more files than `list_helm_commands`.
-    """
-    entry_points = [
-        path for path in files.files if _WORKFLOW.fullmatch(path) or _TASK_FILE.fullmatch(path)
-    ]
-    named = _find_named_files(files, entry_points)
-    included = [
-        path for path in named if _SCRIPT.fullmatch(path) or path.endswith((".yaml", ".yml"))
-    ]
-
-    for path in {*entry_points, *included}:
-        for command in parse_helm_commands(files.read(path)):
-            chart = join(command.chart)
-            if join(chart, "Chart.yaml") in files.files:
-                is_for_chart = chart == join(directory)
-            else:
-                is_for_chart = command.may_install(directory) or command.may_install(chart_name)
-            if is_for_chart:
-                yield command
+    """Yield all commands for a chart, even possible tests: missing one could hide a change."""
+    for command in list_helm_commands(files):
+        chart = join(command.chart)
+        if join(chart, "Chart.yaml") in files.files:
+            is_for_chart = chart == join(directory)
+        else:
+            is_for_chart = command.may_install(directory) or command.may_install(chart_name)
+        if is_for_chart:
+            yield command
 
 
 def list_helm_commands(files: RepositoryFiles) -> Iterator[HelmCommand]:
-    """Yield the commands of the workflows, and of the scripts that they name."""
-    workflows = sorted(filter(_WORKFLOW.fullmatch, files.files))
-    scripts = sorted(filter(_SCRIPT.fullmatch, _find_named_files(files, workflows)))
-    for path in (*workflows, *scripts):
-        yield from parse_helm_commands(files.read(path))
+    """Yield the commands of the workflows and task files, and of the scripts that they name."""
+    for path in _list_ci_files(files):
+        yield from _read_commands(files, path)
+
+
+def _read_commands(files: RepositoryFiles, path: str) -> Iterator[HelmCommand]:
+    for command in parse_helm_commands(files.read(path)):
+        patterns = command.options.get("--values", ())
+        has_test_values = any(_is_test_values(join(pattern), files) for pattern in patterns)
+        yield replace(
+            command,
+            may_be_test=command.may_be_test or has_test_values,
+            is_in_task_file=bool(_TASK_FILE.fullmatch(path)),
+        )
+
+
+def _is_test_values(path: str, files: RepositoryFiles) -> bool:
+    """Return whether a file is in `tests/`, or in a chart's `ci/`, which is for chart-testing."""
+    if any(map(is_production, re.findall(r"[a-z]+", posixpath.basename(path)))):
+        return False
+    chart, separator, _ = f"/{path}".rpartition("/ci/")
+    is_for_chart_testing = separator and join(chart[1:], "Chart.yaml") in files.files
+    return bool(is_for_chart_testing or _TEST_DIRECTORY.search(path))
+
+
+def find_passed_files(files: RepositoryFiles) -> set[str]:
+    """Return the files that CI may pass to helm for any chart, even a remote one."""
+    patterns = set[str]()
+    for path in _list_ci_files(files):
+        commands = [command for command in _read_commands(files, path) if not command.may_be_test]
+        if commands:
+            patterns.update(find_values_in_variables(files.read(path)))
+        for command in commands:
+            patterns.update(command.options.get("--values", ()))
+            assignments = command.options.get("--set-file", ())
+            patterns.update(assignment.partition("=")[2] for assignment in assignments)
+    return {path for pattern in patterns for path in _resolve(pattern, files)}
+
+
+def _resolve(pattern: str, files: RepositoryFiles) -> list[str]:
+    """Return the matches from the top of the repository, or else from any working directory."""
+    suffix = join(pattern).rpartition("../")[2].removeprefix("*/")
+    if not posixpath.splitext(suffix)[0].strip("*/"):
+        return []  # a bare `*.yaml` would match everything
+    if paths := files.find(suffix):
+        return paths
+    matches = (path for path in files.files if fnmatchcase(path, f"*/{suffix}"))
+    return [path for path in matches if "/workflows/" not in path]
+
+
+def _list_ci_files(files: RepositoryFiles) -> list[str]:
+    entry_points = sorted(
+        path for path in files.files if _WORKFLOW.fullmatch(path) or _TASK_FILE.fullmatch(path)
+    )
+    included = sorted(
+        path
+        for path in _find_named_files(files, entry_points)
+        if _SCRIPT.fullmatch(path) or path.endswith((".yaml", ".yml"))
+    )
+    return list(dict.fromkeys([*entry_points, *included]))
 
 
 def _find_named_files(files: RepositoryFiles, paths: Iterable[str]) -> set[str]:

@@ -27,12 +27,26 @@ _COMMAND = re.compile(
     (?P<arguments> (?>
         \\\r?\n                 # continue after a backslash,
         | \n[ \t]*+(?=--?\w)    # or on a line that starts with an option, as in folded YAML
-        | [^\n]
+        | (?!(?:&&|;)\s{0,80}+helm3?[ ]) [^\n]   # stop before the next helm command
     )*+ )
     """,
     re.VERBOSE,
 )
-_APPLIES_MANIFESTS = re.compile(r"\b(?:kubectl|oc)\b[^\n]{0,200}?\bapply\b")
+_DRY_RUN = re.compile(r"--dry-run(?:=(?:client|server|true))?(?![=\w])")
+_APPLIES_MANIFESTS = re.compile(
+    rf"\b(?:kubectl|oc)\b[^\n]{{0,200}}?\bapply\b(?![^\n]{{0,200}}{_DRY_RUN.pattern})"
+)
+_SAVES_OUTPUT = re.compile(r">(?!&| *+/dev/null)|--output-dir|\btee\b|\|[ \t]*+\Z")
+"""Matches `> out.yaml`, and a pipe that continues on the next line."""
+_JOB_START = re.compile(r"(?m)^(?= {0,2}[\w.-]++:)")
+"""Matches before a job of a workflow, or a target of a Makefile."""
+_STARTS_TEST_CLUSTER = re.compile(
+    r"kind create cluster|k3d cluster create|minikube start"
+    r"|(?:kind|k3d)-action|setup-(?:kind|minikube|k3d)"
+)
+_USES_REAL_CLUSTER = re.compile(r"update-kubeconfig|get-(?:gke-)?credentials|(?:set|use)-context")
+_HELM_VARIABLE = re.compile(r"\$[({]?HELM(?:_BIN)?\b[)}]?")
+_CAPTURED_COMMAND = re.compile(r"\$\((helm [^()]*+)\)")
 _ANY_SET_OPTION = re.compile(r"""--set(?:-\w++)?[ =]++["']?([\w.-]++=)""")
 """Captures `image.tag=` in `--set-string "image.tag=1"`."""
 _VARIABLE = re.compile(
@@ -45,6 +59,11 @@ _VARIABLE = re.compile(
     """,
     re.VERBOSE,
 )
+_VALUES_VARIABLE = re.compile(r"""(?:-f|--values)[ =]["']?\$[({ ]{0,4}+(?>\w++\.)*+([\w-]++)""")
+"""Captures `file` in `-f $file` and in `-f ${{ matrix.file }}`."""
+_ASSIGNED_OPTIONS = re.compile(r"""(?i)(?:args|flags|opts|options|values) ?[+?:]?[:=](.*+)""")
+"""Captures the value of `HELM_ARGS="-f prod.yaml"`."""
+_VALUES_PATH = re.compile(r"(?<![\w./*-])[\w./*-]{1,200}\.(?:ya?ml|json)\b")
 UNKNOWN_TEXT = "*"
 """Stands for unknown text, so that a word with a variable is a glob of its possible values."""
 _SHORT_OPTIONS = {"-f": "--values", "-n": "--namespace"}
@@ -67,11 +86,19 @@ _OPTIONS_WITH_VALUE = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class HelmCommand:
-    """A helm command. `options` has the values of each long option, which may be secrets."""
+    """A helm command.
+
+    Attributes:
+        options: The values of each long option, which may be secrets.
+        may_be_test: Its job starts a temporary cluster, or its values are named for tests.
+        is_in_task_file: It's in a Makefile or the like, so it may only be for local use.
+    """
 
     release: str
     chart: str
     options: Mapping[str, Sequence[str]] = field(repr=False)
+    may_be_test: bool = False
+    is_in_task_file: bool = False
 
     def may_install(self, directory_or_name: str) -> bool:
         """Return whether the command's chart may have this name, or that of this directory.
@@ -92,24 +119,48 @@ class HelmCommand:
 
 
 def parse_helm_commands(text: str) -> Iterator[HelmCommand]:
-    """Yield the commands in a file that may deploy a chart."""
-    text = _VARIABLE.sub(UNKNOWN_TEXT, _COMMENT_LINE.sub("", text))
+    """Yield the commands in a file that may deploy a chart, without lint commands and dry runs."""
+    text = _HELM_VARIABLE.sub("helm", _COMMENT_LINE.sub("", text))
+    text = _VARIABLE.sub(UNKNOWN_TEXT, _CAPTURED_COMMAND.sub(r" \1 | tee\n", text))
     applies_manifests = bool(_APPLIES_MANIFESTS.search(text))
     assignments = _ANY_SET_OPTION.findall(text)
 
-    for leading_options, verb, arguments in _COMMAND.findall(text):
-        # Without kubectl, `helm template` is only a test.
-        if verb == "template" and not applies_manifests:
-            continue
+    for job in _JOB_START.split(text):
+        may_be_test = bool(_STARTS_TEST_CLUSTER.search(job)) and not _USES_REAL_CLUSTER.search(job)
+        for leading_options, verb, arguments in _COMMAND.findall(job):
+            if not _may_deploy(verb, arguments, applies_manifests=applies_manifests):
+                continue
 
-        positional, options = _parse_arguments(f"{leading_options} {arguments}")
-        if verb == "template" and len(positional) == 1:
-            positional.insert(0, UNKNOWN_TEXT)  # the release's name is optional
-        # In `helm upgrade web ./chart $ARGS`, the variable may hold any `--set` of the same file.
-        if UNKNOWN_TEXT in positional[2:]:
-            options["--set"] += assignments
-        if len(positional) >= 2:
-            yield HelmCommand(release=positional[0], chart=positional[1], options=dict(options))
+            positional, options = _parse_arguments(f"{leading_options} {arguments}")
+            if verb == "template" and len(positional) == 1:
+                positional.insert(0, UNKNOWN_TEXT)  # the release's name is optional
+            # In `helm upgrade web ./chart $ARGS`, the variable may hold any `--set` of the file.
+            if UNKNOWN_TEXT in positional[2:]:
+                options["--set"] += assignments
+            if len(positional) >= 2:
+                release, chart, *_ = positional
+                yield HelmCommand(release, chart, dict(options), may_be_test=may_be_test)
+
+
+def _may_deploy(verb: str, arguments: str, *, applies_manifests: bool) -> bool:
+    """`applies_manifests` is whether the command's file has a `kubectl apply`."""
+    if verb != "template":
+        return not any(map(_DRY_RUN.fullmatch, _split_words(arguments)))
+    is_applied_later = applies_manifests and _SAVES_OUTPUT.search(arguments)
+    return bool(is_applied_later or _APPLIES_MANIFESTS.search(arguments))
+
+
+def find_values_in_variables(text: str) -> Iterator[str]:
+    """Yield the paths that a file assigns to the variables that it passes with `--values`.
+
+    >>> list(find_values_in_variables("FILE=ops/$STAGE.json; helm upgrade web . -f $FILE"))
+    ['ops/*.json']
+    """
+    assigned = [line for line in _ASSIGNED_OPTIONS.findall(text) if re.search("-f |--values", line)]
+    for name in sorted(set(_VALUES_VARIABLE.findall(text))):
+        # The rest of the line, and the items of a YAML list below it.
+        assigned += re.findall(rf"\b{name} ?\??[:=](.*+(?>\n *+- .*+)*+)", text)
+    yield from _VALUES_PATH.findall(_VARIABLE.sub(UNKNOWN_TEXT, "\n".join(assigned)))
 
 
 def _parse_arguments(text: str) -> tuple[list[str], defaultdict[str, list[str]]]:

@@ -1,0 +1,206 @@
+"""Add the values files that a repository's CI passes to helm to the guessed targets (ADR 61).
+
+    Guessed from names      The command's files                 Result
+    values-prod.yaml        values-prod.yaml                    the same target
+    values-prod.yaml        values-prod.yaml, ops/limits.json   that target, with both files
+    values-prod.yaml        deploy/green.json                   a second target, `green`
+
+A command never removes a target or a file, because the chart may also be deployed in other ways.
+Further files can override a target's values, and so hide a change. They are added only if the
+command is evidently that target's deployment, and not a canary, a local setup, or a command that
+the pull request introduces. Any other release gets a second target.
+"""
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Container, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+
+from foretell.discovery.target import DiscoveredTarget
+from foretell.discovery.targets import PathTargetBuilder
+from foretell.discovery.workflows import find_helm_commands, list_releases_of
+from foretell.kubernetes.releases.command_parser import HelmCommand
+from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, RevisionIndex, is_within
+
+_Versions = dict[RevisionIndex, DiscoveredTarget]
+"""One target in each revision that has it."""
+
+
+@dataclass(slots=True)
+class _Release:
+    """A release in each revision that has a command for it.
+
+    Attributes:
+        is_in_pipeline: A workflow or a script of the base installs it.
+    """
+
+    versions: _Versions = field(default_factory=dict)
+    is_in_pipeline: bool = False
+
+
+def add_ci_releases(
+    builder: PathTargetBuilder, guesses: Sequence[DiscoveredTarget]
+) -> list[DiscoveredTarget]:
+    """Return the guessed targets of all paths, with the releases that CI installs."""
+    layout = builder.layout
+    if not layout.charts:
+        return list(guesses)
+    charts = sorted({guess.path for guess in guesses if guess.is_chart})
+    commands_by_revision = [
+        find_helm_commands(RepositoryFiles([tree]), charts) for tree in layout.files.revisions
+    ]
+
+    targets = list(guesses)
+    for chart in sorted(set[str]().union(*commands_by_revision)):
+        is_configured = builder.apps.is_listed(chart) or builder.is_excluded(chart)
+        # CI usually only bootstraps a chart that Flux, Argo CD or helmfile deploys.
+        if is_configured or is_within(chart, builder.gitops_paths):
+            continue
+
+        chart_targets = _ChartTargets(guess for guess in guesses if guess.path == chart)
+        commands = [by_chart.get(chart, []) for by_chart in commands_by_revision]
+        for release in _list_releases(builder, chart, commands):
+            chart_targets.add(release, layout.files)
+        targets = [target for target in targets if target.path != chart]
+        targets += chart_targets.list_targets()
+    return targets
+
+
+def _list_releases(
+    builder: PathTargetBuilder, chart: str, commands: Sequence[Sequence[HelmCommand]]
+) -> list[_Release]:
+    """Return a chart's releases, those with the fewest files first.
+
+    Args:
+        commands: The chart's commands in each revision.
+    """
+    defaults = {guess.revision: guess for guess in builder.build(chart).targets if guess.is_chart}
+    by_files = defaultdict[tuple[str, ...], _Release](_Release)
+    for revision, default in defaults.items():
+        for command in commands[revision]:
+            for target in list_releases_of(command, default, builder.layout.files):
+                if not any(map(builder.is_excluded, target.files)):
+                    release = by_files[target.files]
+                    release.versions.setdefault(revision, target)
+                    release.is_in_pipeline |= revision == BASE and not command.is_in_task_file
+
+    ordered = [by_files[files] for files in sorted(by_files, key=len)]
+    releases = [release for release in ordered if BASE in release.versions]
+    for added in (release for release in ordered if BASE not in release.versions):
+        if edited := _find_edited_release(added.versions[HEAD], releases):
+            edited.versions[HEAD] = added.versions[HEAD]
+        else:
+            releases.append(added)
+    return releases
+
+
+def _find_edited_release(new: DiscoveredTarget, releases: Sequence[_Release]) -> _Release | None:
+    """Return the release whose command the change gives other files, if there is one."""
+    candidates = [
+        release
+        for release in releases
+        if HEAD not in release.versions
+        and release.versions[BASE].release_name == new.release_name
+        and release.versions[BASE].namespace == new.namespace
+    ]
+
+    def count_shared_files(release: _Release) -> int:
+        return len(set(new.files).intersection(release.versions[BASE].files))
+
+    return max(candidates, key=count_shared_files, default=None)
+
+
+class _ChartTargets:
+    """The targets of one chart, by name."""
+
+    def __init__(self, guesses: Iterable[DiscoveredTarget]) -> None:
+        self._guessed: dict[str, _Versions] = {}
+        for guess in guesses:
+            self._guessed.setdefault(guess.environment, {})[guess.revision] = guess
+        self._from_ci: dict[str, _Versions] = {}
+
+    def add(self, release: _Release, files: RepositoryFiles) -> None:
+        """Add a release's files to the target that it deploys, or else add a target."""
+        versions = self._complete_revisions(release.versions, files)
+        if not any(target.files for target in versions.values()):
+            return
+
+        # `-f values-prod.yaml -f values-eu.yaml` has the files of two guesses, but deploys `eu`.
+        oldest = _get_oldest(versions)
+        for name in sorted(self._guessed, key=lambda name: name != oldest.environment):
+            guess = self._guessed[name]
+            if release.is_in_pipeline and name not in self._from_ci and _deploys(versions, guess):
+                self._from_ci[name] = {
+                    revision: replace(
+                        target, files=versions[revision].files, is_installed_by_ci=True
+                    )
+                    for revision, target in guess.items()
+                }
+                return
+        if any(_has_all_files(guess, of=versions) for guess in self._guessed.values()):
+            return
+
+        name = _name_release(_get_oldest(release.versions), taken={*self._guessed, *self._from_ci})
+        environment = oldest.environment or name
+        self._from_ci[name] = {
+            revision: replace(
+                target,
+                environment=environment,
+                resource="" if name == environment else name,
+                values={},
+                is_beside_values_files=False,
+                is_installed_by_ci=release.is_in_pipeline,
+            )
+            for revision, target in versions.items()
+        }
+
+    def list_targets(self) -> Iterator[DiscoveredTarget]:
+        for name, versions in (self._guessed | self._from_ci).items():
+            for target in versions.values():
+                if self._from_ci and name not in self._from_ci and not target.files:
+                    target = replace(target, is_beside_values_files=True)
+                yield target
+
+    def _complete_revisions(self, versions: _Versions, files: RepositoryFiles) -> _Versions:
+        """Return a release in each revision that has its files, even if that lacks the command."""
+        guessed_files = {_get_oldest(guess).files for guess in self._guessed.values()} - {()}
+        completed = {}
+        for revision, tree in enumerate(files.revisions):
+            target = versions.get(revision) or _get_oldest(versions)
+            existing = tuple(file for file in target.files if file in tree.files)
+            # Adding a file on top of `values-prod.yaml` changes a release, and doesn't create one.
+            has_values = existing == target.files or existing in guessed_files
+            if has_values and posixpath.join(target.path, "Chart.yaml") in tree.files:
+                completed[revision] = replace(target, revision=revision, files=existing)
+        return completed
+
+
+def _deploys(release: _Versions, guess: _Versions) -> bool:
+    """Return whether a release is evidently the deployment of a guessed target."""
+    installed = _get_oldest(release)
+    guessed = _get_oldest(guess)
+    if not (guessed.files and _has_all_files(release, of=guess)):
+        return False
+
+    # With further files, `web` and `web-prod` qualify, but `web-canary` doesn't.
+    words = f"{guessed.release_name}-{guessed.environment}".split("-")
+    has_same_name = set(installed.release_name.split("-")).issubset(words)
+    return has_same_name or installed.files == guessed.files
+
+
+def _has_all_files(target: _Versions, *, of: _Versions) -> bool:
+    return all(
+        revision in target and set(target[revision].files).issuperset(other.files)
+        for revision, other in of.items()
+    )
+
+
+def _name_release(release: DiscoveredTarget, taken: Container[str]) -> str:
+    """Name a release after its environment, or else after a file, as in `green`."""
+    stems = [posixpath.splitext(posixpath.basename(file))[0] for file in release.files]
+    names = (release.environment, *stems[-1:], release.release_name, "+".join(release.files))
+    return next((name for name in names if name and name not in taken), "ci")
+
+
+def _get_oldest(versions: _Versions) -> DiscoveredTarget:
+    return versions[min(versions)]

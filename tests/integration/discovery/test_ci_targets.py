@@ -1,0 +1,125 @@
+"""The helm commands of CI add values files and targets, and never remove one."""
+
+import pytest
+
+from foretell.inventory.load import LoadedInventory
+from tests.support.discovery import Discover
+
+PROD = "web/values-prod.yaml"
+GREEN = "deploy/green.json"
+INSTALL = "helm upgrade web ./web"
+FILES = {
+    "web/Chart.yaml": "name: web",
+    "deploy/package.json": '{"scripts": {}}',
+    **dict.fromkeys(["web/values.yaml", PROD, GREEN, "web/ci/a.yaml"], '{"size": 1}'),
+}
+GUESS = {"prod": [PROD]}
+
+
+def workflow(**jobs: str) -> dict[str, str]:
+    lines = (f"  {name}:\n    steps:\n      - run: {command}\n" for name, command in jobs.items())
+    return {".github/workflows/ci.yml": "jobs:\n" + "".join(lines)}
+
+
+def list_files(loaded: LoadedInventory) -> dict[str, list[str]]:
+    """Return the values files by environment, followed by the resource if that has a name."""
+    return {
+        resource.identifier.removeprefix("web/").removesuffix("/web"): resource.config["files"]
+        for resource in loaded.inventory.resources
+    }
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        (INSTALL, GUESS),
+        (f"{INSTALL} -f {PROD}", GUESS),
+        (f"{INSTALL} -f {GREEN}", GUESS | {"green": [GREEN]}),
+        (f"{INSTALL} -f deploy/$COLOR.json", GUESS | {"green": [GREEN]}),
+        (f"helm template web -f {GREEN} | kubectl apply -f -", GUESS | {"green": [GREEN]}),
+        (f"{INSTALL} --dry-run && {INSTALL} -f {GREEN}", GUESS | {"green": [GREEN]}),
+        (f"{INSTALL} -f {PROD} -f {GREEN}", {"prod": [PROD, GREEN]}),
+        (
+            f"{INSTALL} -f {PROD} -f {GREEN}; {INSTALL} -f {PROD}",
+            GUESS | {"prod/green": [PROD, GREEN]},
+        ),
+    ],
+)
+def test_a_command_adds_its_files(
+    discover: Discover, command: str, expected: dict[str, list[str]]
+) -> None:
+    inventories = discover(FILES | workflow(test="kind create cluster", deploy=command))
+
+    assert list_files(inventories.base) == list_files(inventories.head) == expected
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        f"helm lint web -f {GREEN}",
+        f"helm template web -f {GREEN} | kubeconform",
+        f"helm template web -f {GREEN} | kubectl apply --dry-run=client -f -",
+        f"{INSTALL} -f {GREEN} --dry-run=server",
+        f"kind create cluster && {INSTALL} -f {GREEN}",
+        f"{INSTALL} -f web/ci/a.yaml",
+    ],
+)
+def test_a_test_adds_nothing(discover: Discover, command: str) -> None:
+    files = FILES | workflow(test=command, deploy="kubectl apply -f crds")
+
+    assert list_files(discover(files).head) == GUESS
+
+
+def test_each_revision_has_the_files_of_its_own_command(discover: Discover) -> None:
+    old = workflow(deploy=f"{INSTALL} -f {PROD}")
+
+    inventories = discover(FILES | old, workflow(deploy=f"{INSTALL} -f {PROD} -f {GREEN}"))
+
+    assert list_files(inventories.base) == GUESS
+    assert list_files(inventories.head) == {"prod": [PROD, GREEN]}
+
+
+def test_a_new_command_cannot_override_the_values_of_a_target(discover: Discover) -> None:
+    inventories = discover(FILES, workflow(deploy=f"{INSTALL} -f {PROD} -f {GREEN}"))
+
+    assert list_files(inventories.head)["prod"] == [PROD]
+
+
+def test_removing_a_command_deletes_nothing(discover: Discover) -> None:
+    inventories = discover(FILES | workflow(deploy=f"{INSTALL} -f {GREEN}"), workflow())
+
+    assert list_files(inventories.head) == GUESS | {"green": [GREEN]}
+
+
+@pytest.mark.parametrize("settings", ["apps: {paths: {web: [prod]}}", "exclude: [deploy]"])
+def test_the_configuration_outranks_a_command(discover: Discover, settings: str) -> None:
+    files = FILES | {"foretell.yaml": f"discovery: {{{settings}}}"}
+
+    assert list_files(discover(files | workflow(deploy=f"{INSTALL} -f {GREEN}")).head) == GUESS
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        workflow(deploy=f"helm upgrade web-canary web -f {PROD} -f {GREEN}"),
+        {"Makefile": f"local:\n\t$(HELM) upgrade web web -f {PROD} -f {GREEN}"},
+    ],
+    ids=["canary", "Makefile"],
+)
+def test_another_release_does_not_replace_a_target(
+    discover: Discover, files: dict[str, str]
+) -> None:
+    assert list_files(discover(FILES | files).head) == GUESS | {"prod/green": [PROD, GREEN]}
+
+
+def test_a_file_that_ci_fills_in_is_left_out(discover: Discover) -> None:
+    files = workflow(deploy=f"{INSTALL} -f {PROD} -f {GREEN}") | {GREEN: "size: {{ SIZE }}"}
+
+    assert list_files(discover(FILES | files).head) == GUESS
+
+
+def test_a_variable_stands_for_the_chart_and_not_its_dependency(discover: Discover) -> None:
+    files = FILES | workflow(deploy=f"helm upgrade web $CHART -f {GREEN}")
+    files["web/Chart.yaml"] += "\ndependencies: [{name: db, repository: 'file://../db'}]"
+
+    assert list_files(discover(files | {"db/Chart.yaml": "name: db"}).head)["green"] == [GREEN]
