@@ -6,7 +6,8 @@ each in one environment. Start reading at `repository.py`, which runs these step
 1. `layout.py` classifies the files, `graph.py` links them, and `roots.py` finds the paths that
    nothing else includes. `terraform/` finds the stacks.
 2. `guessed.py` chooses among the roots, and `declared.py` adds the paths in `discovery.apps`. Both
-   build their targets with `targets.py`. `ci_targets.py` adds the releases that CI installs.
+   build their targets with `targets.py`. `ci_targets.py` adds the releases that CI installs, and
+   `clusters.py` separates the clusters that share a directory.
 3. `target_names.py` names the targets, and `inventory.py` converts them to an inventory.
 
 The other entry points:

@@ -8,12 +8,12 @@ These are the *roots*, which nothing else in the repository includes or deploys,
 """
 
 import posixpath
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Set
 from dataclasses import replace
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.ci_targets import add_ci_releases
+from foretell.discovery.clusters import assign_clusters
 from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.manifest_directories import ManifestDirectories
 from foretell.discovery.names import read_names
@@ -70,35 +70,34 @@ def _build_manifest_targets(
     builder: PathTargetBuilder, roots: Roots, manifests: Set[str]
 ) -> Iterator[DiscoveredTarget]:
     layout = builder.layout
-    groups = _group_manifests(builder, manifests)
-    planned_separately = {*groups, *roots.parts, *layout.programs}
+    paths = _choose_target_paths(builder, manifests)
+    planned_separately = {*paths, *paths.values(), *roots.parts, *layout.programs}
     for program in layout.programs:
         if renderer := find_file_renderer(program):
             planned_separately.add(renderer.get_target_path(program))
     directories = ManifestDirectories(builder, planned_separately)
 
-    for path, group in groups.items():
-        needed_files = {*group, *_find_git_repository_files(layout, group)}
-        exclude = directories.list_exclusions(path, keep=needed_files)
-        names = read_names(path)
+    for cluster, group in assign_clusters(builder.graph, paths).items():
+        # If the change moves a deployer, the target covers its old and its new directory.
+        own_paths = sorted({paths[file] for file in group})
+        path = posixpath.commonpath(own_paths)
+        needed_files = {*group, *_find_git_repository_files(layout, group, paths)}
+        exclude = directories.list_exclusions(path, keep=needed_files, within=own_paths)
         revisions = {revision for file in group for revision in layout.files.list_revisions(file)}
         for revision in revisions:
-            yield replace(make_target(revision, Tool.MANIFESTS, path, names), exclude=exclude)
+            target = make_target(revision, Tool.MANIFESTS, path, cluster.names)
+            yield replace(target, exclude=exclude, original_path=cluster.path)
 
 
-def _group_manifests(builder: PathTargetBuilder, manifests: Set[str]) -> dict[str, list[str]]:
-    """Group manifests by the path of their target, omitting those of a declared directory."""
+def _choose_target_paths(builder: PathTargetBuilder, manifests: Set[str]) -> dict[str, str]:
+    """Map each manifest to the path of its target, omitting those of a declared directory."""
     declared = {path for path in builder.apps.deployed if not builder.layout.is_package(path)}
     undeclared = [file for file in manifests - declared if _find_directory(file, declared) is None]
 
     # The repository root ("") also has unrelated files, so each manifest there gets its own target.
     parents = set(map(posixpath.dirname, undeclared)) - {""}
     directories = {parent for parent in parents if not is_within(parent, builder.gitops_paths)}
-
-    groups = defaultdict(list)
-    for file in sorted(undeclared):
-        groups[_find_directory(file, directories) or file].append(file)
-    return groups
+    return {file: _find_directory(file, directories) or file for file in sorted(undeclared)}
 
 
 def _find_directory(file: str, directories: Set[str]) -> str | None:
@@ -116,10 +115,13 @@ def _find_directory(file: str, directories: Set[str]) -> str | None:
     return None
 
 
-def _find_git_repository_files(layout: RepositoryLayout, manifests: Iterable[str]) -> Iterator[str]:
+def _find_git_repository_files(
+    layout: RepositoryLayout, manifests: Iterable[str], assigned: Collection[str]
+) -> Iterator[str]:
     """Yield the sibling files that define the GitRepository of a Flux object in the manifests.
 
     The object needs that file to be rendered, so it stays in the target even if Flux deploys it.
+    An `assigned` file with a deployer is left out, because it may be another cluster's root.
     """
     objects = layout.gitops_objects
     for file in manifests:
@@ -129,5 +131,7 @@ def _find_git_repository_files(layout: RepositoryLayout, manifests: Iterable[str
 
         for sibling in layout.files.list_children(posixpath.dirname(file)):
             defined = objects.get(sibling, ())
+            if sibling in assigned and any(obj.paths for obj in defined):
+                continue
             if any(source.kind == "GitRepository" and source.name in names for source in defined):
                 yield sibling

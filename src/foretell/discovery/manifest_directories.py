@@ -10,11 +10,11 @@ For the target `k8s`:
 
 import glob
 import posixpath
-from collections.abc import Iterable, Iterator, Set
+from collections.abc import Collection, Iterable, Iterator, Set
 
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.targets import PathTargetBuilder
-from foretell.kubernetes.sources.files import BASE
+from foretell.kubernetes.sources.files import BASE, is_within
 from foretell.text.globs import matches_any
 
 
@@ -38,15 +38,24 @@ class ManifestDirectories:
             *builder.gitops_paths,
         }
 
-    def list_exclusions(self, directory: str, *, keep: Set[str] = frozenset()) -> tuple[str, ...]:
-        """Return globs relative to the directory. None of them covers a file in `keep`."""
-        paths = self._find_excluded_paths(directory, keep)
+    def list_exclusions(
+        self, directory: str, *, keep: Set[str] = frozenset(), within: Collection[str] = ()
+    ) -> tuple[str, ...]:
+        """Return globs relative to the directory. None of them covers a file in `keep`.
+
+        Args:
+            within: If given, everything outside of these paths is excluded too.
+        """
+        paths = self._find_excluded_paths(directory, keep, within)
         return tuple(glob.escape(path.removeprefix(f"{directory}/")) for path in paths)
 
-    def _find_excluded_paths(self, directory: str, keep: Set[str]) -> Iterator[str]:
+    def _find_excluded_paths(
+        self, directory: str, keep: Set[str], within: Collection[str]
+    ) -> Iterator[str]:
         for path in self._files.list_children(directory):
             is_excluded = (
                 path in self._planned_separately
+                or (within and not is_within(path, within))
                 or self._is_skipped_by_name(path)
                 or matches_any(path, self._excluded_globs)
                 or self._apps.is_left_out_of_directory(path)
@@ -54,7 +63,7 @@ class ManifestDirectories:
             if is_excluded and keep.isdisjoint(self._files.list_files(path)):
                 yield path
             else:
-                yield from self._find_excluded_paths(path, keep)
+                yield from self._find_excluded_paths(path, keep, within)
 
     def _is_skipped_by_name(self, path: str) -> bool:
         """Return whether to exclude a path for a name such as `vendor` or `.github`."""

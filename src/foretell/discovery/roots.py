@@ -182,7 +182,7 @@ def _has_deployed_reader(graph: SourceGraph, path: str, deployers: _Deployers) -
 
 
 def _is_deployed_in_all_revisions(graph: SourceGraph, path: str, deployers: _Deployers) -> bool:
-    """Return whether a path has a deployer that exists in every revision that has the path.
+    """Return whether a path has a deployer in every revision that has the path.
 
     If a pull request adds a `root.yaml` that deploys `argocd/`, the latter must stay a root.
     Otherwise, the base revision would have nothing to plan.
@@ -190,10 +190,11 @@ def _is_deployed_in_all_revisions(graph: SourceGraph, path: str, deployers: _Dep
     if not is_within(path, deployers.deployed):
         return False
     files = graph.layout.files
-    return any(
-        is_within(path, claimed) and files.list_revisions(deployer) >= files.list_revisions(path)
-        for deployer, claimed in deployers.claims.items()
-    )
+    unclaimed = files.list_revisions(path)
+    for deployer, claimed in deployers.claims.items():
+        if is_within(path, claimed):
+            unclaimed -= files.list_revisions(deployer)
+    return not unclaimed
 
 
 def _only_installs_app_of_apps(graph: SourceGraph, path: str) -> bool:

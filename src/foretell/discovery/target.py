@@ -35,6 +35,7 @@ class DiscoveredTarget:
     Attributes:
         revision: `BASE` or `HEAD`. A path that exists in both has a target for each.
         path: Relative to the repository, whose root is "".
+        original_path: For plain manifests, `path` before it's widened to cover a moved deployer.
         files: Helm values files or Terraform variables files, relative to the repository.
         exclude: Globs to leave out of a directory of manifests, relative to `path`.
         variant: The workspace, variables and backend of a Terraform stack.
@@ -73,6 +74,7 @@ class DiscoveredTarget:
     has_declared_name: bool = False
     is_beside_values_files: bool = False
     is_installed_by_ci: bool = False
+    original_path: str | None = None
     report_names: TargetNames | None = None
 
     @property

@@ -140,7 +140,13 @@ def _find_lost_targets(
 def _identify(target: DiscoveredTarget) -> Hashable:
     """Return a key that is equal for targets that have the same names, and render alike."""
     tool = _SAME_RENDERER.get(target.tool, target.tool)
-    return target.names, tool, target.path, target.files, target.variant.state
+    return (
+        target.names,
+        tool,
+        target.original_path or target.path,
+        target.files,
+        target.variant.state,
+    )
 
 
 def _has_its_files(target: DiscoveredTarget, paths: frozenset[str]) -> bool:

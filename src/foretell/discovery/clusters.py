@@ -1,0 +1,233 @@
+"""Assign plain manifests to clusters, by the Flux and Argo CD objects among them (ADR 61).
+
+A directory of manifests is usually applied to one cluster. But a cluster can't have two different
+objects of the same name, so such *rivals* belong to different clusters:
+
+    argocd/root-dev.yaml     Application `root` for apps/dev      the cluster `dev`
+    argocd/root-prod.yaml    Application `root` for apps/prod     the cluster `prod`
+    argocd/jobs-prod.yaml    Application `jobs`                   `prod`, by its file name
+    argocd/tools.yaml        Application `tools`                  a target without a cluster name
+    argocd/project.yaml      AppProject                           all three, as each may need it
+
+Policies select targets by name, so only the base decides where its files belong. A file that the
+change edits or moves keeps its cluster.
+"""
+
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import pairwise, product
+from typing import NamedTuple
+
+from foretell.discovery.graph import SourceGraph
+from foretell.discovery.names import PathNames, is_stage, read_names
+from foretell.errors import InvalidRequest
+from foretell.kubernetes.sources.files import BASE, RevisionTree
+from foretell.model.plan import JsonObject
+from foretell.text.nested import get_field, get_map, get_maps
+from foretell.text.yaml import load_documents
+
+_INPUT_FIELDS = {
+    "Application": ("source", "sources"),
+    "ApplicationSet": ("generators", "template"),
+    "HelmRelease": ("chart", "values", "valuesFrom"),
+    "Kustomization": ("path", "postBuild", "patches", "components", "images"),
+    "ResourceSet": ("inputs", "resources", "resourcesTemplate"),
+}
+"""The fields of each deployer's `spec` that have its paths and values."""
+_WORD = re.compile(r"[a-z\d]++")
+
+_Identity = tuple[str, ...]  # the kind, namespace and name
+_Deployers = dict[_Identity, JsonObject]
+"""The paths and values of each deployer in one file."""
+
+
+class Cluster(NamedTuple):
+    """The target of some manifests.
+
+    Attributes:
+        path: Their directory or file before the change.
+        label: Distinguishes the clusters of one directory, as `prod` does, or is "".
+    """
+
+    path: str
+    label: str = ""
+
+    @property
+    def names(self) -> PathNames:
+        names = read_names(self.path)
+        if self.label in ("", names.environment):
+            return names
+        if not names.environment:
+            return PathNames(names.deployment, self.label)
+        cluster = f"{names.cluster or names.environment}-{self.label}"
+        return PathNames(names.deployment, names.environment, cluster)
+
+
+def assign_clusters(graph: SourceGraph, paths: Mapping[str, str]) -> dict[Cluster, list[str]]:
+    """Return the manifests of each cluster.
+
+    Args:
+        paths: For each manifest, the directory or file that it's planned with.
+    """
+    revisions = graph.layout.files.revisions
+    files = [file for file in paths if file in graph.layout.gitops_objects]
+    base = _read_deployers(revisions[BASE], files)
+    head = _read_deployers(revisions[-1], files)
+    origins = _find_moves(base, head, paths)
+
+    # A new directory that a deployer moves into continues the old one.
+    old_paths = {path for file, path in paths.items() if file in revisions[BASE].files}
+    renamed = {
+        paths[new]: paths[old] for new, old in origins.items() if paths[new] not in old_paths
+    }
+    homes = {file: renamed.get(path, path) for file, path in paths.items()}
+    homes |= {new: paths[old] for new, old in origins.items()}
+
+    clusters = _assign_deployers(graph, base, homes, known={})
+    clusters |= {new: clusters[old] for new, old in origins.items()}
+    clusters |= _assign_deployers(graph, head, homes, known=clusters)
+
+    clusters_by_path = defaultdict[str, set[Cluster]](set)
+    for cluster in clusters.values():
+        clusters_by_path[cluster.path].add(cluster)
+
+    manifests = defaultdict(list)
+    for file, home in homes.items():
+        neighbors = sorted(clusters_by_path[home]) or [Cluster(home)]
+        named = clusters.get(file) or _find_named_cluster(file, neighbors)
+        for cluster in [named] if named else neighbors:
+            manifests[cluster].append(file)
+    return manifests
+
+
+def _read_deployers(revision: RevisionTree, files: Sequence[str]) -> dict[str, _Deployers]:
+    deployers = defaultdict[str, _Deployers](dict)
+    for file in files:
+        with suppress(InvalidRequest):  # the plan reports an invalid file
+            for document in load_documents(revision.read(file) or b"", source=file):
+                for manifest in get_maps(document.value, "items") or [document.value]:
+                    kind = str(get_field(manifest, "kind"))
+                    metadata = get_map(manifest, "metadata")
+                    identity = kind, str(metadata.get("namespace")), str(metadata.get("name"))
+                    spec = get_map(manifest, "spec")
+                    if keys := _INPUT_FIELDS.get(kind):
+                        deployers[file][identity] = {key: spec.get(key) for key in keys}
+    return dict(deployers)
+
+
+def _find_moves(
+    base: Mapping[str, _Deployers], head: Mapping[str, _Deployers], paths: Mapping[str, str]
+) -> dict[str, str]:
+    """Map the new path of each moved file to its old one. It may have been edited too."""
+
+    def is_move(old: str, new: str) -> bool:
+        if base[old].keys().isdisjoint(head[new]):
+            return False
+        # From `dev/` to `prod/`, it's a promotion. `root-qa.yaml` doesn't continue `root-dev.yaml`.
+        if len({read_names(file).environment for file in (old, new)} - {""}) > 1:
+            return False
+        stages = {frozenset(filter(is_stage, _split_words(file))) for file in (old, new)}
+        if len(stages - {frozenset()}) > 1 and base[old] != head[new]:
+            return False
+
+        # In another cluster's directory, it joins that cluster, unless it has a rival there.
+        residents = [base[file] for file in base if paths[file] == paths[new] != paths[old]]
+        return not residents or any(head[new].keys() & other.keys() for other in residents)
+
+    def rate_similarity(move: tuple[str, str]) -> tuple[bool, int]:
+        old, new = move
+        return base[old] == head[new], len({*_split_words(old)} & {*_split_words(new)})
+
+    pairs = product(sorted(base.keys() - head.keys()), sorted(head.keys() - base.keys()))
+    moves = [(old, new) for old, new in pairs if is_move(old, new)]
+
+    origins: dict[str, str] = {}
+    for old, new in sorted(moves, key=rate_similarity, reverse=True):
+        if old not in origins.values():
+            origins.setdefault(new, old)
+    return origins
+
+
+def _assign_deployers(
+    graph: SourceGraph,
+    deployers: Mapping[str, _Deployers],
+    homes: Mapping[str, str],
+    known: Mapping[str, Cluster],
+) -> dict[str, Cluster]:
+    """Return `known`, with a cluster for each further file of one revision."""
+    clusters = dict(known)
+    for rivals in _find_rivals(graph, deployers, homes):
+        for file, label in _label_rivals(rivals).items():
+            cluster = Cluster(homes[file], label)
+            if any(clusters.get(rival) == cluster for rival in rivals):
+                cluster = Cluster(homes[file], file)
+            clusters.setdefault(file, cluster)
+
+    labeled = sorted({cluster for cluster in clusters.values() if cluster.label})
+    for file in deployers:
+        neighbors = [cluster for cluster in labeled if cluster.path == homes[file]]
+        clusters.setdefault(file, _find_named_cluster(file, neighbors) or Cluster(homes[file]))
+    return clusters
+
+
+def _find_rivals(
+    graph: SourceGraph, deployers: Mapping[str, _Deployers], homes: Mapping[str, str]
+) -> Iterator[dict[str, JsonObject]]:
+    """Yield the differing paths and values of a deployer that one directory has several times."""
+    definitions = defaultdict[tuple[str, _Identity], dict[str, JsonObject]](dict)
+    for file, in_file in deployers.items():
+        directory = homes[file] if "/" in file else ""  # top-level files are planned one by one
+        for identity, inputs in in_file.items():
+            definitions[directory, identity][file] = inputs
+
+    for inputs_by_file in definitions.values():
+        if len(inputs_by_file) == 1:
+            continue
+        # A bootstrap Application often deploys another version of itself, to the same cluster.
+        deployed = set[str]()
+        for file in inputs_by_file:
+            deployed |= graph.find_reach(file).paths - {file}
+        rivals = {file: inputs for file, inputs in inputs_by_file.items() if file not in deployed}
+        if any(one != other for one, other in pairwise(rivals.values())):
+            yield rivals
+
+
+def _label_rivals(rivals: Mapping[str, JsonObject]) -> dict[str, str]:
+    """Name each file's cluster after the words that distinguish the file, or else its paths.
+
+    >>> _label_rivals({"root.yaml": {"path": "apps/dev"}, "root-2.yaml": {"path": "apps/qa"}})
+    {'root.yaml': 'dev', 'root-2.yaml': 'qa'}
+    """
+    directory = posixpath.commonpath(list(rivals))
+    stems = [posixpath.splitext(file.removeprefix(f"{directory}/"))[0] for file in rivals]
+    # Values aren't candidates, because they may be secrets.
+    paths = [str(get_field(spec.get("source") or spec, "path") or "") for spec in rivals.values()]
+
+    candidates = [_remove_common_words(stems), _remove_common_words(paths), stems, list(rivals)]
+    usable = [labels for labels in candidates if len(set(labels) - {""}) == len(rivals)]
+    labels = next((labels for labels in usable if all(map(is_stage, labels))), usable[0])
+    return dict(zip(rivals, labels, strict=True))
+
+
+def _remove_common_words(texts: Sequence[str]) -> list[str]:
+    """Return each text without the words that all have, except for a stage such as `prod`."""
+    all_words = [_split_words(text) for text in texts]
+    common = {word for word in set(all_words[0]).intersection(*all_words) if not is_stage(word)}
+    return ["-".join(word for word in words if word not in common) for words in all_words]
+
+
+def _find_named_cluster(file: str, clusters: Sequence[Cluster]) -> Cluster | None:
+    """Return the cluster with the longest label that occurs in a file's path."""
+    named = []
+    for cluster in clusters:
+        words = "-".join(_split_words(file.removeprefix(cluster.path)))
+        if cluster.label and f"-{cluster.label}-" in f"-{words}-":
+            named.append(cluster)
+    return max(named, key=lambda cluster: len(cluster.label), default=None)
+
+
+def _split_words(text: str) -> list[str]:
+    return _WORD.findall(text.lower())

@@ -1,0 +1,93 @@
+"""Two clusters that have objects of the same name never hide each other's changes."""
+
+import pytest
+
+from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.routes import URL
+from tests.support.everyday.server import plan_in_both
+from tests.support.git import Files
+from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
+
+CLAIM = manifest("PersistentVolumeClaim", "data", spec={"accessModes": ["ReadWriteOnce"]})
+DELETE_IN_PROD = {"m/web/prod/claim.yaml": None}
+
+
+def application(name: str, path: str) -> str:
+    return manifest(
+        "Application",
+        name,
+        source={"repoURL": URL, "path": path},
+        destination={"name": "in-cluster", "namespace": "shop"},
+        syncPolicy={"automated": {"prune": True}},
+    )
+
+
+def make_files(root_file: str = "m/root-{}.yaml", root_name: str = "root") -> dict[str, str]:
+    files = {}
+    for cluster in ("dev", "prod"):
+        files |= {
+            root_file.format(cluster): application(root_name.format(cluster), f"m/apps/{cluster}"),
+            f"m/apps/{cluster}/web.yaml": application("web", f"m/web/{cluster}"),
+            f"m/web/{cluster}/claim.yaml": CLAIM,
+            f"m/web/{cluster}/flags.yaml": manifest("ConfigMap", "flags", data={"a": cluster}),
+        }
+    return files
+
+
+def list_changes(result: Run) -> list[str]:
+    return sorted(
+        f"{target['environmentName']} {change['action']} {change['name']}"
+        for target in result.targets
+        for change in (target.get("diff") or {}).get("resources") or ()
+    )
+
+
+@pytest.mark.parametrize("root_file", ["m/root-{}.yaml", "root-{}.yaml"])
+async def test_roots_of_the_same_name_are_two_clusters(
+    shop: Shop, database: str, root_file: str
+) -> None:
+    result = await plan_in_both(shop, database, shop.propose(make_files(root_file), DELETE_IN_PROD))
+
+    assert list_changes(result) == ["prod delete data"]
+
+
+async def test_a_deployment_in_another_cluster_can_have_another_selector(shop: Shop) -> None:
+    old = DEPLOYMENT + "  selector: {matchLabels: {app: old}}\n"
+    edits = {"m/web/dev/web.yaml": None, "m/web/prod/web.yaml": old.replace("old", "new")}
+
+    result = await shop.plan(make_files() | {"m/web/dev/web.yaml": old}, edits, "--no-validate")
+
+    assert list_changes(result) == ["dev delete web", "prod add web"]
+    assert "immutable-field" not in {finding["check"] for finding in result.findings}
+
+
+@pytest.mark.parametrize("new_file", ["m/root-prod.yaml", "m/main.yaml", "boot/main.yaml"])
+async def test_an_edited_or_moved_root_keeps_its_cluster(shop: Shop, new_file: str) -> None:
+    edits: Files = {
+        "m/root-prod.yaml": None,
+        "m/apps/prod/web.yaml": None,
+        new_file: application("root", "m/next"),
+        "m/next/web.yaml": application("web", "m/web/prod"),
+    }
+
+    result = await shop.plan(make_files(), edits, "--no-validate")
+
+    assert list_changes(result) == ["prod modify root"]
+
+
+async def test_a_promotion_to_another_environment_is_no_move(shop: Shop) -> None:
+    web = application("web", "web")
+    files = {"envs/dev/web.yaml": web, "web/claim.yaml": CLAIM}
+    edits = {"envs/dev/web.yaml": None, "envs/prod/web.yaml": web}
+
+    result = await shop.plan(files, edits, "--no-validate")
+
+    assert {"dev delete web", "prod add web"} <= set(list_changes(result))
+
+
+async def test_a_second_root_leaves_the_first_cluster_unchanged(shop: Shop) -> None:
+    files = {path: text for path, text in make_files().items() if "prod" not in path}
+
+    result = await shop.plan(files, make_files(), "--no-validate")
+
+    assert list_changes(result) == [f"prod add {name}" for name in ("data", "flags", "root", "web")]
