@@ -264,6 +264,15 @@ class Reason(StrEnum):
 
     # Foretell shows the change, and has something to add.
 
+    SHARED_OBJECT = "shared-object"
+    """An application gains, loses or changes an object that another application also deploys. A
+    cluster has each object only once, so the diff doesn't show this for each application.
+
+    `it no longer deploys ConfigMap/shop/flags, which Application/argocd/api also deploys`
+
+    If the applications run in one cluster, check that pruning won't delete the object. Otherwise,
+    [list each cluster's root under
+    `discovery.apps`](../guides/discovery.md#override-auto-detection)."""
     UNPINNED = "unpinned"
     """Your change starts to use a version range, a tag or a branch. It can resolve to other content
     after the plan.

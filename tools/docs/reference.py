@@ -262,6 +262,8 @@ def format_consequences() -> Iterator[str]:
         headline = risk = rules = "No effect"
         if Consequence.UNKNOWN_IF_EMPTY in consequences:
             headline = "Unknown if no object changes"
+        if Consequence.OUTSIDE_DIFF in consequences:
+            headline = 'Never "No changes"'
         if Consequence.REVIEW in consequences:
             risk = "`review`"
         if Consequence.UNKNOWN in consequences:

@@ -25,6 +25,7 @@ from foretell.model.conclusion import (
     choose_exit_code,
     needs_comment,
 )
+from foretell.model.diagnostic import Consequence
 from foretell.model.plan import CommitRef, PlanStatus, ResultId
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
@@ -155,7 +156,14 @@ class CommitReport:
     @property
     def has_unplanned_changes(self) -> bool:
         """Whether the commit may have effects that appear in no target's diff."""
-        return bool(self.uncovered_files or self.inventory_changes)
+        return bool(self.uncovered_files or self.inventory_changes or self.changed_outside_diff)
+
+    @cached_property
+    def changed_outside_diff(self) -> list[TargetRollup]:
+        """The targets with a change that only a diagnostic reports."""
+        return [
+            rollup for rollup in self.targets if Consequence.OUTSIDE_DIFF in rollup.consequences
+        ]
 
     @property
     def conclusion(self) -> Conclusion | None:

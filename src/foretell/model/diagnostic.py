@@ -26,6 +26,8 @@ class Consequence(Flag):
     """The headline has "Can't tell" or "partly unknown", and the risk is `unknown`."""
     UNKNOWN_IF_EMPTY = auto()
     """A diff is shown as usual, but an empty one doesn't prove "No changes"."""
+    OUTSIDE_DIFF = auto()
+    """The diagnostic states a change that no diff has, so the headline isn't "No changes"."""
     ASSUMED = auto()
     """The report lists the diagnostic as an assumption."""
     REVIEW = auto()
@@ -79,6 +81,7 @@ CONSEQUENCES: Mapping[Reason, Consequence] = {
     Reason.RENDERED_STANDALONE: _GUESSED,
     Reason.UNPINNED: Consequence.REVIEW | Consequence.INCOMPLETE_INPUT,
     Reason.NOT_FOLLOWED: Consequence.REVIEW | Consequence.INCOMPLETE_INPUT,
+    Reason.SHARED_OBJECT: Consequence.REVIEW | Consequence.OUTSIDE_DIFF,
     Reason.NOT_EVALUATED: Consequence.UNKNOWN_IF_EMPTY,
     Reason.DEFAULT_VALUES: Consequence.NONE,
     Reason.ASKS_CLUSTER: Consequence.NONE,

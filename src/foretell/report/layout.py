@@ -140,8 +140,12 @@ class ReportLayout:
             lists_changes: Whether the output shows `changes`, whose rows mention restarts too.
         """
         if all(rollup.has_changes is False for rollup in self.targets):
-            # With suppressed changes, "the same objects as before" would be false.
-            if not self.targets or self.report.summary.suppressed:
+            # With changes that no diff shows, "the same objects as before" would be false.
+            if (
+                not self.targets
+                or self.report.summary.suppressed
+                or self.report.changed_outside_diff
+            ):
                 return []
             return [explain_no_changes(self.targets, self.destinations, len(self.report.files))]
 

@@ -435,6 +435,12 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
             TargetBranch("main", merge_base="new", tip="new"), deployed_commit="old"
         )
     },
+    Reason.SHARED_OBJECT: {
+        "removed": Commit(
+            {ROOT: application() + application("api", path="api"), "api/web.yaml": DEPLOYMENT},
+            {"api/web.yaml": ""},
+        )
+    },
     Reason.NOT_FOLLOWED: {
         "application": Chart(CHART, {"charts/web/templates/app.yaml": application(path="base")})
     },

@@ -2,6 +2,7 @@
 
 import pytest
 
+from foretell.reasons import Reason
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
@@ -91,3 +92,23 @@ async def test_a_second_root_leaves_the_first_cluster_unchanged(shop: Shop) -> N
     result = await shop.plan(files, make_files(), "--no-validate")
 
     assert list_changes(result) == [f"prod add {name}" for name in ("data", "flags", "root", "web")]
+
+
+async def test_a_change_that_merging_drops_needs_review(shop: Shop, database: str) -> None:
+    files = make_files(root_name="root-{}") | {"other/claim.yaml": CLAIM}
+
+    result = await plan_in_both(shop, database, shop.propose(files, DELETE_IN_PROD))
+
+    assert (result.code, result.risk) == (0, "review")
+    assert "root-prod no longer" in result.get_diagnostic(Reason.SHARED_OBJECT).detail
+    assert "PersistentVolumeClaim" in result.comment
+    assert "No changes" not in result.comment
+
+
+async def test_swapping_two_definitions_is_a_change(shop: Shop) -> None:
+    files = make_files(root_name="root-{}")
+    dev, prod = "m/web/dev/flags.yaml", "m/web/prod/flags.yaml"
+
+    result = await shop.plan(files, {dev: files[prod], prod: files[dev]}, "--no-validate")
+
+    assert result.risk == "unknown"

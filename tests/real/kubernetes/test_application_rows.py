@@ -100,7 +100,8 @@ async def test_a_switch_between_conflicting_definitions_is_unknown(planner: Plan
     root = "".join(application(name, path=name) for name in "abc")
     files = {"cluster/apps.yaml": root, "a/a.yaml": one, "b/a.yaml": two, "c/a.yaml": two}
     done = await planner.commit(files, {"b/a.yaml": one})
-    assert done.results[0].has_changes is None
+    assert "+  a: one" in str(done.results[0].diff)
+    assert not done.is_complete
 
 
 async def test_an_application_masks_the_secrets_of_an_object_that_leaves_it(

@@ -19,7 +19,7 @@ from foretell.engine.agent.interface import EQUAL_INPUTS, Agents
 from foretell.engine.store.planned import FinalStatus
 from foretell.errors import ForetellError
 from foretell.model.context import DispatchContext
-from foretell.model.diagnostic import Diagnostic, is_unknown
+from foretell.model.diagnostic import Consequence, Diagnostic, assess_completeness, is_unknown
 from foretell.model.finding import Severity
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import PlanReason, PlanStatus
@@ -151,7 +151,7 @@ def _accept_unreachable_sources(*, vs_deployed: Done, vs_branch: Done) -> Done:
 
 def _exempt(outcome: Done) -> Done:
     """Return the outcome with its diffs, but with nothing that blocks a check."""
-    replaced_reasons = (Reason.NOT_DEPLOYED, Reason.NEW_ERROR)
+    replaced_reasons = (Reason.NOT_DEPLOYED, Reason.NEW_ERROR, Reason.SHARED_OBJECT)
     diagnostics = [
         diagnostic
         for diagnostic in outcome.diagnostics
@@ -187,6 +187,8 @@ def _limits_rules(diagnostic: Diagnostic) -> bool:
 
 def _is_unchanged(vs_branch: Done) -> bool:
     """Return whether a conclusive comparison found equal inputs, or equal renders."""
+    if Consequence.OUTSIDE_DIFF in assess_completeness(vs_branch.diagnostics):
+        return False
     return not vs_branch.is_affected or all(map(_has_identical_renders, vs_branch.results))
 
 
@@ -201,6 +203,8 @@ def _has_identical_renders(result: KindResult) -> bool:
 
 
 def _may_change(outcome: Done) -> bool:
+    if Consequence.OUTSIDE_DIFF in assess_completeness(outcome.diagnostics):
+        return True
     return any(result.has_changes is not False for result in outcome.results)
 
 

@@ -28,7 +28,10 @@ from foretell.kubernetes.gitops.compare.comparer import ApplicationComparer
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
 from foretell.kubernetes.gitops.diagnostics.find import find_diagnostics
-from foretell.kubernetes.gitops.duplicates import diagnose_duplicate_objects
+from foretell.kubernetes.gitops.duplicates import (
+    diagnose_duplicate_objects,
+    diagnose_shared_objects,
+)
 from foretell.kubernetes.gitops.incomparable import diagnose_left_out_objects, find_left_out_objects
 from foretell.kubernetes.gitops.installs import list_installs, render_installs
 from foretell.kubernetes.gitops.name_references import align_references
@@ -216,6 +219,7 @@ class SourceAgent(KubernetesAgent[C]):
         pairs = rendered.pairs
         left_out = find_left_out_objects(pairs)
         diagnostics = [*diagnostics, *diagnose_duplicate_objects(pairs)]
+        diagnostics += diagnose_shared_objects(pairs, left_out)
         diagnostics += diagnose_left_out_objects(pairs, left_out)
 
         # A left-out Secret `db-7h2k5m9c4t` is just `db` in the other side's references to it.

@@ -88,6 +88,11 @@ def _describe_empty_result(context: HeadlineContext) -> Headline:
     A new case can go anywhere above the last two, which report that nothing changes.
     """
     report = context.report
+    if shared := [Occurrence(rollup) for rollup in report.changed_outside_diff]:
+        headline = context.write_clause(
+            shared, "changes shared objects", plural="change shared objects"
+        )
+        return headline.with_status(DisplayStatus.CHANGED)
     if report.inventory_changes:
         return Headline("The inventory changes", DisplayStatus.CHANGED)
     if not report.plans:
