@@ -138,6 +138,7 @@ chaos: setup ## kill servers, workers and connections, and check that nothing is
 
 fuzz: setup ## send random requests to the whole API, and try new examples in the property tests
 	$(PYTEST) -m hypothesis --hypothesis-profile=fuzz tests/unit
+	FLEET_SEEDS=$$(date +%s)000:500 $(PYTEST) --install-tools tests/real/discovery/test_generated_fleets.py
 	$(BIN)/python -m tests.fuzz
 
 version: setup ## copy the version from pyproject.toml to the chart and the OpenAPI description
