@@ -203,8 +203,12 @@ HIDDEN_SIZES = {
     "helper inside": ONLY_IN_PROD.replace("small", '{{ include "size" . }}'),
     "inside a helper": '{{ include "web.prod" . }}',
     "value": ONLY_IN_PROD.replace("small", "{{ .Values.size }}"),
+    "aliased value": "{{ $v := .Values }}" + ONLY_IN_PROD.replace("small", "{{ $v.size }}"),
+    "selected value": "  size: a{{ index .Values.sizes .Values.stage }}",
+    "selected file": "  size: a{{ .Files.Get (print .Values.stage `.conf`) }}",
 }
 SHOWN_SIZES = {
+    "loop": "{{ range .Values.hosts }}" + SIZE + "{{ end }}",
     "printed": "  image: small:{{ .Values.image.tag }}",
     "after a branch": ONLY_IN_PROD.replace("size: small", "a: b") + SIZE,
     "other condition": "  a: {{ .Values.stage }}\n{{ if .Values.size }}" + SIZE + "{{ end }}",
@@ -217,7 +221,8 @@ SHOWN_SIZES = {
 async def test_a_visible_edit_does_not_hide_one_in_a_branch(shop: Shop, name: str) -> None:
     files = {
         TEMPLATE: CONFIG_MAP + (HIDDEN_SIZES | SHOWN_SIZES)[name],
-        "chart/values-prod.yaml": "size: small",
+        "chart/values-prod.yaml": "{size: small, sizes: {prod: small}, hosts: [a]}",
+        "chart/prod.conf": "small",
         "chart/templates/_size.tpl": '{{ define "size" }}small{{ end }}',
         "chart/templates/_prod.tpl": '{{ define "web.prod" }}' + ONLY_IN_PROD + "{{ end }}",
     }
@@ -225,11 +230,19 @@ async def test_a_visible_edit_does_not_hide_one_in_a_branch(shop: Shop, name: st
         path: text.replace("small", "large").replace("red", "blue") for path, text in files.items()
     }
 
-    result = await plan(shop, workflow("stage", "image.tag") | files, edits)
+    result = await plan(shop, workflow("stage", "image.tag", "hosts[0]") | files, edits)
 
     assert "color: blue" in result.comment
     assert ("large" in result.changes[0]["diff"]) is (name in SHOWN_SIZES)
     assert result.risk == ("unknown" if name in HIDDEN_SIZES else "review")
+
+
+async def test_a_visible_flag_does_not_hide_one_in_a_branch(shop: Shop) -> None:
+    lines = "  a: '{{ .Values.a }}'\n" + ONLY_IN_PROD.replace("small", "'{{ .Values.b }}'")
+    files = {TEMPLATE: CONFIG_MAP + lines, "chart/values-prod.yaml": "{a: false, b: false}"}
+    edits = {"chart/values-prod.yaml": "{a: true, b: true}"}
+
+    assert (await plan(shop, workflow("stage") | files, edits)).risk == "unknown"
 
 
 async def test_an_edit_shows_if_the_condition_around_its_template_is_true(shop: Shop) -> None:

@@ -126,11 +126,11 @@ def _diagnose_ci_values(
         # A deleted object has no file, so it may come from this template.
         shown = [change for change in changes if change.file.endswith(template) or not change.file]
 
-        same_objects = f"of the chart {new.name} change, but {template} renders the same objects"
+        same_objects = f"{template} renders the same objects"
         if changes_code and old_use != new_use and not shown:
-            cause = f"the templates {same_objects}"
+            cause = f"the templates of the chart {new.name} change, but {same_objects}"
         elif only_values_change and dependency.is_conditional:
-            cause = f"the values {same_objects}"
+            cause = f"the values of the chart {new.name} change, but {same_objects}"
         elif changes_code and _changes_branch(old, new, template, shown):
             cause = f"{template} of the chart {new.name} has changed lines inside a condition"
         elif old_use and new_use and _hides_changed_value(old_use, new_use, shown):
@@ -174,7 +174,11 @@ def _hides_changed_value(
         if old_text == new_text:
             continue
         edited_words = set(_WORD.findall(old_text)) ^ set(_WORD.findall(new_text))
-        if not edited_words or not edited_words - {"null"} <= shown_words:
+        edited_words.discard("null")
+        if edited_words & {"true", "false"}:  # any other flag in the diff has these words too
+            edited_words.add(path.rpartition(".")[2])
+        is_shown = edited_words and edited_words.issubset(shown_words)
+        if not is_shown:
             return True
     return False
 

@@ -7,6 +7,8 @@
     {{ end }}
 
 One render shows the effect of editing `color`, but not that of editing the branch.
+An *action* here lacks its closing `}}`, because `ACTION` doesn't match that.
+
 Source: Go's text/template, "Actions" and "Variables".
 """
 

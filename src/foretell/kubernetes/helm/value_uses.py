@@ -38,8 +38,9 @@ _CONTROLS = re.compile(rb"%b(?:%b)\b|%b" % (_WORD_START, _BRANCHES, _ASSIGNMENT)
 _PASSES_ON = re.compile(
     rb"%b(?:%b|%b)\b|\.Files\b|%b" % (_WORD_START, _BRANCHES, _FUNCTIONS, _ASSIGNMENT)
 )
-_CHOOSES = re.compile(rb"%b(?:%b|eq|ne)\b" % (_WORD_START, _BRANCHES))
+_CHOOSES = re.compile(rb"%b(?:%b|eq|ne|index|get|dig)\b|\.Files\b" % (_WORD_START, _BRANCHES))
 _OPENS_BRANCH = re.compile(rb"\{\{-?\s*+(?:if|else|with|range)\b")
+_OPENS_LOOP = re.compile(rb"\{\{-?\s*+range\b")
 _BUILT_IN_FIELD = re.compile(rb"\.(?:Values|Release|Chart)\b[.\w]*+")
 _KEY = re.compile(rb'[."`]([\w-]++)')
 """Captures `tag` in `$image.tag` and in `index . "tag"`."""
@@ -121,7 +122,7 @@ class ChartTemplates:
             read_paths = sorted({path for use in uses for path in use.paths})
             has_output = any(file.endswith(name) for file in rendered)
             branches = self._find_branches(name, read_paths, values, has_output=has_output)
-            other_paths = self._list_references(b"}}".join(branches), name).difference(paths)
+            other_paths = self._list_branch_values(branches, name).difference(paths)
 
             keys = {".".join(path) for path in reported_paths}
             templates.append(
@@ -136,7 +137,6 @@ class ChartTemplates:
                             get_field(values, *path), sort_keys=True, default=str
                         )
                         for path in other_paths
-                        if path
                     },
                 )
             )
@@ -178,7 +178,19 @@ class ChartTemplates:
                 continue
             if _CHOOSES.search(separate_strings(self._append_includes(action + b"}}"))):
                 branches.append(action + b"}}")
-        return [remove_comments(self._append_includes(branch)) for branch in branches]
+
+        branches = [remove_comments(self._append_includes(branch)) for branch in branches]
+        if any(b".Files" in branch for branch in branches):
+            branches.append(self._join_readable_files())
+        return branches
+
+    def _list_branch_values(self, branches: Sequence[bytes], name: str) -> set[ValuePath]:
+        """Return the values that branches read. After `$v := .Values`, any key may be one."""
+        code = b"\n".join(branches)
+        paths = self._list_references(code, name)
+        if () in paths:
+            paths.update((key.decode(),) for key in _KEY.findall(code))
+        return paths - {()}
 
     def _is_decided_by(
         self, action: bytes, name: str, paths: Sequence[ValuePath], values: Mapping[str, Any]
@@ -191,11 +203,12 @@ class ChartTemplates:
 
         for reference, path in product(self._list_references(action, name), paths):
             is_value = reference[: len(path)] == path
-            # A map that has other keys is true with or without the value.
-            is_empty_parent = path[: len(reference)] == reference and not get_field(
-                values, *reference
-            )
-            if is_value or is_empty_parent:
+            is_parent = path[: len(reference)] == reference
+            if is_value and not _OPENS_LOOP.match(action):
+                return True
+            # A map with other keys is true anyway, and a loop over other elements runs anyway.
+            is_empty = not get_field(values, *reference)
+            if (is_value or is_parent) and is_empty:
                 return True
         return False
 
