@@ -18,6 +18,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from itertools import pairwise, product
 from typing import NamedTuple
 
@@ -27,6 +28,7 @@ from foretell.errors import InvalidRequest
 from foretell.kubernetes.sources.files import BASE, RevisionTree
 from foretell.model.plan import JsonObject
 from foretell.text.nested import get_field, get_map, get_maps
+from foretell.text.stages import rank_stage
 from foretell.text.yaml import load_documents
 
 _INPUT_FIELDS = {
@@ -76,19 +78,20 @@ def assign_clusters(graph: SourceGraph, paths: Mapping[str, str]) -> dict[Cluste
     files = [file for file in paths if file in graph.layout.gitops_objects]
     base = _read_deployers(revisions[BASE], files)
     head = _read_deployers(revisions[-1], files)
-    origins = _find_moves(base, head, paths)
+    clusters = _assign_deployers(graph, base, paths, known={})
 
-    # A new directory that a deployer moves into continues the old one.
+    # A file's *home* is its `Cluster.path`. A directory that only the head has, and that a
+    # deployer moves into, continues the deployer's old directory.
+    origins = _MoveFinder(graph, base, head, paths, clusters).find_origins()
     old_paths = {path for file, path in paths.items() if file in revisions[BASE].files}
     renamed = {
         paths[new]: paths[old] for new, old in origins.items() if paths[new] not in old_paths
     }
     homes = {file: renamed.get(path, path) for file, path in paths.items()}
-    homes |= {new: paths[old] for new, old in origins.items()}
-
-    clusters = _assign_deployers(graph, base, homes, known={})
-    clusters |= {new: clusters[old] for new, old in origins.items()}
-    clusters |= _assign_deployers(graph, head, homes, known=clusters)
+    for new, old in origins.items():
+        homes[new] = paths[old]
+        clusters[new] = clusters[old]
+    clusters = _assign_deployers(graph, head, homes, known=clusters)
 
     clusters_by_path = defaultdict[str, set[Cluster]](set)
     for cluster in clusters.values():
@@ -118,37 +121,65 @@ def _read_deployers(revision: RevisionTree, files: Sequence[str]) -> dict[str, _
     return dict(deployers)
 
 
-def _find_moves(
-    base: Mapping[str, _Deployers], head: Mapping[str, _Deployers], paths: Mapping[str, str]
-) -> dict[str, str]:
-    """Map the new path of each moved file to its old one. It may have been edited too."""
+@dataclass(frozen=True)
+class _MoveFinder:
+    """Finds the deployers that move to a new file, but stay in their cluster.
 
-    def is_move(old: str, new: str) -> bool:
-        if base[old].keys().isdisjoint(head[new]):
-            return False
-        # From `dev/` to `prod/`, it's a promotion. `root-qa.yaml` doesn't continue `root-dev.yaml`.
-        if len({read_names(file).environment for file in (old, new)} - {""}) > 1:
-            return False
-        stages = {frozenset(filter(is_stage, _split_words(file))) for file in (old, new)}
-        if len(stages - {frozenset()}) > 1 and base[old] != head[new]:
-            return False
+    Attributes:
+        paths: The directory or file that each manifest is planned with.
+        clusters: Those of the base's files.
+    """
 
-        # In another cluster's directory, it joins that cluster, unless it has a rival there.
-        residents = [base[file] for file in base if paths[file] == paths[new] != paths[old]]
-        return not residents or any(head[new].keys() & other.keys() for other in residents)
+    graph: SourceGraph
+    base: Mapping[str, _Deployers]
+    head: Mapping[str, _Deployers]
+    paths: Mapping[str, str]
+    clusters: Mapping[str, Cluster]
 
-    def rate_similarity(move: tuple[str, str]) -> tuple[bool, int]:
+    def find_origins(self) -> dict[str, str]:
+        """Map each new file to the old file of its deployers. They may have been edited too."""
+        removed = {file: self.base[file].keys() - self.head.get(file, {}) for file in self.base}
+        moves = [
+            (old, new)
+            for old, new in product(self.base, sorted(self.head.keys() - self.base.keys()))
+            if not removed[old].isdisjoint(self.head[new]) and self._keeps_cluster(old, new)
+        ]
+
+        origins = {}
+        for old, new in sorted(moves, key=self._rate_similarity, reverse=True):
+            if new not in origins and not removed[old].isdisjoint(self.head[new]):
+                origins[new] = old
+                removed[old].difference_update(self.head[new])
+        return origins
+
+    def _rate_similarity(self, move: tuple[str, str]) -> tuple[bool, int]:
         old, new = move
-        return base[old] == head[new], len({*_split_words(old)} & {*_split_words(new)})
+        shared_words = set(_split_words(old)).intersection(_split_words(new))
+        return self.base[old] == self.head[new], len(shared_words)
 
-    pairs = product(sorted(base.keys() - head.keys()), sorted(head.keys() - base.keys()))
-    moves = [(old, new) for old, new in pairs if is_move(old, new)]
+    def _keeps_cluster(self, old: str, new: str) -> bool:
+        """A wrong True would report a promotion to another cluster as "No changes"."""
+        destinations = zip(_read_destination(old), _read_destination(new), strict=True)
+        if any(before and after and before != after for before, after in destinations):
+            return False
+        if self.paths[old] == self.paths[new]:
+            return True
 
-    origins: dict[str, str] = {}
-    for old, new in sorted(moves, key=rate_similarity, reverse=True):
-        if old not in origins.values():
-            origins.setdefault(new, old)
-    return origins
+        # It joins the deployers of its new directory, unless it has a rival among them.
+        residents = [file for file in self.base if self.paths[file] == self.paths[new]]
+        if residents:
+            return any(self.head[new].keys() & self.base[file].keys() for file in residents)
+
+        # An ordinary application that leaves the others behind may be going to a new cluster.
+        is_app_of_apps = any(map(self.graph.list_deployed, self.graph.list_deployed(old)))
+        leaves_others = any(self.clusters.get(file) == self.clusters[old] for file in self.head)
+        return is_app_of_apps or not leaves_others
+
+
+def _read_destination(file: str) -> tuple[object, ...]:
+    """Return the parts of a path that name a cluster. Each is empty if the path lacks it."""
+    stages = {rank_stage(word) for word in _split_words(file) if is_stage(word)}
+    return read_names(file).environment, read_names(posixpath.dirname(file)).cluster, stages
 
 
 def _assign_deployers(

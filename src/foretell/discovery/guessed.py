@@ -8,12 +8,12 @@ These are the *roots*, which nothing else in the repository includes or deploys,
 """
 
 import posixpath
-from collections.abc import Collection, Iterable, Iterator, Set
+from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from dataclasses import replace
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.ci_targets import add_ci_releases
-from foretell.discovery.clusters import assign_clusters
+from foretell.discovery.clusters import Cluster, assign_clusters
 from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.manifest_directories import ManifestDirectories
 from foretell.discovery.names import read_names
@@ -21,7 +21,7 @@ from foretell.discovery.roots import Roots
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import GuessedTargets, PathTargetBuilder, make_target
 from foretell.kubernetes.renderers import find_file_renderer
-from foretell.kubernetes.sources.files import is_within
+from foretell.kubernetes.sources.files import BASE, is_within
 from foretell.text.paths import list_parents
 
 
@@ -47,8 +47,10 @@ def build_guessed_targets(
         else:
             separate_paths.append(path)
 
-    targets = list(_build_manifest_targets(builder, roots, loose_manifests))
-    ambiguities: list[Ambiguity] = []
+    paths = _choose_target_paths(builder, loose_manifests)
+    clusters = assign_clusters(builder.graph, paths)
+    targets = list(_build_manifest_targets(builder, roots, paths, clusters))
+    ambiguities = list(_list_new_clusters(layout, clusters))
     for path in dict.fromkeys([*separate_paths, *helmfiles]):
         if not builder.apps.is_listed(path):
             guessed = builder.build(path)
@@ -67,17 +69,19 @@ def _has_only_terraform(layout: RepositoryLayout, path: str, stacks: Collection[
 
 
 def _build_manifest_targets(
-    builder: PathTargetBuilder, roots: Roots, manifests: Set[str]
+    builder: PathTargetBuilder,
+    roots: Roots,
+    paths: Mapping[str, str],
+    clusters: Mapping[Cluster, list[str]],
 ) -> Iterator[DiscoveredTarget]:
     layout = builder.layout
-    paths = _choose_target_paths(builder, manifests)
     planned_separately = {*paths, *paths.values(), *roots.parts, *layout.programs}
     for program in layout.programs:
         if renderer := find_file_renderer(program):
             planned_separately.add(renderer.get_target_path(program))
     directories = ManifestDirectories(builder, planned_separately)
 
-    for cluster, group in assign_clusters(builder.graph, paths).items():
+    for cluster, group in clusters.items():
         # If the change moves a deployer, the target covers its old and its new directory.
         own_paths = sorted({paths[file] for file in group})
         path = posixpath.commonpath(own_paths)
@@ -87,6 +91,22 @@ def _build_manifest_targets(
         for revision in revisions:
             target = make_target(revision, Tool.MANIFESTS, path, cluster.names)
             yield replace(target, exclude=exclude, original_path=cluster.path)
+
+
+def _list_new_clusters(
+    layout: RepositoryLayout, clusters: Mapping[Cluster, list[str]]
+) -> Iterator[Ambiguity]:
+    """Yield a question for each cluster that may only be a copied file with an unchanged name."""
+    for cluster, group in clusters.items():
+        files = [
+            file for file in group if any(obj.paths for obj in layout.gitops_objects.get(file, ()))
+        ]
+        if cluster.label and files and layout.files.revisions[BASE].files.isdisjoint(files):
+            text = (
+                f"Is {files[0]} for a cluster of its own? The guess is yes, because another file "
+                "has an object of the same name. In one cluster, they would overwrite each other."
+            )
+            yield Ambiguity(text, (files[0],), source=files[0])
 
 
 def _choose_target_paths(builder: PathTargetBuilder, manifests: Set[str]) -> dict[str, str]:

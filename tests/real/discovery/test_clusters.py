@@ -76,14 +76,23 @@ async def test_an_edited_or_moved_root_keeps_its_cluster(shop: Shop, new_file: s
     assert list_changes(result) == ["prod modify root"]
 
 
-async def test_a_promotion_to_another_environment_is_no_move(shop: Shop) -> None:
-    web = application("web", "web")
-    files = {"envs/dev/web.yaml": web, "web/claim.yaml": CLAIM}
-    edits = {"envs/dev/web.yaml": None, "envs/prod/web.yaml": web}
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("envs/dev/jobs.yaml", "envs/prod/jobs.yaml"),
+        ("clusters/prod/eu/jobs.yaml", "clusters/prod/us/jobs.yaml"),
+        ("paris/jobs.yaml", "tokyo/jobs.yaml"),
+        ("m/jobs-dev.yaml", "m/jobs-prod.yaml"),
+    ],
+)
+async def test_a_move_to_another_cluster_is_a_change(shop: Shop, old: str, new: str) -> None:
+    jobs = application("jobs", "jobs")
+    files = {old: jobs, "paris/api.yaml": application("api", "api")}
+    files |= {f"{name}/all.yaml": manifest("ConfigMap", name) for name in ("jobs", "api")}
 
-    result = await shop.plan(files, edits, "--no-validate")
+    result = await shop.plan(make_files() | files, {old: None, new: jobs}, "--no-validate")
 
-    assert {"dev delete web", "prod add web"} <= set(list_changes(result))
+    assert {change["action"] for change in result.changes} == {"add", "delete"}
 
 
 async def test_a_second_root_leaves_the_first_cluster_unchanged(shop: Shop) -> None:
@@ -92,6 +101,7 @@ async def test_a_second_root_leaves_the_first_cluster_unchanged(shop: Shop) -> N
     result = await shop.plan(files, make_files(), "--no-validate")
 
     assert list_changes(result) == [f"prod add {name}" for name in ("data", "flags", "root", "web")]
+    assert "overwrite each other" in result.comment
 
 
 async def test_a_change_that_merging_drops_needs_review(shop: Shop, database: str) -> None:
