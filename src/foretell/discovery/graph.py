@@ -21,7 +21,7 @@ from foretell.discovery.aliases import FLUX_SYSTEM, RepositoryAliases
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.references import GitOpsObject
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
-from foretell.text.paths import find_reachable, list_parents
+from foretell.text.paths import find_reachable, join, list_parents
 
 _REPOSITORY_ROOT = ""  # all paths are relative to it
 ValuesFiles = Mapping[str, Sequence[str]]
@@ -186,8 +186,8 @@ class SourceGraph:
         usual_path = posixpath.dirname(flux_system)
 
         # A patch can correct the path.
-        kustomization = self.layout.kustomizations.get(usual_path, sync_file)
-        files = (kustomization, *self.layout.files.list_children(flux_system))
+        files = [join(usual_path, name) for name in KUSTOMIZATION_FILES]
+        files += self.layout.files.list_children(flux_system)
         objects = (obj for file in files for obj in self.layout.gitops_objects.get(file, ()))
         patterns = (path for obj in objects if obj.name in ("", FLUX_SYSTEM) for path in obj.paths)
         declared = {path for pattern in patterns for path in self.layout.files.find(pattern)}

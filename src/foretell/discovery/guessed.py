@@ -11,6 +11,7 @@ import posixpath
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from dataclasses import replace
 
+from foretell.discovery.aliases import FLUX_SYSTEM
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.ci_targets import add_ci_releases
 from foretell.discovery.clusters import Cluster, assign_clusters
@@ -48,6 +49,11 @@ def build_guessed_targets(
             separate_paths.append(path)
 
     paths = _choose_target_paths(builder, loose_manifests)
+    for path in list(separate_paths):
+        if joined := _join_flux_system(builder, path, paths):
+            paths |= joined
+            separate_paths.remove(path)
+
     clusters = assign_clusters(builder.graph, paths)
     targets = list(_build_manifest_targets(builder, roots, paths, clusters))
     ambiguities = list(_list_new_clusters(layout, clusters))
@@ -91,6 +97,29 @@ def _build_manifest_targets(
         for revision in revisions:
             target = make_target(revision, Tool.MANIFESTS, path, cluster.names)
             yield replace(target, exclude=exclude, original_path=cluster.path)
+
+
+def _join_flux_system(
+    builder: PathTargetBuilder, root: str, paths: Mapping[str, str]
+) -> dict[str, str]:
+    """Give `k8s/flux-system` and the Flux objects that are applied by hand in `k8s` one path.
+
+    They are in one cluster, so one can read the other's variables and sources.
+    """
+    layout = builder.layout
+    parent, name = posixpath.split(root)
+    if name != FLUX_SYSTEM or builder.apps.is_listed(root):
+        return {}
+
+    joined = set()
+    for file, path in paths.items():
+        uses_flux = any(obj.source for obj in layout.gitops_objects.get(file, ()))
+        has_same_environment = read_names(file).environment == read_names(parent).environment
+        if uses_flux and has_same_environment and parent in list_parents(file):
+            joined.add(path)
+
+    files = [file for file, path in paths.items() if path in joined]
+    return dict.fromkeys([*files, *layout.files.list_files(root)], parent) if files else {}
 
 
 def _list_new_clusters(

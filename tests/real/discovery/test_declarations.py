@@ -105,3 +105,22 @@ async def test_a_generated_deployer_replaces_the_guessed_target(
 
     assert [change["namespace"] for change in result.changes] == ["shop"]
     assert not result.reasons
+
+
+async def test_an_object_that_is_applied_by_hand_gets_its_clusters_variables(shop: Shop) -> None:
+    variables = manifest("ConfigMap", "vars, namespace: flux-system", data={"color": "red"})
+    post_build = {"substituteFrom": [{"kind": "ConfigMap", "name": "vars"}]}
+    files = bootstrap("./k8s/flux-system") | {
+        "k8s/flux-system/kustomization.yaml": "resources: [gotk-sync.yaml, vars.yaml]",
+        "k8s/flux-system/vars.yaml": variables,
+        "k8s/sync/web.yaml": kustomization(
+            "web", "k8s/web", targetNamespace="shop", postBuild=post_build
+        ),
+        "k8s/web/web.yaml": OLD.replace("red", "${color}"),
+    }
+    edits = {"k8s/flux-system/vars.yaml": variables.replace("red", "blue")}
+
+    result = await shop.plan(files, edits, "--no-validate")
+
+    assert sorted(change["name"] for change in result.changes) == ["vars", "web"]
+    assert not result.reasons
