@@ -35,6 +35,7 @@ _PATH_PATCH = re.compile(r"/spec/(?:source/|sources/\d+/)?path\b")
 _CLUSTERS_KEY = re.compile(r"\bclusters[\"']?:")
 # Captures one word without its quotes, up to whitespace, a comma or a bracket.
 _SCALAR = r"[\"']?+([^\s\"',\]}{\[]++)"
+_FOLDING = r"(?:>-?\s++)?"  # the `>-` before a value on the next line
 _LIST_ITEM = re.compile(
     r"(?:- |[\[,])\s{0,80}+"  # the start of an item in `- a` or `[a, b]`
     rf"{_SCALAR}"
@@ -117,6 +118,9 @@ def _find_kind(document: str) -> str | None:
 
 
 def _read_object(kind: str, simplified: str) -> GitOpsObject:
+    if kind == "ResourceSet":  # its template can be a quoted string
+        simplified = simplified.replace("\\n", "\n").replace('\\"', '"')
+
     name = _find_name("metadata", simplified)
     if kind == "GitRepository":
         has_pin = bool(find_values("tag|commit|semver", simplified)) or "refs/tags/" in simplified
@@ -132,7 +136,7 @@ def _read_object(kind: str, simplified: str) -> GitOpsObject:
         kind,
         name,
         urls=tuple(find_values("repoURL", simplified)),
-        source=_find_name("sourceRef", simplified),
+        source=_find_source(simplified),
         paths=tuple(paths),
         values_and_components=tuple(_find_values_and_components(simplified, paths)),
         is_pinned=bool(revisions) and all(map(is_pinned, revisions)),
@@ -189,6 +193,13 @@ def _add_git_directories(obj: GitOpsObject, document: str) -> GitOpsObject:
     return replace(obj, paths=paths, excluded=tuple(excluded), has_computed_path=False)
 
 
+def _find_source(simplified: str) -> str:
+    """Return the name in `sourceRef`, or "" if a ResourceSet's objects have different ones."""
+    _, *references = simplified.split("sourceRef")
+    names = {_find_name(":", reference) for reference in references}
+    return names.pop() if len(names) == 1 else ""
+
+
 def _find_name(key: str, simplified: str) -> str:
     """Return the first `name` after `key`, or an empty string."""
     _, _, remainder = simplified.partition(key)
@@ -228,7 +239,7 @@ def find_values(keys: str, text: str) -> list[str]:
     >>> find_values("path|chart", "{path: ./web, subpath: a, chart: 'db'}")
     ['./web', 'db']
     """
-    return re.findall(rf"(?<![\w.-])(?:{keys})[\"']?: *+{_SCALAR}", text)
+    return re.findall(rf"(?<![\w.-])(?:{keys})[\"']?: *+{_FOLDING}{_SCALAR}", text)
 
 
 def has_field(text: str, key: str, value: str) -> bool:

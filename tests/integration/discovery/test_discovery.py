@@ -721,3 +721,30 @@ def test_a_nested_helmfile_claims_only_its_own_chart(discover: Discover) -> None
     }
 
     assert list_paths(discover(files)) == ["chart", "helmfile.yaml"]
+
+
+TOOL = flux("tool", "./tools/<< inputs.app >>")
+VENDOR = manifest("Kustomization", "crds", sourceRef={"name": "vendor"}, path="./crds")
+
+
+@pytest.mark.parametrize(
+    "resource_set",
+    [
+        manifest("ResourceSet", "all", resources=list(yaml.safe_load_all(VENDOR + TOOL))),
+        manifest("ResourceSet", "all", resourcesTemplate=TOOL),
+        "apiVersion: fluxcd.controlplane.io/v1\nkind: ResourceSet\nmetadata: {name: all}\n"
+        "spec:\n resources:\n - spec:\n    sourceRef: {name: flux-system}\n"
+        "    path: >-\n      ./tools/<< inputs.app >>\n",
+    ],
+    ids=["after another source", "quoted", "folded"],
+)
+def test_a_resource_set_deploys_its_paths(discover: Discover, resource_set: str) -> None:
+    files = {
+        "clusters/prod/all.yaml": resource_set,
+        "clusters/prod/git.yaml": manifest(
+            "GitRepository", "vendor", url="https://a.test/b/c", ref={"tag": "v1"}
+        ),
+        "tools/web/release.yaml": manifest("HelmRelease", "web"),
+    }
+
+    assert list_paths(discover(files)) == ["clusters/prod"]

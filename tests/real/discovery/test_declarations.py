@@ -95,7 +95,7 @@ async def test_a_cluster_has_the_path_that_its_bootstrap_declares(shop: Shop, pa
 async def test_a_generated_deployer_replaces_the_guessed_target(
     shop: Shop, overlay: dict[str, str]
 ) -> None:
-    template = app("./tools/<< inputs.app >>")
+    template = app("<< print `tools/` inputs.app >>")
     generator = manifest(
         "ResourceSet", "tools", inputs=[{"app": "web"}], resourcesTemplate=template
     )
