@@ -6,8 +6,8 @@ After a rename, or in a mirror, those URLs differ from the git remote:
     Application:    {repoURL: https://git.example.com/acme/old-name, path: apps/web}
 
 If `apps/web` has manifests here, `old-name` is assumed to be an *alias* of this repository. That is
-a guess from the layout, so it doesn't apply if a cluster is bootstrapped with a known URL of this
-repository. Only a mirror of the same name can then be an alias.
+a guess from the layout, so a cluster that is bootstrapped with a known URL outranks it: see
+`_Bootstrap.allows`.
 
 Only objects in the base revision can introduce an alias. Otherwise, a pull request could pass off
 any repository as this one.
@@ -30,7 +30,7 @@ from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
 from foretell.kubernetes.sources.files import BASE
 from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
-from foretell.text.paths import list_parents
+from foretell.text.paths import join, list_parents
 from foretell.text.urls import Url
 
 FLUX_SYSTEM = "flux-system"
@@ -44,6 +44,23 @@ _MIN_LOCAL_SHARE = 0.5
 class _ObjectInFile(NamedTuple):
     file: str
     obj: GitOpsObject
+
+
+class _Bootstrap(NamedTuple):
+    """A URL from which a cluster gets its other deployers."""
+
+    url: Url
+    is_argo_cd: bool
+
+    def allows(self, other: Url) -> bool:
+        """Return whether another URL may still be the same repository."""
+        owner, name = posixpath.split(self.url.repository.lower())
+        other_owner, other_name = posixpath.split(other.repository.lower())
+        if other.host != self.url.host:
+            return name == other_name  # a mirror
+        # Each Application repeats the URL, so some can have the one from before a rename or a
+        # transfer. Flux objects share a GitRepository instead.
+        return self.is_argo_cd and (owner == other_owner or name == other_name)
 
 
 class RepositoryAliases:
@@ -73,12 +90,9 @@ class RepositoryAliases:
             if is_bootstrapped and not _matches(url, self.certain):
                 self.certain.append(str(url))
 
-        bootstrap_urls = (
-            _parse_urls(_list_bootstrap_urls(layout, base_objects)) if candidates else []
-        )
-        if any(_matches(url, self.certain) for url in bootstrap_urls):
-            names = {_get_name(url) for url in _parse_urls(self.certain)}
-            candidates = {url: candidates[url] for url in candidates if _get_name(url) in names}
+        for bootstrap in _list_bootstraps(layout, base_objects):
+            if _matches(bootstrap.url, self.certain):
+                candidates = {url: candidates[url] for url in candidates if bootstrap.allows(url)}
 
         # Two repositories often have the same layout. If `apps/web` is already deployed from a
         # certain alias, another URL with `apps/web` most likely is a different repository.
@@ -117,17 +131,21 @@ def _list_unpinned_base_objects(layout: RepositoryLayout) -> Iterator[_ObjectInF
         yield from (_ObjectInFile(file, obj) for obj in base_objects if not obj.is_pinned)
 
 
-def _list_bootstrap_urls(
+def _list_bootstraps(
     layout: RepositoryLayout, base_objects: Sequence[_ObjectInFile]
-) -> Iterator[str]:
+) -> Iterator[_Bootstrap]:
     """Yield the URLs of Flux's own source, and of each Argo CD app of apps."""
     with_deployers = {parent for file in layout.gitops_objects for parent in list_parents(file)}
     for file, obj in base_objects:
         is_flux_source = obj.kind == "GitRepository" and obj.name == FLUX_SYSTEM
         if obj.kind == "FluxInstance":
-            yield from find_values("url", _read_base(layout, file))
-        elif is_flux_source or not with_deployers.isdisjoint(_find_paths(layout, [obj])):
-            yield from obj.urls
+            texts = find_values("url", _read_base(layout, file))
+        elif is_flux_source or not with_deployers.isdisjoint(map(join, obj.paths)):
+            texts = list(obj.urls)
+        else:
+            continue
+        for url in _parse_urls(texts):
+            yield _Bootstrap(url, is_argo_cd=obj.kind.startswith("Application"))
 
 
 def _find_candidates(
@@ -204,10 +222,6 @@ def _read_base(layout: RepositoryLayout, file: str) -> str:
 def _matches(url: Url, others: Iterable[str]) -> bool:
     """Compare repositories and not text, so that an SSH URL matches its HTTPS form."""
     return any(is_same_repository(url, other) for other in others)
-
-
-def _get_name(url: Url) -> str:
-    return posixpath.basename(url.repository).lower()
 
 
 def _parse_urls(texts: Iterable[str]) -> list[Url]:

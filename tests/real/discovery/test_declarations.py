@@ -59,8 +59,9 @@ async def test_a_kustomization_that_kustomize_rejects_blocks(
         (URL.replace("shop", "old"), URL.replace("shop", "operator"), False),
         (URL.replace("shop", "old"), URL.replace("shop", "old"), True),
         (URL, URL.replace("github", "mirror"), True),
+        (URL, URL.replace("acme", "vendor"), False),
     ],
-    ids=["other", "other after a rename", "renamed", "mirror"],
+    ids=["other", "other after a rename", "renamed", "mirror", "namesake"],
 )
 async def test_a_path_of_the_same_name_does_not_make_a_source_local(
     shop: Shop, bootstrap_url: str, url: str, is_local: bool

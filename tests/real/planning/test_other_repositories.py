@@ -77,3 +77,20 @@ async def test_a_child_application_shows_the_assumption_of_its_parent(shop: Shop
 
     (target,) = result.targets
     assert "warehouse" in get_diagnostic(Reason.ASSUMED_SOURCE, target).detail
+
+
+@pytest.mark.parametrize(
+    ("url", "is_local"), [(URL.replace("shop", "old"), True), (OTHER_URL, False)]
+)
+async def test_a_child_can_have_the_url_from_before_a_rename(
+    shop: Shop, url: str, is_local: bool
+) -> None:
+    files = {
+        "clusters/prod/root.yaml": application("root", URL, "children"),
+        "children/web.yaml": application("web", url, "web"),
+        "web/web.yaml": DEPLOYMENT,
+    }
+
+    result = await shop.plan(files, {"web/web.yaml": SCALED}, "--no-validate")
+
+    assert (Reason.ASSUMED_SOURCE in result.reasons) is is_local
