@@ -268,7 +268,7 @@ class Reason(StrEnum):
     """An application gains, loses or changes an object that another application also deploys. A
     cluster has each object only once, so the diff doesn't show this for each application.
 
-    `it no longer deploys ConfigMap/shop/flags, which Application/argocd/api also deploys`
+    `the diff merges several definitions of ConfigMap/shop/flags`
 
     If the applications run in one cluster, check that pruning won't delete the object. Otherwise,
     [list each cluster's root under

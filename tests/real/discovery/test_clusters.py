@@ -110,7 +110,7 @@ async def test_a_change_that_merging_drops_needs_review(shop: Shop, database: st
     result = await plan_in_both(shop, database, shop.propose(files, DELETE_IN_PROD))
 
     assert (result.code, result.risk) == (0, "review")
-    assert "root-prod no longer" in result.get_diagnostic(Reason.SHARED_OBJECT).detail
+    assert "root-prod; unchanged in" in result.get_diagnostic(Reason.SHARED_OBJECT).detail
     assert "PersistentVolumeClaim" in result.comment
     assert "No changes" not in result.comment
 
@@ -122,3 +122,13 @@ async def test_swapping_two_definitions_is_a_change(shop: Shop) -> None:
     result = await shop.plan(files, {dev: files[prod], prod: files[dev]}, "--no-validate")
 
     assert result.risk == "unknown"
+
+
+async def test_a_move_between_two_roots_with_the_same_application_needs_review(shop: Shop) -> None:
+    files = {**make_files(root_name="root-{}"), "m/web/dev/claim.yaml": ""}
+
+    result = await shop.plan(
+        files, {**DELETE_IN_PROD, "m/web/dev/claim.yaml": CLAIM}, "--no-validate"
+    )
+
+    assert Reason.SHARED_OBJECT in result.reasons

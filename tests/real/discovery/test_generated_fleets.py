@@ -59,19 +59,13 @@ def check_merged_clusters(result: Run, expected: list[Change], reported: list[Ch
     assert {change.title for change in reported} <= {change.title for change in expected}
 
     shown = {change._replace(cluster="") for change in reported}
-    text = " ".join(
-        f"{diagnostic.subject} {diagnostic.detail}" for diagnostic in result.diagnostics
-    )
-    for change in expected:
-        # In a single cluster, a deletion and an addition of one object would be a move.
-        actions = sorted(other.action for other in expected if other.title == change.title)
-        is_move = actions == ["add", "delete"]
-
-        if change._replace(cluster="") not in shown and not is_move:
-            kind, name = change.title.split("/")
-            assert re.search(rf"{kind}/[\w-]+/{name}(?![\w-])", text), change
-            assert result.risk in ("review", "unknown", "blocked")
-            assert not result.document["headline"].startswith("No changes")
+    rendered = {change._replace(cluster="") for change in expected}
+    text = " ".join(f"{note.subject} {note.detail}" for note in result.diagnostics)
+    for change in rendered - shown:
+        kind, name = change.title.split("/")
+        assert re.search(rf"{kind}/[\w-]+/{name}(?![\w-])", text), change
+        assert result.risk in ("review", "unknown", "blocked")
+        assert not result.document["headline"].startswith("No changes")
 
 
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + COUNT))

@@ -54,6 +54,7 @@ class Fleet:
     root_files: dict[str, str]
     has_equal_root_names: bool
     is_nested: bool
+    is_bootstrapped: bool
     apps: dict[str, App]
 
     @property
@@ -66,6 +67,10 @@ class Fleet:
 def generate_fleet(random: Random) -> Fleet:
     clusters = random.sample(["dev", "staging", "prod"], random.choice([1, 2, 2, 3]))
     (root_file,) = random.choices(ROOT_FILES, weights=[3, 1, 1])
+    tool = random.choice(["flux", "argo"])
+    is_bootstrapped = tool == "flux" and random.random() < 0.3
+    if is_bootstrapped:
+        root_file = ROOT_FILES[-1]
 
     apps = {}
     for name in ("web", "api"):
@@ -77,7 +82,8 @@ def generate_fleet(random: Random) -> Fleet:
             app.colors[cluster] = {f"{name}-{number}": random.choice(COLORS) for number in numbers}
 
     return Fleet(
-        tool=random.choice(["flux", "argo"]),
+        tool=tool,
+        is_bootstrapped=is_bootstrapped,
         root_files={cluster: root_file.format(cluster) for cluster in clusters},
         has_equal_root_names=random.random() < 0.6,
         is_nested=random.random() < 0.3,
@@ -107,7 +113,7 @@ def edit_fleet(random: Random, base: Fleet) -> Fleet:
         elif action == "move" and layer in other_app.colors:
             other_app.colors[layer][name] = color
 
-    if random.random() < 0.2:
+    if random.random() < 0.2 and not head.is_bootstrapped:
         cluster = random.choice(list(head.root_files))
         head.root_files[cluster] = f"moved/{head.root_files[cluster]}"
     return head
@@ -123,6 +129,9 @@ def write_fleet(fleet: Fleet) -> dict[str, str]:
             path = f"layers/{cluster}"
         name = "root" if fleet.has_equal_root_names else f"root-{cluster}"
         documents[file] = _make_deployer(fleet.tool, name, path)
+        if fleet.is_bootstrapped:
+            sync = _make_deployer("flux", "flux-system", f"./clusters/{cluster}")
+            documents[f"clusters/{cluster}/flux-system/gotk-sync.yaml"] = sync
 
     templates = {}
     for name, app in fleet.apps.items():

@@ -15,13 +15,15 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from foretell.kubernetes.gitops.incomparable import LeftOut
-from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
+from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import ROOT_TITLE, RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.text.wording import join_names
 
 _MAX_NAMED_OBJECTS = 10
+_Chain = tuple[str, ...]
+"""The titles of the deployers from the planned path down to an object."""
 
 
 def find_overwritten_objects(
@@ -29,19 +31,20 @@ def find_overwritten_objects(
 ) -> list[RenderedObject]:
     """Return the definitions to omit from the diff, for objects that several deployers define.
 
-    The diff keeps the last definition that differs from the other revision, or else the last one.
+    The diff keeps a text that the other revision lacks, or else one that its own deployer edits.
+    Among several, it keeps the last.
     """
     other_texts = {obj.text for obj in other_revision}
     counterparts = {(obj.deployers, obj.key): obj.text for obj in other_revision}
     overwritten = []
     for definitions in filter(_have_separate_deployers, _group_definitions(objects).values()):
-        changed = [obj for obj in definitions if obj.text not in other_texts]
+        exclusive = [obj for obj in definitions if obj.text not in other_texts]
         edited = [
             obj
             for obj in definitions
             if counterparts.get((obj.deployers, obj.key), obj.text) != obj.text
         ]
-        compared = (changed or edited or definitions)[-1]
+        compared = (exclusive or edited or definitions)[-1]
         overwritten += [obj for obj in definitions if obj.text != compared.text]
     return overwritten
 
@@ -84,72 +87,92 @@ def _diagnose_definitions(
 
 
 def diagnose_shared_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[Diagnostic]:
-    """Yield a note for each deployer that gains, loses or changes objects that others have too."""
+    """Yield a note for the objects that one deployer gains, loses or changes, and another has."""
     if not (pairs.has_base and pairs.has_head):
         return
     base = _group_definitions(list_objects(pairs.base))
     head = _group_definitions(list_objects(pairs.head))
     incomparable = {obj.key for obj in left_out.base | left_out.head}
+    namesakes = _find_namesakes(pairs.base) | _find_namesakes(pairs.head)
 
-    titles_by_edit = defaultdict[_SharedEdit, list[str]](list)
+    titles_by_edits = defaultdict[_Edits, list[str]](list)
     for key in sorted((base.keys() | head.keys()) - incomparable):
         old = base.get(key, [])
         new = head.get(key, [])
-        if len(old) > 1 or len(new) > 1:
-            for edit in _list_merged_edits(old, new):
-                titles_by_edit[edit].append((old or new)[0].title)
+        if edits := _find_merged_edits(old, new, namesakes):
+            titles_by_edits[edits].append((old or new)[0].title)
 
-    for edit, titles in titles_by_edit.items():
+    for edits, titles in titles_by_edits.items():
         detail = (
-            f"{edit.name} {edit.verb} {join_names(titles, limit=_MAX_NAMED_OBJECTS)}, shared with "
-            f"{edit.others}. The diff merges all definitions of an object, as if in one cluster"
+            f"the diff merges several definitions of {join_names(titles, limit=_MAX_NAMED_OBJECTS)}"
+            f": {edits.describe()}"
         )
-        yield Diagnostic(Reason.SHARED_OBJECT, detail, edit.title)
+        yield Diagnostic(Reason.SHARED_OBJECT, detail, min(edits.old or edits.new)[-1])
 
 
-class _SharedEdit(NamedTuple):
-    """One deployer's edit of an object. `name` and `others` are the deployers' display names."""
+class _Edits(NamedTuple):
+    """The deployers of an object's definitions: of those in only one revision, and in both."""
 
-    title: str
-    name: str
-    verb: str
-    others: str
+    old: frozenset[_Chain]
+    new: frozenset[_Chain]
+    unchanged: frozenset[_Chain]
+
+    def describe(self) -> str:
+        groups = {
+            "removed from": self.old - self.new,
+            "added to": self.new - self.old,
+            "changed in": self.old & self.new,
+            "unchanged in": self.unchanged,
+        }
+        all_chains = self.old | self.new | self.unchanged
+        clauses = []
+        for verb, chains in groups.items():
+            if names := [_name_deployer(chain, all_chains) for chain in sorted(chains)]:
+                clauses.append(f"{verb} {join_names(names)}")
+        return "; ".join(clauses)
 
 
-def _list_merged_edits(
-    old: Sequence[RenderedObject], new: Sequence[RenderedObject]
-) -> Iterator[_SharedEdit]:
-    """Yield the edits of one object's definitions, unless they amount to a move or a single one."""
+def _find_merged_edits(
+    old: Sequence[RenderedObject], new: Sequence[RenderedObject], namesakes: Set[str]
+) -> _Edits | None:
+    """Return the edits of one object's definitions, or None if its diff accounts for them."""
     old_texts = Counter((obj.deployers, obj.text) for obj in old)
     new_texts = Counter((obj.deployers, obj.text) for obj in new)
-    removed = [chain for chain, _ in (old_texts - new_texts).elements()]
-    added = [chain for chain, _ in (new_texts - old_texts).elements()]
+    removed = _list_chains(old_texts - new_texts)
+    added = _list_chains(new_texts - old_texts)
+    has_application = any(obj.deployed_by != ROOT_TITLE for obj in (*old, *new))
+    if old_texts == new_texts or not has_application:
+        return None
 
-    # The planned path has a copy of each object that a deployer takes from the same directory.
-    root = (ROOT_TITLE,)
-    chains = {obj.deployers for obj in (*old, *new)}
-    if {*removed, *added} != {root} or chains == {root}:
-        removed = [chain for chain in removed if chain != root]
-        added = [chain for chain in added if chain != root]
-
+    # A diff has one old and one new definition, or none in a revision that lacks the object.
+    fits_diff = len(removed) == min(len(old), 1) and len(added) == min(len(new), 1)
     has_same_texts = sorted(obj.text for obj in old) == sorted(obj.text for obj in new)
     only_moves = has_same_texts and set(removed).isdisjoint(added)
-    is_single_edit = len(removed) == bool(old) and len(added) == bool(new)
-    if only_moves or is_single_edit:
-        return
+    # Two roots that each have an application `web` are probably two clusters.
+    roots = {chain[1] for chain in (*removed, *added) if not namesakes.isdisjoint(chain)}
+    if (fits_diff or only_moves) and len(roots) <= 1:
+        return None
 
-    for chain in sorted({*removed, *added}):
-        verb = "changes"
-        if chain not in added:
-            verb = "no longer deploys"
-        elif chain not in removed:
-            verb = "now deploys"
-        others = [_name_deployer(other, chains) for other in sorted(chains - {chain})]
-        name = _name_deployer(chain, chains)
-        yield _SharedEdit(chain[-1], name, verb, join_names(others) or "another definition")
+    unchanged = frozenset(chain for chain, _ in old_texts & new_texts)
+    return _Edits(frozenset(removed), frozenset(added), unchanged)
 
 
-def _name_deployer(chain: tuple[str, ...], all_chains: Set[tuple[str, ...]]) -> str:
+def _list_chains(definitions: Counter[tuple[_Chain, str]]) -> list[_Chain]:
+    """Omit the planned path's copy of an object that a deployer takes from the same directory."""
+    root = (ROOT_TITLE,)
+    deployed = {text for chain, text in definitions if chain != root}
+    return [
+        chain for chain, text in definitions.elements() if chain != root or text not in deployed
+    ]
+
+
+def _find_namesakes(renders: Iterable[Render]) -> set[str]:
+    """Return the titles of the deployers that one revision has below several parents."""
+    chains = {render.source.deployers for render in renders}
+    return {title for title, count in Counter(chain[-1] for chain in chains).items() if count > 1}
+
+
+def _name_deployer(chain: _Chain, all_chains: Set[_Chain]) -> str:
     """Name the last deployer of a chain, with a parent if another one has the same title.
 
     >>> _name_deployer(("", "dev", "web"), {("", "dev", "web"), ("", "prod", "web")})
