@@ -76,9 +76,15 @@ class _SourceFinder:
     def list_sources(self, file: str, uses: Sequence[SourceUse]) -> Iterator[StandaloneSource]:
         """Yield a source for each revision of each unplanned render of a file."""
         deployed = self._collect_deployed_paths(uses)
+        is_values_file = any(file in use.paths[1:] for use in uses)
         for path in sorted(self._graph.find_all_readers(file)):
-            if self._is_renderable(path) and not self._needs_no_guess(path, deployed):
-                yield from self._list_renders(path, uses)
+            if not self._is_renderable(path) or self._needs_no_guess(path, deployed):
+                continue
+            # A render without this values file could only repeat the effect of other edits.
+            is_optional = is_values_file and file != join(path, "values.yaml")
+            for source in self._list_renders(path, uses):
+                if not is_optional or file in source.guess.files:
+                    yield source
 
     def list_moved_sources(
         self, uses: Mapping[str, Sequence[SourceUse]]

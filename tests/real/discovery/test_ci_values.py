@@ -417,3 +417,10 @@ async def test_a_file_of_an_unplanned_command_is_not_covered(shop: Shop, command
     result = await plan(shop, files, {"deploy/green.json": "{}", "src/deploy/green.json": "{}"})
 
     assert result.uncovered_paths == ["deploy/green.json"]
+
+
+async def test_a_values_file_without_effect_does_not_repeat_another_files_diff(shop: Shop) -> None:
+    files = {TEMPLATE: CONFIG_MAP + "  a: {{ .Values.stage }}", "chart/values-dev.yaml": ""}
+    edits = {"chart/values-dev.yaml": "stage: dev", "chart/values-prod.yaml": "stage: prod"}
+
+    assert len((await plan(shop, files, edits)).changes) == 1
