@@ -9,13 +9,14 @@ module compares the real values, and adds a note to the new mask:
     + url: postgres://app:***@db (sensitive part changed)
 """
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from foretell.secrets.masking import MASK, MASKED_VALUE, Secrets
 from foretell.text.diff.align import align
 from foretell.text.encoded_text import decode_text
-from foretell.text.exact_json import dumps, is_same_value, parse_json_container
+from foretell.text.exact_json import dump_canonical, dumps, is_same_value, parse_json_container
 
 _CHANGED_VALUE: Final = "(sensitive value, changed)"
 _CHANGED_PART: Final = " (sensitive part changed)"
@@ -93,17 +94,21 @@ def _annotate_list(secrets: Secrets, old: _Value[list[Any]], new: _Value[list[An
         pairs = zip(old_items, new_items, strict=False)
         return [_annotate(secrets, old_item, new_item) for old_item, new_item in pairs]
 
+    # The last pair of an item wins, because the diff matches the items by their masked form.
+    index_pairs = [*_pair_items(old, new), *_pair_equal_masks(old, new)]
+    old_by_new_index = {new_index: old_items[old_index] for old_index, new_index in index_pairs}
+
     annotated = list(new.masked)
-    for old_index, new_index in _pair_items(old.real, new.real):
-        annotated[new_index] = _annotate(secrets, old_items[old_index], new_items[new_index])
+    for new_index, old_item in old_by_new_index.items():
+        annotated[new_index] = _annotate(secrets, old_item, new_items[new_index])
     return annotated
 
 
-def _pair_items(old: list[Any], new: list[Any]) -> Iterator[tuple[int, int]]:
+def _pair_items(old: _Value[list[Any]], new: _Value[list[Any]]) -> Iterator[tuple[int, int]]:
     """Yield (old index, new index) for the items that correspond to each other."""
     removed = []
     added = []
-    for old_index, new_index in align(old, new):
+    for old_index, new_index in align(old.real, new.real):
         if old_index is not None and new_index is not None:
             yield old_index, new_index
         elif old_index is not None:
@@ -113,6 +118,36 @@ def _pair_items(old: list[Any], new: list[Any]) -> Iterator[tuple[int, int]]:
 
     # A removed and an added item may be the same item with a new secret.
     yield from zip(removed, added, strict=False)
+    masked_removed = [old.masked[index] for index in removed]
+    masked_added = [new.masked[index] for index in added]
+    for i, j in align(masked_removed, masked_added):
+        if i is not None and j is not None:
+            yield removed[i], added[j]
+
+
+def _pair_equal_masks(old: _Value[list[Any]], new: _Value[list[Any]]) -> Iterator[tuple[int, int]]:
+    """Yield (old index, new index) for the items that a diff could mistake for each other."""
+    old_by_mask = _group_by_mask(old)
+    for mask, new_group in _group_by_mask(new).items():
+        old_group = old_by_mask.get(mask, {})
+        if len(old_group) == len(new_group):
+            yield from zip(old_group, new_group, strict=True)
+            continue
+
+        kept = set(old_group.values()) & set(new_group.values())
+        removed = [index for index, real in old_group.items() if real not in kept]
+        if removed:
+            yield from (
+                (removed[0], index) for index, real in new_group.items() if real not in kept
+            )
+
+
+def _group_by_mask(items: _Value[list[Any]]) -> dict[str, dict[int, str]]:
+    """Return {masked JSON: {index: real JSON}} for the items of a list."""
+    groups = defaultdict[str, dict[int, str]](dict)
+    for index, (real, masked) in enumerate(zip(items.real, items.masked, strict=False)):
+        groups[dump_canonical(masked)][index] = dump_canonical(real)
+    return groups
 
 
 def _annotate_string(secrets: Secrets, old: _Value[str], new: _Value[str]) -> str:

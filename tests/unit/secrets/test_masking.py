@@ -861,3 +861,23 @@ def test_a_rotation_is_noted_when_text_becomes_json(password: str, has_note: boo
 @pytest.mark.parametrize("path", [r'my_map.data["a\"b"]', 'my_map.data["a"b"]'])
 def test_a_key_in_a_path_rule_can_contain_a_quote(path: str) -> None:
     assert parse_path_rule(path) == ("my_map", {"data": {'a"b': True}})
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "note_count"),
+    [
+        (["canary-1"], ["--seat", "canary-2"], 1),
+        (["canary-1"], ["canary-2", "canary-3"], 2),
+        (["canary-1", "canary-2"], ["canary-2", "canary-1", "--fast"], 2),
+        ([{"a": 1, "b": "canary-1"}], [{"c": 1}, {"a": 2, "b": "canary-2"}], 1),
+        (["canary-1"], ["--seat", "canary-1", "canary-2"], 0),
+        (["canary-1", "canary-2"], ["canary-2"], 0),
+    ],
+    ids=["shifted", "two for one", "swapped", "nested", "only added", "only removed"],
+)
+def test_a_changed_list_element_never_looks_unchanged(old, new, note_count: int) -> None:
+    secrets = Secrets(values=["canary-1", "canary-2", "canary-3"])
+
+    _, annotated = mask_pair(secrets, old, new)
+
+    assert str(annotated).count("changed") == note_count
