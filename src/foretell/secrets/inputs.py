@@ -15,17 +15,17 @@ A successful render hides the evidence too if it transforms a value, for example
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest
 from foretell.secrets.identifiers import is_host, is_public_identifier
-from foretell.secrets.names import is_non_secret_key
+from foretell.secrets.masking import Secrets
+from foretell.secrets.names import SecretNames, is_non_secret_key
 from foretell.secrets.randomness import find_tokens, resembles_name
 from foretell.secrets.readable import may_be_object_name
 from foretell.secrets.search import find_substrings
-from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.secrets.tracing import SUSPICIOUS_KEY, may_be_credential
 from foretell.text.nested import find_strings, get_field
 from foretell.text.yaml import load_documents
@@ -106,11 +106,8 @@ def find_input_secrets(
     return secrets
 
 
-def find_transformed_secrets(old_values: Any, new_values: Any, objects: Iterable[Any]) -> set[str]:
-    """Return the values that look like credentials, and that no object shows.
-
-    Call it for a release in which a Secret changes, with the objects of both revisions.
-    """
+def find_transformed_secrets(old_values: Any, new_values: Any) -> set[str]:
+    """Return the values that look like credentials, for a release in which a Secret changes."""
     old = set(_list_settings(old_values))
     new = set(_list_settings(new_values))
     changed_by_key = defaultdict[str, set[_Setting]](set)
@@ -132,9 +129,23 @@ def find_transformed_secrets(old_values: Any, new_values: Any, objects: Iterable
         is_one_word = len(setting.value.split()) == 1
         if is_one_word and not resembles_name(setting.value) and _looks_like_credential(setting):
             secrets.add(setting.value)
+    return secrets
 
-    shown = [obj.get("metadata") if is_secret_manifest(obj) else obj for obj in objects]
-    return secrets - find_substrings(secrets, "\0".join(find_strings(shown)))
+
+def find_shown_values(
+    values: Collection[str], objects: Sequence[Any], names: SecretNames
+) -> set[str]:
+    """Return the values that one of the objects has outside of its secret fields."""
+    texts = ["\0".join(find_strings(obj)) for obj in objects]
+    present = find_substrings(values, "\0".join(texts))
+
+    secrets = Secrets(names)
+    masked = [
+        secrets.mask_value(obj)
+        for obj, text in zip(objects, texts, strict=True)
+        if any(value in text for value in present)
+    ]
+    return find_substrings(present, "\0".join(find_strings(masked)))
 
 
 def _looks_like_credential(setting: _Setting) -> bool:

@@ -180,3 +180,21 @@ async def test_an_unchanged_password_is_masked_beside_its_edited_user(
 
     assert_absent("Tr0ub4dor", output)
     assert "operator" in output
+
+
+@pytest.mark.parametrize("deployer", ["flux", "argo-cd"])
+async def test_only_the_objects_of_another_release_show_that_a_value_is_public(
+    shop: Shop, deployer: str
+) -> None:
+    def write(host: str) -> dict[str, str]:
+        secret = make_secret({"auth": 'htpasswd "admin" .Values.gate'})
+        web = App({"gate": "Tr0ub4dor&3x", "upstream": host}, files=secret)
+        api = App({"gate": "Tr0ub4dor&3x", "greeting": host})
+        return ROUTES[deployer]({"web": web, "api": api})
+
+    shop.propose(write("pg15-primary"), write("pg16-primary"))
+    output = await print_all_formats(shop)
+
+    assert "GREETING: pg16-primary" in output
+    assert "a secret is readable" not in output
+    assert_absent("Tr0ub4dor", output)

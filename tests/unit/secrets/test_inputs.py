@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from foretell.secrets.inputs import find_input_secrets, find_transformed_secrets
+from foretell.secrets.inputs import find_input_secrets, find_shown_values, find_transformed_secrets
+from foretell.secrets.names import DEFAULT_NAMES
 
 PLAIN_PASSWORD = "plum harbor"
 
@@ -46,7 +47,7 @@ def test_a_key_made_of_short_groups_is_secret() -> None:
     "canary", ["Tr0ub4dor&3x", "Winter2024", "P@ssw0rd!", "plum7-harbor", "e3b0c44298fc1c14"]
 )
 def test_both_values_of_a_transformed_credential_are_secret(canary: str) -> None:
-    secrets = find_transformed_secrets({"gate": PLAIN_PASSWORD}, {"gate": canary}, objects=[])
+    secrets = find_transformed_secrets({"gate": PLAIN_PASSWORD}, {"gate": canary})
 
     assert secrets == {PLAIN_PASSWORD, canary}
 
@@ -69,10 +70,14 @@ def test_both_values_of_a_transformed_credential_are_secret(canary: str) -> None
     ids=str,
 )
 def test_an_ordinary_value_beside_a_changed_secret_is_not_secret(values: Any) -> None:
-    assert not find_transformed_secrets({}, values, objects=[])
+    assert not find_transformed_secrets({}, values)
 
 
-def test_a_value_that_another_object_shows_is_not_secret() -> None:
-    config_map = {"kind": "ConfigMap", "data": {"run": "start q8Zt1VnR4kLw"}}
+def test_an_object_does_not_show_the_values_of_its_secret_fields() -> None:
+    objects = [
+        {"kind": "ConfigMap", "data": {"run": "start q8Zt1VnR4kLw", "password": "canary-1"}},
+        {"kind": "Secret", "stringData": {"seat": "canary-2"}},
+    ]
+    values = {"q8Zt1VnR4kLw", "canary-1", "canary-2"}
 
-    assert not find_transformed_secrets({}, {"build": "q8Zt1VnR4kLw"}, [config_map])
+    assert find_shown_values(values, objects, DEFAULT_NAMES) == {"q8Zt1VnR4kLw"}

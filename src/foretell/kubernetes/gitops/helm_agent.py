@@ -210,7 +210,9 @@ class HelmAgent(SourceAgent[HelmConfig]):
     ) -> KindResult:
         names = get_name_patterns(sides.context.compare)
         hmac_key = derive_key_with_id(self.tools.secret_key, "content")
-        transformed = await guess_transformed_secrets([pair], self.tools.isolation)
+        transformed = await guess_transformed_secrets(
+            SourcePairs([pair]), names, self.tools.isolation
+        )
         values = ComparedValues(
             current=pair.base.merged_values if pair.base else None,
             proposed=pair.head.merged_values if pair.head else None,

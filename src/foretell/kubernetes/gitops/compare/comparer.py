@@ -45,6 +45,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import RemoteChange, list_remote_changes
 from foretell.model.result import Done
 from foretell.reasons import Reason
+from foretell.secrets.names import get_name_patterns
 
 _REASONS_THAT_KEEP_SUBJECT = (Reason.NEW_ERROR, Reason.ONE_SIDE, Reason.NOT_COMPARABLE)
 """Their messages are built around the subject, as in "it is unknown whether X changes"."""
@@ -83,7 +84,8 @@ class ApplicationComparer:
         failed_sources = FailedSources(target, pairs, self.tools.isolation)
         shared_secrets = await find_shared_secrets(target, pairs, affected, self.tools.isolation)
         common_secrets = target.placeholders | await failed_sources.guess_secrets()
-        common_secrets |= await guess_transformed_secrets(pairs.affected, self.tools.isolation)
+        names = get_name_patterns(target.context.compare)
+        common_secrets |= await guess_transformed_secrets(pairs, names, self.tools.isolation)
 
         comparer = ClusterComparer(
             self.tools,

@@ -11,14 +11,16 @@ These secrets are collected once. Doing so for each application would take quadr
 from collections.abc import Iterable, Mapping, Sequence
 
 from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.flux.references import FluxReference, list_references, list_references_to
 from foretell.kubernetes.gitops.compare.applications import NO_APPLICATION, ApplicationObjects
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
-from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
+from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
+from foretell.kubernetes.gitops.readers import SPEC_READERS
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.inventory import CompareSettings
-from foretell.secrets.inputs import find_transformed_secrets
+from foretell.secrets.inputs import find_shown_values, find_transformed_secrets
 from foretell.secrets.masking import Secrets
-from foretell.secrets.names import get_name_patterns
+from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.system.isolation.sandbox import Isolation
 
@@ -70,11 +72,11 @@ async def find_shared_secrets(
 
 
 async def guess_transformed_secrets(
-    pairs: Iterable[SourcePair], isolation: Isolation
+    pairs: SourcePairs, names: SecretNames, isolation: Isolation
 ) -> frozenset[str]:
-    """Return the Helm values that a chart may have hashed into a Secret."""
+    """Return the Helm values that a chart may have hashed into a Secret, and no object shows."""
     secrets = set[str]()
-    for pair in pairs:
+    for pair in pairs.affected:
         old_values = list(pair.base.values) if pair.base else []
         new_values = list(pair.head.values) if pair.head else []
         if not any(render.charts for render in pair.renders):
@@ -82,11 +84,27 @@ async def guess_transformed_secrets(
 
         # Compare the raw text: the diff ignores a salted hash, because it differs on each render.
         if _list_secret_texts(pair.base) != _list_secret_texts(pair.head):
-            objects = _list_unique(list_objects(pair.renders))
-            secrets |= await isolation.run(
-                find_transformed_secrets, old_values, new_values, objects
-            )
+            secrets |= await isolation.run(find_transformed_secrets, old_values, new_values)
+
+    if secrets:
+        objects = _list_objects_without_inputs(pairs)
+        secrets -= await isolation.run(find_shown_values, sorted(secrets), objects, names)
     return frozenset(secrets)
+
+
+def _list_objects_without_inputs(pairs: SourcePairs) -> list[KubeObject]:
+    """Return a target's objects, except for deployers and their sources, such as `valuesFrom`.
+
+    This applies to all deployers. Otherwise, two releases with the same password would reveal it.
+    """
+    references = set[FluxReference]()
+    others = []
+    for obj in list_objects(pairs.renders):
+        if (obj.group, obj.kind) in SPEC_READERS:
+            references.update(list_references(obj, ()))
+        else:
+            others.append(obj)
+    return _list_unique(obj for obj in others if references.isdisjoint(list_references_to(obj)))
 
 
 def _list_secret_texts(render: Render | None) -> set[str]:
