@@ -20,11 +20,11 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest
-from foretell.secrets.identifiers import is_host, is_public_identifier
+from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.masking import Secrets
-from foretell.secrets.names import SecretNames, is_non_secret_key
+from foretell.secrets.names import SecretNames, is_non_secret_key, normalize_name
 from foretell.secrets.randomness import find_tokens, resembles_name
-from foretell.secrets.readable import may_be_object_name
+from foretell.secrets.readable import is_ordinary_setting, may_be_object_name
 from foretell.secrets.search import find_substrings
 from foretell.secrets.tracing import SUSPICIOUS_KEY, may_be_credential
 from foretell.text.nested import find_strings, get_field
@@ -33,9 +33,10 @@ from foretell.text.yaml import load_documents
 _MAX_EMBEDDING_DEPTH = 3  # levels of YAML inside a string, such as an inline patch
 # A line such as `salt: abc` or `SALT=abc`, but not `https://host`.
 _ASSIGNMENT = re.compile(r"""[ \t-]*+["']?(?P<key>[\w./-]++)["']?(?:: ++| ?= ?)(?P<value>.++)""")
-# Keys whose values may look random but are public: `imageTag` or `checksum/config`, but not `salt`.
+# Normalized keys whose values may look random but are public: `_image_tag_`, but not `_sasha_`.
 _NON_SECRET_KEY = re.compile(
-    r"(?i)(?:image|repository|tag|version|revision|commit|ref|digest|sha|sha256|name)\Z|checksum"
+    r"(?:image|repository|version|revision|commit|digest|sha256|name)_\Z"
+    r"|_(?:git|image|commit)?(?:tag|ref|sha)_\Z|checksum"
 )
 # Hex with a prefix that identifies it as public, but not bare hex, which may be a token.
 _PUBLIC_ID = re.compile(
@@ -50,16 +51,7 @@ _ONE_WORD = re.compile(r"[\w+/=!@#$%^&*?~-]{11,}+")
 # `-` or `!`, but not the `+`, `/` and `=` of base64.
 _SYMBOL = re.compile(r"[!@#$%^&*?~-]")
 _MIN_GROUPED_LENGTH = 16
-# Settings that have digits, but not the passwords `plum7-harbor` or `Winter24`.
-_ORDINARY_VALUE = re.compile(
-    r"""[a-z._-]{1,20}+\d{0,2}          # a host or user: db-main-02
-      | [a-z\d.-]++:\d{2,5}             # with a port: pg16:5432
-      | v?\d++\.\d[\w.+-]*+             # a version: 1.2-alpine3
-      | (?:\d++[hms])++                 # a duration: 1h30m10s
-      | /[a-z\d._/-]++                  # a path: /var/lib/app2
-    """,
-    re.VERBOSE,
-)
+_MIN_SENTENCE_WORDS = 3
 
 
 class _Setting(NamedTuple):
@@ -95,13 +87,13 @@ def find_input_secrets(
 
     secret_keys = {setting.key for setting in changed if setting.value in known}
     for setting in _list_settings(related):
-        if not _NON_SECRET_KEY.search(setting.key) and setting.value in known:
+        if not _is_public_by_key(setting) and setting.value in known:
             secret_keys.add(setting.key)
 
     for setting in changed:
         if setting.key in secret_keys:
             secrets.add(setting.value)
-        elif "\n" not in setting.value and not _NON_SECRET_KEY.search(setting.key):
+        elif "\n" not in setting.value and not _is_public_by_key(setting):
             secrets.update(_find_random_parts(setting.value))
     return secrets
 
@@ -124,10 +116,10 @@ def find_transformed_secrets(old_values: Any, new_values: Any) -> set[str]:
             credentials = {setting.value for setting in settings}
         secrets |= credentials
 
-    # A diff shows unchanged values as context. Most are a chart's defaults, so demand more of them.
+    # A diff shows unchanged values as context.
     for setting in old & new:
         is_one_word = len(setting.value.split()) == 1
-        if is_one_word and not resembles_name(setting.value) and _looks_like_credential(setting):
+        if is_one_word and _looks_like_credential(setting):
             secrets.add(setting.value)
     return secrets
 
@@ -151,19 +143,23 @@ def find_shown_values(
 def _looks_like_credential(setting: _Setting) -> bool:
     """Return whether a value may be a credential, and isn't a tag, URL, path, host or user."""
     value = setting.value
-    if _NON_SECRET_KEY.search(setting.key) or "://" in value or is_public_identifier(value):
+    if _is_public_by_key(setting) or "://" in value or is_public_identifier(value):
         return False
     if SUSPICIOUS_KEY.search(setting.key):
         return may_be_credential(value)
 
-    host = value.rpartition("@")[2].partition("/")[0]
-    if (is_host(host) or _ORDINARY_VALUE.fullmatch(value)) and not find_tokens(value):
-        return False
-
     expects_name = any(map(is_non_secret_key, (setting.key, setting.key.removesuffix("s"))))
     if expects_name and may_be_object_name(value):
         return False
-    return any(map(may_be_credential, value.split()))
+
+    words = value.split()
+    if len(words) >= _MIN_SENTENCE_WORDS:
+        return bool(find_tokens(value))
+    return any(may_be_credential(word) and not is_ordinary_setting(word) for word in words)
+
+
+def _is_public_by_key(setting: _Setting) -> bool:
+    return _NON_SECRET_KEY.search(normalize_name(setting.key)) is not None
 
 
 def _find_random_parts(value: str) -> list[str]:

@@ -24,12 +24,40 @@ from typing import Final
 from foretell.secrets.common_values import is_common_value
 from foretell.secrets.identifiers import is_host, is_public_identifier
 from foretell.secrets.names import is_non_secret_key
-from foretell.secrets.randomness import find_random_words, resembles_name
+from foretell.secrets.randomness import find_random_words, find_tokens, resembles_name
 
 
 def looks_non_secret(text: str) -> bool:
     """Return whether a value is a common value, a name, a well-known identifier or a host."""
     return is_common_value(text) or is_name(text) or is_public_identifier(text) or is_host(text)
+
+
+# Settings that may have digits, but not the passwords `plum7-harbor` or `sunshine42`.
+_ORDINARY_SETTING: Final = re.compile(
+    r"""(?![a-z]++\d)[a-z._-]{1,20}+\d{0,2}     # a host or user: db-main-02
+      | [a-z\d.-]++:\d{2,5}                     # with a port: pg16:5432
+      | [\w.+-]++@(?:[a-z\d-]++\.){0,4}[a-z-]++\.[a-z]++  # an email address, but not p4ss@w0rd.xy
+      | --[a-z][a-z\d.-]*+(?:=\d{1,5})?         # a flag: --http2-port=8080
+      | -[A-Z]?[a-z.-]++\d*+[kmgKMG]?           # with one hyphen: -Xmx2048m
+      | v?\d++\.\d[\w.+-]*+                     # a version: 1.2-alpine3
+      | (?:\d++[hms])++                         # a duration: 1h30m10s
+      | /[a-z\d._/-]++                          # a path: /var/lib/app2
+    """,
+    re.VERBOSE,
+)
+
+
+def is_ordinary_setting(word: str) -> bool:
+    """Return whether a word is a host, flag, path or the like, or a comma-separated list of them.
+
+    It accepts weak passwords too, so use it only to limit a guess, and never for a known secret.
+    """
+    if find_tokens(word):
+        return False
+    return all(
+        is_host(part.partition("/")[0]) or _ORDINARY_SETTING.fullmatch(part)
+        for part in word.split(",")
+    )
 
 
 # Non-secret fields of a structured secret, such as the host in a connection string

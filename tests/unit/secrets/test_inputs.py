@@ -58,6 +58,11 @@ def test_both_values_of_a_transformed_credential_are_secret(canary: str) -> None
         {"upstream": "db2.shop.prod:5432"},
         {"upstream": "db-main-02"},
         {"hosts": ["pg16-main"]},
+        {"brokers": "kafka-0:9092,kafka-1:9092"},
+        {"note": "see OPS-12345 first"},
+        {"javaOpts": "-Xms1024m -Xmx2048m"},
+        {"dbHost": "postgres16"},
+        {"gitSHA": "e3b0c44298fc1c14"},
         {"replicas": 12},
         {"tag": "sha-3f9a1c7e55b0"},
         {"callback": "https://shop2.example.com/v2/login"},
@@ -81,3 +86,10 @@ def test_an_object_does_not_show_the_values_of_its_secret_fields() -> None:
     values = {"q8Zt1VnR4kLw", "canary-1", "canary-2"}
 
     assert find_shown_values(values, objects, DEFAULT_NAMES) == {"q8Zt1VnR4kLw"}
+
+
+@pytest.mark.parametrize("key", ["gate", "sasha"])
+@pytest.mark.parametrize("canary", ["sunshine42", "p4ss@w0rd.xy", "hunter2024", "plum7-harbor"])
+def test_a_weak_password_is_secret_whether_or_not_it_changes(key: str, canary: str) -> None:
+    assert find_transformed_secrets({}, {key: canary}) == {canary}
+    assert find_transformed_secrets({key: canary}, {key: canary}) == {canary}

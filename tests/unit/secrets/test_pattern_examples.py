@@ -397,15 +397,11 @@ EXAMPLES = {
     "identifiers._HOST": fullmatch(["db.example.xyz:5432", "*.example.com"], ["localhost"]),
     "identifiers._HOST_WITH_COMMON_TLD": fullmatch(["db.svc", "example.de"], ["my.secret.pass"]),
     "inputs._ASSIGNMENT": fullmatch(["salt: «abc»", "SALT=«abc»"], ["https://host"]),
-    "inputs._NON_SECRET_KEY": search(["imageTag", "checksum/config"], ["salt", "imageKey"]),
+    "inputs._NON_SECRET_KEY": search(["_image_tag_", "_checksum_config_"], ["_salt_", "_sasha_"]),
     "inputs._PUBLIC_ID": search(
         ["web@«sha256:3f9a»", "?ref=" + chars(40), "ami-0a1b2c3d4e5f60718"], [chars(40)]
     ),
     "inputs._ONE_WORD": fullmatch(["q8Zt-1VnR-4kLw"], ["two long words", "db.example.com"]),
-    "inputs._ORDINARY_VALUE": fullmatch(
-        ["db-main-02", "pg16:5432", "1.2-alpine3", "1h30m10s", "/var/lib/app2"],
-        ["plum7-harbor", "Winter24"],
-    ),
     "inputs._SYMBOL": search(["a«-»b", "a«!»"], ["a+b/c="]),
     "masking.MASKED_VALUE_PATTERN": fullmatch(
         [
@@ -458,6 +454,10 @@ EXAMPLES = {
     "randomness._LOWERCASE_NAME": fullmatch(["shop-db.v2"], ["Shop", "a3f9c17be2", UUID]),
     "randomness._WORD_SEPARATOR": search(["shop«-»db"], ["shopDb"]),
     "rotation._CONTEXT": match(["«@db»:5432", "«;\n»port"], [""]),
+    "readable._ORDINARY_SETTING": fullmatch(
+        ["db-main-02", "pg16:5432", "-Xmx2048m", "1.2-alpine3", "1h30m10s", "/var/lib/app2"],
+        ["plum7-harbor", "sunshine42", "p4ss@w0rd.xy"],
+    ),
     "readable._PORT": search(["db«:5432»"], ["db:main", "me:123456"]),
     "readable._OVERLONG_WORD": search(["correcthorsebattery"], ["administrator"]),
     "readable._ACCOUNT": fullmatch(["st7f3a9c", "ops@acme.io"], ["https://in.test/abc"]),
