@@ -453,6 +453,8 @@ EXAMPLES = {
     "randomness.UUID": search([f"id«{UUID}»a", UUID.upper()], [UUID.replace("-", "")]),
     "randomness._LOWERCASE_NAME": fullmatch(["shop-db.v2"], ["Shop", "a3f9c17be2", UUID]),
     "randomness._WORD_SEPARATOR": search(["shop«-»db"], ["shopDb"]),
+    "rotation._LABEL": fullmatch(["seat ", 'seat="'], ['serve","', 'value":"']),
+    "rotation._WORD_SEPARATOR": search(["--host«=»db"], ["plum7-harbor"]),
     "rotation._CONTEXT": match(["«@db»:5432", "«;\n»port"], [""]),
     "readable._ORDINARY_SETTING": fullmatch(
         ["db-main-02", "pg16:5432", "-Xmx2048m", "1.2-alpine3", "1h30m10s", "/var/lib/app2"],

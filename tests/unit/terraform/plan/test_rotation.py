@@ -86,3 +86,25 @@ def test_rules_get_the_old_value_because_an_author_can_choose_it() -> None:
     for_rules = redact_references(plan(update("cluster-admin", NEW)), RULES)
 
     assert for_rules.changes[0].before == {"input": "cluster-admin"}
+
+
+LISTS: dict[str, Callable[[list[str]], Any]] = {
+    "list": list,
+    "lines": lambda texts: "\n".join(["start", *texts]),
+    "json": lambda texts: json.dumps([{"value": text} for text in ["start", *texts]]),
+}
+
+
+@pytest.mark.parametrize("shape", LISTS)
+@pytest.mark.parametrize("added", [[NEW], ["--seat", NEW]])
+@pytest.mark.parametrize(
+    "old", ["--require-tls", "--port=8080", "orders-primary", "db-main-02:5432", "ufw enable", OLD]
+)
+def test_a_removed_element_is_masked_only_if_it_could_be_a_credential(
+    shape: str, added: list[str], old: str
+) -> None:
+    embed = LISTS[shape]
+
+    shown = show(plan(update(embed([old]), embed(added))))
+
+    assert (old in shown) == (old != OLD)
