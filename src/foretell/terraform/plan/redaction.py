@@ -24,7 +24,7 @@ from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, SecretNames
 from foretell.secrets.readable import looks_non_secret
-from foretell.secrets.rotation import find_rotated_secrets
+from foretell.secrets.rotation import find_rotated_secrets, may_be_secret
 from foretell.secrets.sensitivity import (
     SensitiveFlags,
     SpecialFlag,
@@ -57,8 +57,8 @@ class MaskingRules:
 
     Attributes:
         names: Decides which keys hold a secret, such as `password`.
-        secrets: Known secret values, such as tokens in the agent's configuration. The old values
-            that they replace in a plan are masked too.
+        secrets: Known secret values, such as tokens in the agent's configuration. The
+            credentials inside them, and the old values that they replace, are masked too.
         patterns: Regular expressions that match secrets.
         paths: Secret attributes, in the form `TYPE.attribute.*.field`.
         schemas: The parsed output of `terraform providers schema -json`, which marks attributes as
@@ -156,12 +156,13 @@ def _flag_document(plan: ParsedPlan, rules: MaskingRules) -> _FlaggedDocument:
 def _collect_document_secrets(
     documents: Sequence[_FlaggedDocument], rules: MaskingRules
 ) -> Secrets:
-    rotated = {value for flagged in documents for value in _find_old_secrets(flagged, rules)}
-    secrets = Secrets(rules.names, rules.secrets | rotated, rules.patterns)
+    object_names = [name for flagged in documents for name in _find_object_names(flagged)]
+    known = rules.secrets | _find_secret_parts(rules, object_names)
+    rotated = {value for flagged in documents for value in _find_old_secrets(flagged, known)}
+    secrets = Secrets(rules.names, known | rotated, rules.patterns)
 
     # `Secrets` requires all object names before the first call of `collect`.
-    for flagged in documents:
-        secrets.add_object_names(_find_object_names(flagged))
+    secrets.add_object_names(object_names)
 
     for flagged in documents:
         for value, value_flags in flagged.list_change_sides():
@@ -170,8 +171,23 @@ def _collect_document_secrets(
     return secrets
 
 
-def _find_old_secrets(flagged: _FlaggedDocument, rules: MaskingRules) -> set[str]:
-    """Return the values that the plan replaces with one of `rules.secrets`."""
+def _find_secret_parts(rules: MaskingRules, object_names: Sequence[Any]) -> frozenset[str]:
+    """Return the credentials inside `rules.secrets`, which `jsondecode` or `split` can extract."""
+    if not rules.secrets:
+        return frozenset()
+
+    parts = Secrets(rules.names)
+    parts.add_object_names(object_names)
+    parts.collect(list(rules.secrets))
+    recognized = parts.list_values()  # by a key such as `password`, or by their format
+
+    # Any structured `TF_VAR_…` counts as a secret, even a map of tags, so filter the other parts.
+    parts.collect(list(rules.secrets), True)
+    return recognized.union(filter(may_be_secret, parts.list_values()))
+
+
+def _find_old_secrets(flagged: _FlaggedDocument, known: Collection[str]) -> set[str]:
+    """Return the values that the plan replaces with a known secret."""
     document = flagged.document
     entries = [*get_maps(document, "resource_changes"), *get_maps(document, "resource_drift")]
     for deferred in get_maps(document, "deferred_changes"):
@@ -181,7 +197,7 @@ def _find_old_secrets(flagged: _FlaggedDocument, rules: MaskingRules) -> set[str
 
     rotated = find_rotated_secrets(
         ((change.get("before"), change.get("after")) for change in changes),
-        Secrets(values=rules.secrets).list_values(),
+        Secrets(values=known).list_values(),
     )
     if not rotated:
         return rotated

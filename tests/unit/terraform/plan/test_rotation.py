@@ -108,3 +108,23 @@ def test_a_removed_element_is_masked_only_if_it_could_be_a_credential(
     shown = show(plan(update(embed([old]), embed(added))))
 
     assert (old in shown) == (old != OLD)
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        '{"seat": "SEAT", "team": "team-billing", "upstream": "db-main-02"}',
+        '{seat = "SEAT", team = "team-billing"}',
+        "seat: SEAT\nteam: team-billing\n",
+    ],
+    ids=["json", "hcl", "yaml"],
+)
+def test_only_the_credentials_in_a_structured_secret_are_masked(template: str) -> None:
+    rules = MaskingRules(secrets=frozenset({template.replace("SEAT", NEW)}))
+    tags = change("n.b", "create", None, {"input": "team-billing db-main-02"})
+
+    shown = show(plan(update(OLD, NEW), tags), rules)
+
+    assert OLD not in shown
+    assert NEW not in shown
+    assert "team-billing db-main-02" in shown
