@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator
 from json.encoder import encode_basestring
 from typing import Any, Final, NamedTuple
 
-from foretell.secrets.masking import MASKED_VALUE_PATTERN
+from foretell.secrets.masking import MASK, MASKED_VALUE_PATTERN
 from foretell.text.encoded_text import decode_for_display, describe_encoding
 from foretell.text.exact_json import dumps, format_json_literal, parse_json_container
 from foretell.text.wording import pluralize
@@ -168,10 +168,10 @@ class Decoded(NamedTuple):
 
 def decode(text: str) -> Decoded | None:
     """Decode base64 or a `data:` URL. Return None for other strings."""
-    if len(text) < _MIN_ENCODED_LENGTH:
-        return None
     decoded = decode_for_display(text)
     if decoded is None:
+        return None
+    if len(text) < _MIN_ENCODED_LENGTH and MASK not in decoded:  # masking shortens a value
         return None
     return Decoded(decoded, f"decoded from {describe_encoding(text)}")
 

@@ -419,6 +419,13 @@ def test_shows_encoded_text_decoded() -> None:
     assert "STAGE=live" in render(plan(change("x.a", "create", None, {"user_data": new})))
 
 
+def test_decodes_a_value_that_masking_has_shortened() -> None:
+    old = b64encode(b"seat ***").decode()
+    new = b64encode(b"seat *** --fast").decode()
+    text = render_update({"v": old}, {"v": new})
+    assert '"seat ***" -> "seat *** --fast" # decoded from base64' in text
+
+
 def test_shows_a_changed_encoding_or_media_type() -> None:
     text = render_update({"v": "data:text/plain,a%3D1"}, {"v": "data:text/html,a%3D2"})
     assert '"a=1" -> "a=2" # encoding changes from "data:text/plain" to "data:text/html"' in text
