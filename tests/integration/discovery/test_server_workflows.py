@@ -114,3 +114,28 @@ def test_a_generated_list_declares_nothing(
         assert list_undeclared(inventories) == ["prod"]
         for resource in inventories.head.inventory.resources:
             assert bool(resource.config["files"]) == (resource.config["path"] != "db")
+
+
+@detected_or_listed
+@pytest.mark.parametrize(
+    ("glob", "matches"), [("d*", True), ("./**/d?/", True), ("db/**", True), ("db/*", False)]
+)
+def test_a_glob_names_directories(
+    discover: Discover, inventory: str, glob: str, matches: bool
+) -> None:
+    files = {"atlantis.yaml": ON_SERVER.replace("db", f"'{glob}'"), "foretell.yaml": inventory}
+    assert bool(list_undeclared(discover(FILES | files))) == matches
+
+
+@pytest.mark.parametrize("field", ["workflow: null", "name: 123", "workspace: null"])
+def test_a_field_can_be_null_or_a_number(discover: Discover, field: str) -> None:
+    text = ON_SERVER.replace("]", f", {{dir: dns, {field}}}]")
+    assert list_undeclared(discover(FILES | {"atlantis.yaml": text, "foretell.yaml": LISTED}))
+
+
+@pytest.mark.parametrize("declaration", ["", "vars: {}, "])
+def test_an_unreadable_file_requires_a_declaration(discover: Discover, declaration: str) -> None:
+    inventory = LISTED.replace("paths", f"{declaration}paths")
+    files = FILES | {"atlantis.yaml": "projects: 3", "foretell.yaml": inventory}
+    [resource] = discover(files).head.inventory.resources
+    assert ("can't read atlantis.yaml" in resource.guesses.ambiguity) == (not declaration)

@@ -15,10 +15,11 @@ A project can also name a workflow that only the Atlantis server defines. Planni
 workflow's variables could invent a deletion, so its stack is ambiguous until they are declared.
 """
 
+import posixpath
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -30,17 +31,22 @@ from foretell.discovery.terraform.variants import (
     StackAmbiguity,
     StackVariant,
 )
-from foretell.errors import InvalidRequest
+from foretell.errors import InvalidRequest, NotRenderable
+from foretell.kubernetes.argocd.patterns import matches_path
 from foretell.kubernetes.sources.files import RevisionTree
 from foretell.model.secret_reference import read_secret_reference
+from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
+from foretell.terraform.graph.units import UNIT_FILES
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
-from foretell.text.nested import find_strings, get_field
+from foretell.text.globs import has_wildcard
+from foretell.text.nested import find_strings, get_field, get_maps
 from foretell.text.paths import join
 from foretell.text.wording import join_names
 from foretell.text.yaml.reading import load_documents
 
 ATLANTIS_FILE = "atlantis.yaml"
 _BUILT_IN_WORKFLOW = "default"
+_CODE_SUFFIXES = (*CONFIGURATION_SUFFIXES, *UNIT_FILES)
 _FLAG = re.compile(r"(?s)--?(var-file|backend-config|var)=(.+)")
 _SPACE_AFTER_FLAG = re.compile(r"(?<![\w-])(--?(?:var-file|backend-config|var)) ++")
 _UNSUPPORTED_SETTING = re.compile(
@@ -149,21 +155,50 @@ def read_atlantis_config(revision: RevisionTree) -> AtlantisConfig:
     projects = defaultdict(list)
     try:
         for document in load_documents(content, source=ATLANTIS_FILE):
-            config = msgspec.convert(document.value, _Config)
-            for project in config.projects or ():
+            config = _parse_config(document.value)
+            config.projects = list(_expand_globs(config.projects or (), revision))
+            for project in config.projects:
                 projects[project.dir].append(_read_project(project, config))
     except InvalidRequest as error:
         return AtlantisConfig({}, error=error.message)
-    except (msgspec.ValidationError, ValueError) as error:  # shlex rejects an unclosed quote
+    except (msgspec.ValidationError, NotRenderable, ValueError) as error:
+        # shlex raises ValueError for an unclosed quote.
         return AtlantisConfig({}, error=f"{ATLANTIS_FILE}: {error}")
     return AtlantisConfig(projects)
 
 
-def flag_server_workflow(stack: FoundStack, projects: Sequence[AtlantisProject]) -> FoundStack:
-    """Add an ambiguity if the stack may get undeclared variables from the Atlantis server.
+def _parse_config(document: object) -> _Config:
+    """Convert a document. As in Atlantis, a project's field can be null or a number."""
+    for project in get_maps(document, "projects"):
+        for key, value in list(project.items()):
+            if value is None:
+                del project[key]
+            elif type(value) in (int, float):
+                project[key] = str(value)
+    return msgspec.convert(document or {}, _Config)
+
+
+def _expand_globs(projects: Sequence[_Project], revision: RevisionTree) -> Iterator[_Project]:
+    """Replace a project whose `dir` is a glob with one for each matching directory with code."""
+    for project in projects:
+        if not has_wildcard(project.dir):
+            yield project
+            continue
+
+        code = (path for path in revision.files if path.endswith(_CODE_SUFFIXES))
+        matches = (path for path in code if matches_path(path, f"{project.dir}/*"))
+        for directory in sorted(set(map(posixpath.dirname, matches))):
+            yield msgspec.structs.replace(project, dir=directory)
+
+
+def flag_unknown_workflow(
+    stack: FoundStack, projects: Sequence[AtlantisProject], error: str | None
+) -> FoundStack:
+    """Add an ambiguity if the stack may get undeclared variables from an unreadable workflow.
 
     Args:
         projects: The projects in the stack's directory.
+        error: Why `atlantis.yaml` can't be read, or None if it can.
     """
     variant = stack.variant
     workflows = {
@@ -171,13 +206,18 @@ def flag_server_workflow(stack: FoundStack, projects: Sequence[AtlantisProject])
         for project in _match_projects(variant, projects)
         if project.server_workflow
     }
-    if not workflows or variant.lists_variables:
+    causes = []
+    if error:
+        causes.append(f"How does Atlantis plan it? Foretell can't read {error}.")
+    if workflows:
+        names = " or ".join(sorted(workflows))
+        causes.append(f"Its Atlantis workflow {names} isn't defined in {ATLANTIS_FILE}.")
+    if not causes or variant.lists_variables:
         return stack
 
     text = (
-        f"Its Atlantis workflow {' or '.join(sorted(workflows))} isn't defined in {ATLANTIS_FILE}. "
-        "Declare the variables that it passes in `vars` or `varFiles`, or set `vars: {}` if there "
-        "are none."
+        f"{' '.join(causes)} Declare the variables that Atlantis passes in `vars` or `varFiles`, "
+        "or set `vars: {}` if there are none."
     )
     if variant.var_files:
         text += f" It may need {join_names(variant.var_files)}."

@@ -54,9 +54,8 @@ class StackDetector:
         is_base_project = directory in self._atlantis[BASE].projects
         if atlantis.error:  # checked first, or an invalid file would seem to remove its projects
             # Use the base's projects if it has any, which implies that its file is valid.
-            variants = self._list_variants(directory, BASE) if is_base_project else [StackVariant()]
-            text = f"How does Atlantis plan it? Foretell can't read {atlantis.error}."
-            return [variant.with_ambiguity(text, resolved_by=("varFiles",)) for variant in variants]
+            # `flag_unknown_workflow` adds the ambiguity.
+            return self._list_variants(directory, BASE) if is_base_project else [StackVariant()]
 
         projects = atlantis.projects.get(directory, ())
         if is_base_project and not projects:

@@ -22,7 +22,7 @@ from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.terraform.atlantis import (
     AtlantisProject,
-    flag_server_workflow,
+    flag_unknown_workflow,
     read_atlantis_config,
 )
 from foretell.discovery.terraform.carry_over import carry_over_stacks
@@ -76,7 +76,10 @@ class RepositoryStackFinder:
             else:
                 unchecked = self._detector.list_stacks(directory, revision)
             projects = self._list_projects(directory, revision)
-            stacks[revision] = [flag_server_workflow(stack, projects) for stack in unchecked]
+            error = self._atlantis[revision].error
+            stacks[revision] = [
+                flag_unknown_workflow(stack, projects, error) for stack in unchecked
+            ]
 
         is_declared = bool(self._lists) or directory in self._atlantis_directories
         if is_declared and stacks.keys() == {BASE, HEAD}:
