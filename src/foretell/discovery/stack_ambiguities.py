@@ -40,12 +40,25 @@ def list_terraform_ambiguities(
                 stacks_by_text[text].append(stack)
 
     for text, affected in stacks_by_text.items():
+        paths = _list_input_paths(affected, finder)
+        if all(_lacks_variables(stack, settings) for stack in affected):
+            yield Ambiguity(text, paths)  # a generated list has no variables, so it wouldn't help
+            continue
+
         # `discovery.stacks` turns detection off, so suggest all stacks unless it already exists.
         entries = finder.entries
         if settings.stacks:
             directories = [stack.path or "." for stack in affected]
             entries = {directory: entries[directory] for directory in directories}
-        yield Ambiguity(text, _list_input_paths(affected, finder), {"stacks": {"paths": entries}})
+        yield Ambiguity(text, paths, {"stacks": {"paths": entries}})
+
+
+def _lacks_variables(stack: DiscoveredTarget, settings: DiscoveryModel) -> bool:
+    config = read_agent_config(stack, settings)
+    return any(
+        ambiguity.needs_variables and config.keys().isdisjoint(ambiguity.keys)
+        for ambiguity in stack.variant.ambiguities
+    )
 
 
 def _offer_to_enable(

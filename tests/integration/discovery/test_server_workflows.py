@@ -139,3 +139,9 @@ def test_an_unreadable_file_requires_a_declaration(discover: Discover, declarati
     files = FILES | {"atlantis.yaml": "projects: 3", "foretell.yaml": inventory}
     [resource] = discover(files).head.inventory.resources
     assert ("can't read atlantis.yaml" in resource.guesses.ambiguity) == (not declaration)
+
+
+@detected_or_listed
+def test_no_settings_are_suggested(discover: Discover, inventory: str) -> None:
+    [ambiguity] = discover(FILES | {"foretell.yaml": inventory}, {"db/new.tf": "# new"}).ambiguities
+    assert not ambiguity.suggestion
