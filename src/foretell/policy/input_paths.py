@@ -93,27 +93,47 @@ def _find_paths_without_fallback(module: Module) -> Iterator[UndefinedPath]:
     problems = (*_check_references(references), *_find_reads_of_plan_text(references))
     undefined = {problem.reference: problem for problem in problems}
 
-    # Reading `input.plan.proposed.resource_changes` is a fallback for `input.resource_changes`.
-    paths = [reference.path for reference in references - undefined.keys()]
-    nested_keys = {key for path in paths for key in path[3:] if path[1] not in _CONFTEST_KEYS}
-    fallback_keys = nested_keys.intersection(_CONFTEST_KEYS)
-    missing = {reference for reference in undefined if fallback_keys.isdisjoint(reference.path[:3])}
-    missing_by_rule: dict[str, set[Reference]] = {}
+    required = _Requirements(module, set(undefined))
+    for name in (*module.deny_rules, *module.warn_rules):
+        yield from (undefined[reference] for reference in required.to_be_defined[name])
 
-    def find_missing(definition: Definition) -> set[Reference]:
-        inherited = (missing_by_rule[name] for name in definition.dependencies)
-        return missing.intersection(definition.references).union(*inherited)
 
-    queried_rules = {*module.deny_rules, *module.warn_rules}
-    for name, alternatives in module.definitions.items():
-        missing_sets = list(map(find_missing, alternatives))
-        # Each `deny contains …` is a check of its own, so it's no fallback for the others.
-        are_separate_checks = name in queried_rules and alternatives[0].is_partial
-        has_fallback = not are_separate_checks and not all(missing_sets)
-        missing_by_rule[name] = set() if has_fallback else set().union(*missing_sets)
+class _Requirements:
+    """The undefined references that each rule requires, directly or through other rules.
 
-    for name in queried_rules:
-        yield from (undefined[reference] for reference in missing_by_rule[name])
+    Attributes:
+        to_be_defined: By rule name, the references without which the rule has no value.
+        to_be_true: Those without which it can't be true. Here, `false` is no fallback.
+    """
+
+    def __init__(self, module: Module, undefined: set[Reference]) -> None:
+        self._undefined = undefined
+        self.to_be_defined: dict[str, set[Reference]] = {}
+        self.to_be_true: dict[str, set[Reference]] = {}
+
+        checks = {*module.deny_rules, *module.warn_rules}
+        for name, definitions in module.definitions.items():  # dependencies come first
+            # Each `deny contains …` is a check of its own, so it's no fallback for the others.
+            needs_all = name in checks and definitions[0].is_partial
+            not_false = [definition for definition in definitions if not definition.is_false]
+            self.to_be_defined[name] = self._find_in_rule(definitions, needs_all=needs_all)
+            self.to_be_true[name] = self._find_in_rule(not_false, needs_all=needs_all)
+
+    def _find_in_rule(
+        self, definitions: Sequence[Definition], *, needs_all: bool
+    ) -> set[Reference]:
+        required = [self._find_in_definition(definition) for definition in definitions]
+        has_working_definition = not all(required)
+        if has_working_definition and not needs_all:
+            return set()
+        return set().union(*required)
+
+    def _find_in_definition(self, definition: Definition) -> set[Reference]:
+        required = self._undefined.intersection(definition.references)
+        for name in definition.dependencies:
+            is_condition = name in definition.conditions
+            required |= self.to_be_true[name] if is_condition else self.to_be_defined[name]
+        return required
 
 
 def _find_reads_of_plan_text(references: Iterable[Reference]) -> Iterator[UndefinedPath]:

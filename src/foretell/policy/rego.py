@@ -56,11 +56,15 @@ class Definition:
     Attributes:
         references: Their paths also expand the package's constants, such as `tfplan := input`.
         dependencies: The names of the rules and functions that it uses.
+        conditions: The names that must be true, as in `deny if is_public`.
+        is_false: Its value is `false`, as in `default is_public := false`.
         is_partial: It adds to a set, as in `deny contains …`.
     """
 
     references: Sequence[Reference] = ()
     dependencies: Sequence[str] = ()
+    conditions: Sequence[str] = ()
+    is_false: bool = False
     is_partial: bool = False
 
 

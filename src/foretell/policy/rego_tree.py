@@ -66,45 +66,67 @@ def read_module(tree: Mapping[str, Any], text: str) -> Module:
         functions=function_names,
         references=references,
         replaces_input="input" in _find_replaced_names(non_test_rules),
-        definitions=_read_definitions(rules, imports),
+        definitions=_DefinitionReader(rules, imports).read_all(),
     )
 
 
-def _read_definitions(rules: Sequence[Any], imports: _Bindings) -> dict[str, list[Definition]]:
-    """Return the definitions by name. Dependencies are read first, as they may be constants."""
-    unread = _group_branches(rules)
-    bindings = dict(imports)
-    definitions: dict[str, list[Definition]] = {}
+class _DefinitionReader:
+    """Reads each rule after the rules that it uses, because those may be constants."""
 
-    def read_branch(branch: Any) -> Definition:
-        is_partial = "key" in branch["head"]
+    def __init__(self, rules: Sequence[Any], imports: _Bindings) -> None:
+        self._unread = _group_branches(rules)
+        self._bindings = dict(imports)
+        self._definitions: dict[str, list[Definition]] = {}
+
+    def read_all(self) -> dict[str, list[Definition]]:
+        self._read_rules(list(self._unread))
+        return self._definitions
+
+    def _read_rules(self, names: Sequence[str]) -> None:
+        for name in names:
+            if branches := self._unread.pop(name, None):
+                self._definitions[name] = list(map(self._read_branch, branches))
+                if path := _read_constant(branches, self._bindings):
+                    self._bindings[name] = path
+
+    def _read_branch(self, branch: Any) -> Definition:
+        branch = _remove_optional_reads(branch)
+        head = branch["head"]
+        is_partial = "key" in head
         if any(_find_replaced_names(branch)):  # `with` can give a constant any value
             return Definition(is_partial=is_partial)
 
-        names = {node["value"] for node in _walk(branch) if node.get("type") == "var"}
-        for declaration in _list_declarations(branch):
-            if not declaration.is_unification:
-                names -= set(_find_bound_variables(declaration.pattern))
+        names = _list_nonlocal_names(branch)
+        self._read_rules(names)
 
-        for name in sorted(names):
-            read_rule(name)
+        conditions = {_read_condition(expression["terms"]) for expression in branch["body"]}
         return Definition(
-            references=list(_read_references(branch, bindings)),
-            dependencies=[name for name in names if name in definitions],
+            references=list(_read_references(branch, self._bindings)),
+            dependencies=[name for name in names if name in self._definitions],
+            conditions=[name for name in names if (name,) in conditions],
+            is_false=not is_partial and head.get("value", {}).get("value") is False,
             is_partial=is_partial,
         )
 
-    def read_rule(name: str) -> None:
-        if name not in unread:
-            return
-        branches = unread.pop(name)
-        definitions[name] = [read_branch(_remove_optional_reads(branch)) for branch in branches]
-        if path := _read_constant(branches, bindings):
-            bindings[name] = path
 
-    for name in list(unread):
-        read_rule(name)
-    return definitions
+def _list_nonlocal_names(branch: Any) -> list[str]:
+    """Return the names that a rule uses, except for its own variables."""
+    names = {node["value"] for node in _walk(branch) if node.get("type") == "var"}
+    for declaration in _list_declarations(branch):
+        if not declaration.is_unification:
+            names -= set(_find_bound_variables(declaration.pattern))
+    return sorted(names)
+
+
+def _read_condition(terms: Any) -> RefPath:
+    """Return the path `a` if an expression is `a == true`, `a(…)` or `a`."""
+    match terms:
+        case [{"value": [{"value": "equal" | "eq"}]}, operand, {"value": True}]:
+            return _read_path(operand)
+        case [function, *_]:
+            return _read_path(function)
+        case _:
+            return _read_path(terms)
 
 
 def _group_branches(rules: Sequence[Any]) -> dict[str, list[Any]]:

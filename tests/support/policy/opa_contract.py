@@ -216,7 +216,12 @@ drift := tfplan.resource_drift # the input has no `resource_drift`
 modules contains tfplan.planned_values.root_module # the input has no `planned_values`
 modules contains tfplan.prior_state.values.root_module # the input has no `prior_state`
 
-deny contains "a working definition is no fallback" if tfplan.plan.has_changes
+default is_public := false
+is_public if tfplan.variables.public # the input has no `variables`
+has_outputs if tfplan.output_changes else := false # the input has no `output_changes`
+
+deny contains "false is no fallback" if { is_public; has_outputs == true }
+deny contains "a working definition is no fallback" if tfplan.plan.proposed.resource_changes
 deny contains "a constant" if tfplan.resource_changes[_].type # the input has no `resource_changes`
 deny contains "a constant with a body" if stage.title # `input.environment` has no `title`
 warn contains "helpers" if count(modules) > count(drift[0].change.prior_state)
@@ -299,10 +304,17 @@ d := object.get(doc, "resource_changes", doc.plan.changes)
 e := input.plan.changes[0].after.size if true else := 0
 deny contains "x" if [a, b, c, d, e]
 warn := ["x"] if raw else := ["y"]""",
-    "a definition for each shape of the input": """\
+    "a helper with a definition for each shape of the input": """\
 doc := input
-deny contains doc.resource_changes[_].address
-deny contains doc.plan.proposed.resource_changes[_].address""",
+changes contains doc.resource_changes[_]
+changes contains doc.plan.proposed.resource_changes[_]
+deny contains changes[_].address""",
+    "a rule that accepts the default `false`": """\
+doc := input
+default is_raw := false
+is_raw if doc.resource_changes
+deny contains "x" if not is_raw
+deny contains "y" if is_raw == false""",
     "a hidden or replaced constant": """\
 doc := input
 f(doc) := 1 if doc.spec else := doc.kind
