@@ -18,6 +18,7 @@ _WARNINGS: Final = {
     "agent.not_closed": "cannot stop the {type} agent: {error}",
     "argocd.leftover": "the temporary Application {application} is still in Argo CD: delete it",
     "argocd.not_deleted": "cannot delete the temporary Application {application}: {error}",
+    "network.not_restricted": "{reason}",
     "plan.crashed": "internal error at:\n{stack_trace}",
     "report.refused": "GitHub refused the {what}: {error}",
     "terraform_cloud.not_canceled": "cannot cancel the run {run}: {hint}",

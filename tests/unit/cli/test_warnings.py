@@ -20,9 +20,11 @@ def test_log_events_become_masked_sentences(capsys: pytest.CaptureFixture[str]) 
     log = structlog.get_logger()
     log.info("argocd.swept", removed=1)
     log.warning("argocd.not_deleted", application="web", error="canary-71 has expired")
+    log.warning("network.not_restricted", reason="Landlock is unavailable")
     log.warning("other.event", error="no such host")
     assert capsys.readouterr().err.splitlines() == [
         "warning: cannot delete the temporary Application web: *** has expired",
+        "warning: Landlock is unavailable",
         "warning: no such host. For details, set FORETELL_LOG_LEVEL=debug",
     ]
 
