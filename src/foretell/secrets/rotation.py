@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import unquote
 
 from foretell.secrets.identifiers import is_public_identifier
+from foretell.secrets.randomness import is_random
 from foretell.secrets.readable import is_ordinary_setting, looks_non_secret
 from foretell.secrets.search import SecretIndex, Span, merge_spans
 from foretell.secrets.tracing import may_be_credential
@@ -171,5 +172,10 @@ def _find_removed_words(old: str, new: str, spans: Sequence[Span]) -> set[str]:
 
 def may_be_secret(text: str) -> bool:
     """Return whether a text has a word that could be a credential, unlike a flag or a host."""
+    # A generated password can have so many separators that each of its words is short.
+    has_mixed_case = text not in (text.lower(), text.upper())
+    if has_mixed_case and " " not in text and may_be_credential(text) and is_random(text):
+        return not is_ordinary_setting(text)
+
     words = [word for word in _WORD_SEPARATOR.split(text) if not is_ordinary_setting(word)]
     return any(may_be_credential(word) or not looks_non_secret(word) for word in words)

@@ -128,3 +128,9 @@ def test_only_the_credentials_in_a_structured_secret_are_masked(template: str) -
     assert OLD not in shown
     assert NEW not in shown
     assert "team-billing db-main-02" in shown
+
+
+def test_an_old_element_with_many_separators_is_masked() -> None:
+    canary = "M6G49/7AQi=16S+m"
+
+    assert canary not in show(plan(update([canary], [NEW])))
