@@ -37,7 +37,7 @@ _ORDINARY_SETTING: Final = re.compile(
     r"""(?![a-z]++\d)[a-z._-]{1,20}+\d{0,2}     # a host or user: db-main-02
       | [a-z\d.-]++:\d{2,5}                     # with a port: pg16:5432
       | [\w.+-]++@(?:[a-z\d-]++\.){0,4}[a-z-]++\.[a-z]++  # an email address, but not p4ss@w0rd.xy
-      | --[a-z][a-z\d.-]*+(?:=\d{1,5})?         # a flag: --http2-port=8080
+      | --[a-z][\w.-]*+(?:=\d{1,5})?            # a flag: --http2-port=8080
       | -[A-Z]?[a-z.-]++\d*+[kmgKMG]?           # with one hyphen: -Xmx2048m
       | v?\d++\.\d[\w.+-]*+                     # a version: 1.2-alpine3
       | (?:\d++[hms])++                         # a duration: 1h30m10s

@@ -98,7 +98,16 @@ LISTS: dict[str, Callable[[list[str]], Any]] = {
 @pytest.mark.parametrize("shape", LISTS)
 @pytest.mark.parametrize("added", [[NEW], ["--seat", NEW]])
 @pytest.mark.parametrize(
-    "old", ["--require-tls", "--port=8080", "orders-primary", "db-main-02:5432", "ufw enable", OLD]
+    "old",
+    [
+        "--require-tls",
+        "--requireTLS",
+        "--port=8080",
+        "orders-primary",
+        "db-main-02:5432",
+        "ufw enable",
+        OLD,
+    ],
 )
 def test_a_removed_element_is_masked_only_if_it_could_be_a_credential(
     shape: str, added: list[str], old: str
