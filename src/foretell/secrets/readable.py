@@ -40,7 +40,7 @@ _ORDINARY_SETTING: Final = re.compile(
       | --[a-z][\w.-]*+(?:=\d{1,5})?            # a flag: --http2-port=8080
       | -[A-Z]?[a-z.-]++\d*+[kmgKMG]?           # with one hyphen: -Xmx2048m
       | v?\d++\.\d[\w.+-]*+                     # a version: 1.2-alpine3
-      | (?:\d++[hms])++                         # a duration: 1h30m10s
+      | (?>\d++[hms])++                         # a duration: 1h30m10s
       | /[a-z\d._/-]++                          # a path: /var/lib/app2
     """,
     re.VERBOSE,
