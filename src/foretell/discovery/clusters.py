@@ -46,7 +46,7 @@ _Deployers = dict[_Identity, JsonObject]
 """The paths and values of each deployer in one file."""
 
 
-class Cluster(NamedTuple):
+class ManifestCluster(NamedTuple):
     """The target of some manifests.
 
     Attributes:
@@ -68,7 +68,9 @@ class Cluster(NamedTuple):
         return PathNames(names.deployment, names.environment, cluster)
 
 
-def assign_clusters(graph: SourceGraph, paths: Mapping[str, str]) -> dict[Cluster, list[str]]:
+def assign_clusters(
+    graph: SourceGraph, paths: Mapping[str, str]
+) -> dict[ManifestCluster, list[str]]:
     """Return the manifests of each cluster.
 
     Args:
@@ -80,7 +82,7 @@ def assign_clusters(graph: SourceGraph, paths: Mapping[str, str]) -> dict[Cluste
     head = _read_deployers(revisions[-1], files)
     clusters = _assign_deployers(graph, base, paths, known={})
 
-    # A file's *home* is its `Cluster.path`. A directory that only the head has, and that a
+    # A file's *home* is its `ManifestCluster.path`. A directory that only the head has, and that a
     # deployer moves into, continues the deployer's old directory.
     origins = _MoveFinder(graph, base, head, paths, clusters).find_origins()
     old_paths = {path for file, path in paths.items() if file in revisions[BASE].files}
@@ -93,13 +95,13 @@ def assign_clusters(graph: SourceGraph, paths: Mapping[str, str]) -> dict[Cluste
         clusters[new] = clusters[old]
     clusters = _assign_deployers(graph, head, homes, known=clusters)
 
-    clusters_by_path = defaultdict[str, set[Cluster]](set)
+    clusters_by_path = defaultdict[str, set[ManifestCluster]](set)
     for cluster in clusters.values():
         clusters_by_path[cluster.path].add(cluster)
 
     manifests = defaultdict(list)
     for file, home in homes.items():
-        neighbors = sorted(clusters_by_path[home]) or [Cluster(home)]
+        neighbors = sorted(clusters_by_path[home]) or [ManifestCluster(home)]
         named = clusters.get(file) or _find_named_cluster(file, neighbors)
         for cluster in [named] if named else neighbors:
             manifests[cluster].append(file)
@@ -134,7 +136,7 @@ class _MoveFinder:
     base: Mapping[str, _Deployers]
     head: Mapping[str, _Deployers]
     paths: Mapping[str, str]
-    clusters: Mapping[str, Cluster]
+    clusters: Mapping[str, ManifestCluster]
 
     def find_origins(self) -> dict[str, str]:
         """Map each new file to the old file of its deployers. They may have been edited too."""
@@ -186,21 +188,23 @@ def _assign_deployers(
     graph: SourceGraph,
     deployers: Mapping[str, _Deployers],
     homes: Mapping[str, str],
-    known: Mapping[str, Cluster],
-) -> dict[str, Cluster]:
+    known: Mapping[str, ManifestCluster],
+) -> dict[str, ManifestCluster]:
     """Return `known`, with a cluster for each further file of one revision."""
     clusters = dict(known)
     for rivals in _find_rivals(graph, deployers, homes):
         for file, label in _label_rivals(rivals).items():
-            cluster = Cluster(homes[file], label)
+            cluster = ManifestCluster(homes[file], label)
             if any(clusters.get(rival) == cluster for rival in rivals):
-                cluster = Cluster(homes[file], file)
+                cluster = ManifestCluster(homes[file], file)
             clusters.setdefault(file, cluster)
 
     labeled = sorted({cluster for cluster in clusters.values() if cluster.label})
     for file in deployers:
         neighbors = [cluster for cluster in labeled if cluster.path == homes[file]]
-        clusters.setdefault(file, _find_named_cluster(file, neighbors) or Cluster(homes[file]))
+        clusters.setdefault(
+            file, _find_named_cluster(file, neighbors) or ManifestCluster(homes[file])
+        )
     return clusters
 
 
@@ -250,7 +254,7 @@ def _remove_common_words(texts: Sequence[str]) -> list[str]:
     return ["-".join(word for word in words if word not in common) for words in all_words]
 
 
-def _find_named_cluster(file: str, clusters: Sequence[Cluster]) -> Cluster | None:
+def _find_named_cluster(file: str, clusters: Sequence[ManifestCluster]) -> ManifestCluster | None:
     """Return the cluster with the longest label that occurs in a file's path."""
     named = []
     for cluster in clusters:

@@ -14,7 +14,7 @@ from dataclasses import replace
 from foretell.discovery.aliases import FLUX_SYSTEM
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.ci_targets import add_ci_releases
-from foretell.discovery.clusters import Cluster, assign_clusters
+from foretell.discovery.clusters import ManifestCluster, assign_clusters
 from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.manifest_directories import ManifestDirectories
 from foretell.discovery.names import read_names
@@ -78,7 +78,7 @@ def _build_manifest_targets(
     builder: PathTargetBuilder,
     roots: Roots,
     paths: Mapping[str, str],
-    clusters: Mapping[Cluster, list[str]],
+    clusters: Mapping[ManifestCluster, list[str]],
 ) -> Iterator[DiscoveredTarget]:
     layout = builder.layout
     planned_separately = {*paths, *paths.values(), *roots.parts, *layout.programs}
@@ -123,7 +123,7 @@ def _join_flux_system(
 
 
 def _list_new_clusters(
-    layout: RepositoryLayout, clusters: Mapping[Cluster, list[str]]
+    layout: RepositoryLayout, clusters: Mapping[ManifestCluster, list[str]]
 ) -> Iterator[Ambiguity]:
     """Yield a question for each cluster that may only be a copied file with an unchanged name."""
     for cluster, group in clusters.items():
