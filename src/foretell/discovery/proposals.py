@@ -73,7 +73,12 @@ def propose_entries(files: RepositoryFiles, targets: Sequence[DiscoveredTarget])
         targets_by_path[chart] = [*uncovered, *releases]
         from_workflows.add(chart)
 
-    entries = {path: make_entry(group) for path, group in targets_by_path.items()}
+    entries = {}
+    for path, group in targets_by_path.items():
+        # An entry for a directory of several clusters would give each of them all of its files.
+        has_several_clusters = len({target.exclude for target in group}) > 1
+        if not has_several_clusters:
+            entries[path] = make_entry(group)
     return EntryProposals(entries, from_workflows)
 
 

@@ -748,3 +748,15 @@ def test_a_resource_set_deploys_its_paths(discover: Discover, resource_set: str)
     }
 
     assert list_paths(discover(files)) == ["clusters/prod"]
+
+
+def test_no_entry_is_proposed_that_would_merge_two_clusters(discover: Discover) -> None:
+    files = {}
+    for name in ("dev", "prod"):
+        files[f"argo/root-{name}.yaml"] = application("root", f"web/{name}")
+        files[f"web/{name}/web.yaml"] = DEPLOYMENT
+
+    inventories = discover(files)
+
+    assert set(list_targets(inventories.head)) == {"argo/dev/argo", "argo/prod/argo"}
+    assert not inventories.proposals
