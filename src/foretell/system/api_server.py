@@ -25,6 +25,7 @@ from foretell.errors import ForetellError, Unavailable
 from foretell.system.isolation.process import CompletedProcess, Limits, run
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.memory_cache import MemoryCache
+from foretell.system.network import can_restrict_ports
 from foretell.system.output import tail
 from foretell.system.schema_catalog import SchemaCatalog
 from foretell.system.toolchain import ETCD, KUBE_APISERVER, Toolchain
@@ -261,7 +262,7 @@ async def _serve(tool: Path, etcd: Path, options: Sequence[str]) -> AsyncIterato
             *options,
         ]
 
-        limits = replace(_LIMITS, allowed_port=port)
+        limits = replace(_LIMITS, allowed_port=port if can_restrict_ports() else None)
         processes = [
             asyncio.create_task(run(command, limits=limits, cwd=directory, env={"GOGC": "150"}))
             for command in (make_etcd_command(etcd), server_command)

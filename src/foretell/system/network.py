@@ -17,15 +17,19 @@ The exception is a proxy from HTTPS_PROXY, which resolves names itself: see `Net
 import asyncio
 import ipaddress
 import socket
+import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import InvalidRequest, Unavailable
 from foretell.system.agent_settings import AgentSettings
+from foretell.system.isolation import limits_child
 from foretell.system.isolation.process import CompletedProcess, Limits, run
+from foretell.system.quiet import get_log
 from foretell.system.socks_proxy import open_socks_proxy
 from foretell.text.urls import Url, parse_url
 
@@ -152,7 +156,8 @@ class Network:
         async with open_socks_proxy(self.resolve) as proxy:
             # Go programs bypass the proxy for 127.0.0.1. Unless that address is allowed anyway,
             # block all ports except the proxy's. That needs Linux 6.7, see `limits_child.py`.
-            allowed_port = None if self._allows_address("127.0.0.1") else proxy.port
+            blocks_ports = not self._allows_address("127.0.0.1") and can_restrict_ports()
+            allowed_port = proxy.port if blocks_ports else None
             completed = await run(
                 argv,
                 limits=replace(limits, allowed_port=allowed_port),
@@ -222,3 +227,18 @@ def _parse_networks(hosts: Sequence[str]) -> list[ipaddress.IPv4Network | ipaddr
         with suppress(ValueError):  # a host name, not a network
             networks.append(ipaddress.ip_network(host, strict=False))
     return networks
+
+
+@cache
+def can_restrict_ports() -> bool:
+    """Return whether `Limits.allowed_port` works here. If not, warn once per process."""
+    if sys.platform == "linux" and limits_child.has_port_rules():
+        return True
+
+    get_log().warning(
+        "network.not_restricted",
+        reason="Landlock's port rules are unavailable, so a tool that bypasses Foretell's proxy "
+        "can connect to private addresses, such as 127.0.0.1. Use Linux 6.7 or newer with "
+        "Landlock, or restrict network access yourself",
+    )
+    return False

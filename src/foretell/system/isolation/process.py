@@ -33,13 +33,12 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from foretell.errors import ForetellError, MachineFailure
-from foretell.system.isolation import limits_child, process_tree
+from foretell.system.isolation import process_tree
 from foretell.system.isolation.child_process import ChildProcess
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.links import disable_links, restore_links
 from foretell.system.isolation.pipes import OutputPipes, open_input
 from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directory
-from foretell.system.quiet import get_log
 from foretell.system.tool_log import describe_command, log_tool, report_activity
 
 EMPTY_ENV: Final[Mapping[str, str]] = MappingProxyType({})
@@ -102,8 +101,8 @@ class Limits:
             it releases its state lock.
         grace_period: The time between `stop_signal` and SIGKILL.
         file_bytes: The limit for each file that the child writes. None is no limit.
-        allowed_port: The only port to which it can open TCP connections. Without Landlock of
-            Linux 6.7, this has no effect, and a warning is logged.
+        allowed_port: The only port to which it can open TCP connections. The child fails if the
+            system can't enforce it, so check `network.can_restrict_ports` first.
         confinement: The files that it can access. The child fails if the system can't enforce it.
         umask: None keeps our own umask, which makes the child's files private.
         may_be_killed: Return the result of a child that was killed or ran out of resources,
@@ -251,7 +250,7 @@ def _wrap_with_resource_limits(argv: list[str], limits: Limits) -> list[str]:
         assignments.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
     if limits.file_bytes is not None:
         assignments.append(f"FSIZE={limits.file_bytes}")
-    if limits.allowed_port is not None and _can_restrict_ports():
+    if limits.allowed_port is not None:
         assignments.append(f"PORT={limits.allowed_port}")
 
     if not assignments:
@@ -260,21 +259,6 @@ def _wrap_with_resource_limits(argv: list[str], limits: Limits) -> list[str]:
         # A shortcut for OPA, which runs once per target: sh starts 20 ms faster than Python.
         return ["/bin/sh", "-c", 'ulimit -f 0 && exec "$0" "$@"', *argv]
     return [sys.executable, "-I", "-S", _LIMITS_SCRIPT, ",".join(assignments), *argv]
-
-
-@cache
-def _can_restrict_ports() -> bool:
-    """Return whether `Limits.allowed_port` works here. If not, warn once per process."""
-    if sys.platform == "linux" and limits_child.has_port_rules():
-        return True
-
-    get_log().warning(
-        "network.not_restricted",
-        reason="Landlock's port rules are unavailable, so a tool that bypasses Foretell's proxy "
-        "can connect to private addresses, such as 127.0.0.1. Use Linux 6.7 or newer with "
-        "Landlock, or restrict network access yourself",
-    )
-    return False
 
 
 @cache
