@@ -137,7 +137,10 @@ class _ChartTargets:
                     for revision, target in guess.items()
                 }
                 return
-        if any(_has_all_files(guess, of=versions) for guess in self._guessed.values()):
+
+        is_guessed = any(_has_all_files(guess, of=versions) for guess in self._guessed.values())
+        changes_files = len({target.files for target in versions.values()}) > 1
+        if is_guessed and not changes_files:
             return
 
         name = _name_release(_get_oldest(release.versions), taken={*self._guessed, *self._from_ci})

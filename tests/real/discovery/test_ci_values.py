@@ -424,3 +424,16 @@ async def test_a_values_file_without_effect_does_not_repeat_another_files_diff(s
     edits = {"chart/values-dev.yaml": "stage: dev", "chart/values-prod.yaml": "stage: prod"}
 
     assert len((await plan(shop, files, edits)).changes) == 1
+
+
+@pytest.mark.parametrize("is_added", [True, False])
+async def test_a_command_can_gain_or_lose_its_only_values_file(shop: Shop, is_added: bool) -> None:
+    plain = run_in_ci("helm upgrade web chart")
+    with_file = run_in_ci("helm upgrade web chart -f chart/values-prod.yaml")
+    old, new = (plain, with_file) if is_added else (with_file, plain)
+    files = {
+        TEMPLATE: CONFIG_MAP + "  a: {{ .Values.stage }}",
+        "chart/values-prod.yaml": "stage: b",
+    }
+
+    assert len((await plan(shop, files | old, new)).changes) == 1
