@@ -10,7 +10,6 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
@@ -18,7 +17,7 @@ from foretell.engine.coverage.inputs import InputType
 from foretell.engine.coverage.lines import locate_findings
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.metadata import parse_dependency_entries
-from foretell.kubernetes.releases.ci_commands import find_passed_files
+from foretell.kubernetes.releases.ci_commands import find_edited_assignments, find_passed_files
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
@@ -53,7 +52,7 @@ def compute_coverage(
 def _mark_files_of_helm_commands(
     files: Sequence[ChangedFile], change: PlannedChange
 ) -> tuple[ChangedFile, ...]:
-    """Count an unread file as input if CI passes it to helm, whatever its name and content."""
+    """Count an unread file as input if it gives values to a helm command in CI."""
     dismissed = [
         file.path
         for file in files
@@ -64,15 +63,19 @@ def _mark_files_of_helm_commands(
 
     repository = open_checkouts(change.changes.base, change.changes.head)
     passed = find_passed_files(repository).intersection(dismissed)
-    mark = partial(
-        ChangedFile,
-        coverage=Coverage.NOT_COVERED,
-        note="your CI passes it to helm, but no plan has that release: review it yourself",
-        is_unread=True,
-        input_type=str(InputType.HELM),
-        may_have_objects=True,
-    )
-    return tuple(mark(file.path) if file.path in passed else file for file in files)
+    edited = find_edited_assignments(repository).intersection(dismissed)
+
+    marked = []
+    for file in files:
+        uncovered = ChangedFile(file.path, Coverage.NOT_COVERED, may_have_objects=True)
+        if file.path in passed:
+            note = "your CI passes it to helm, but no plan has that release: review it yourself"
+            file = replace(uncovered, note=note, is_unread=True, input_type=str(InputType.HELM))
+        elif file.path in edited and not matches_any(file.path, change.undeployed_globs):
+            note = "it changes helm's `--set` values, which a plan lacks: review it yourself"
+            file = replace(uncovered, note=note)
+        marked.append(file)
+    return tuple(marked)
 
 
 def _mark_blocking_files(

@@ -437,3 +437,16 @@ async def test_a_command_can_gain_or_lose_its_only_values_file(shop: Shop, is_ad
     }
 
     assert len((await plan(shop, files | old, new)).changes) == 1
+
+
+@pytest.mark.parametrize(
+    ("options", "uncovered"), [("--set a=canary-Zq81", [WORKFLOW]), ("--wait --set a=1", [])]
+)
+async def test_an_edited_set_option_is_not_covered(
+    shop: Shop, options: str, uncovered: list[str]
+) -> None:
+    files = run_in_ci("helm upgrade web chart --set a=1") | {TEMPLATE: CONFIG_MAP}
+
+    result = await plan(shop, files, run_in_ci(f"helm upgrade web chart {options}"))
+
+    assert result.uncovered_paths == uncovered

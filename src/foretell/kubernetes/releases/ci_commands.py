@@ -2,6 +2,7 @@
 
 import posixpath
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -116,6 +117,31 @@ def find_passed_files(files: RepositoryFiles) -> set[str]:
             assignments = command.options.get("--set-file", ())
             patterns.update(assignment.partition("=")[2] for assignment in assignments)
     return {path for pattern in patterns for path in _resolve(pattern, files)}
+
+
+def find_edited_assignments(files: RepositoryFiles) -> set[str]:
+    """Return the CI files in which a change edits the `--set` options of a release."""
+    changed = list(filter(files.has_changed, _list_ci_files(files)))
+    if not changed:
+        return set()
+
+    base, head = (RepositoryFiles([tree]) for tree in files.revisions)
+    edited = set()
+    for path in changed:
+        old = _read_assignments(base, path)
+        new = _read_assignments(head, path)
+        if any(old[release] != new[release] for release in old.keys() & new.keys()):
+            edited.add(path)
+    return edited
+
+
+def _read_assignments(files: RepositoryFiles, path: str) -> dict[str, Counter[str]]:
+    """Return the `--set` options in one CI file, by release name."""
+    assignments: dict[str, Counter[str]] = {}
+    for command in _read_commands(files, path):
+        if not command.may_be_test:
+            assignments.setdefault(command.release, Counter()).update(command.list_assignments())
+    return assignments
 
 
 def _resolve(pattern: str, files: RepositoryFiles) -> list[str]:

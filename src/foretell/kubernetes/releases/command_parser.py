@@ -112,10 +112,13 @@ class HelmCommand:
 
     def list_set_keys(self) -> Iterator[tuple[str, ...]]:
         """Yield the path of each value that the command sets, such as `("image", "tag")`."""
-        for option in _SET_OPTIONS:
-            for assignment in self.options.get(option, ()):
-                if key := _SET_KEY.match(assignment):
-                    yield tuple(key[0].split("."))
+        for assignment in self.list_assignments():
+            if key := _SET_KEY.match(assignment):
+                yield tuple(key[0].split("."))
+
+    def list_assignments(self) -> list[str]:
+        """Return the `KEY=VALUE` of each `--set` and its variants. They may have secrets."""
+        return [entry for option in _SET_OPTIONS for entry in self.options.get(option, ())]
 
 
 def parse_helm_commands(text: str) -> Iterator[HelmCommand]:
