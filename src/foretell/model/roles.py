@@ -9,6 +9,9 @@ class Role(StrEnum):
     VIEWER = "viewer"
     """Has read access."""
     PLANNER = "planner"
-    """Can also request and cancel plans, and record deployed versions."""
+    """Can also request and cancel plans."""
+    RECORDER = "recorder"
+    """Can also record deployed versions. A false record hides changes from the rules, so this role
+    isn't for the jobs of pull requests."""
     ADMIN = "admin"
     """Can also change the inventory, which is the workspace's configuration."""

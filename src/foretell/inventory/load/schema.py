@@ -264,7 +264,7 @@ class AgentModel(StrictModel):
 
 
 class OverridesModel(StrictModel):
-    role: Literal["viewer", "planner", "admin"]
+    role: Literal["viewer", "planner", "recorder", "admin"]
     """The role that is required to override a denial."""
     count: int = Field(default=1, ge=1, le=20)
     """How many people must override a denial before it stops blocking."""

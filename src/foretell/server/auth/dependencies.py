@@ -212,6 +212,7 @@ def _make_401_error(detail: str, challenge: str) -> HTTPException:
 authorize_viewer = _RequireAccess(Role.VIEWER)
 Viewer = Annotated[Access, Security(authorize_viewer)]
 Planner = Annotated[Access, Security(_RequireAccess(Role.PLANNER))]
+Recorder = Annotated[Access, Security(_RequireAccess(Role.RECORDER))]
 Admin = Annotated[Access, Security(_RequireAccess(Role.ADMIN))]
 AnyViewer = Annotated[Caller, Security(_RequireCaller(Role.VIEWER))]
 AnyAdmin = Annotated[Caller, Security(_RequireCaller(Role.ADMIN))]

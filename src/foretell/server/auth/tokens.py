@@ -23,7 +23,7 @@ PREFIX = "ft_"
 _SECRET_BYTES = 32
 _FIRST_TOKEN_ID = str(uuid5(UUID("0c4b3f0e-5a3a-5d0d-8f5c-6a6d0c5b1f0a"), "first"))
 """A fixed id, so that only one token is created if two servers start at the same time."""
-_ROLES = (Role.VIEWER, Role.PLANNER, Role.ADMIN)
+_ROLES = (Role.VIEWER, Role.PLANNER, Role.RECORDER, Role.ADMIN)
 """Each role includes those before it."""
 
 

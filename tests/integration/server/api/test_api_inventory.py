@@ -263,7 +263,7 @@ async def test_a_misspelled_agent_type_is_refused(idle_api: ApiHarness) -> None:
 async def test_plans_compare_with_the_recorded_version(api: ApiHarness) -> None:
     path = f"{SHOP}/deployments/web/targets"
     body = {"tag": "v1", "variables": {"a": 1}, "contentHash": "sha:0"}
-    async with api.client() as client:
+    async with api.client("recorder") as client:
         by_name = await client.put(f"{path}/prod/eu-1/current", json=body)
         ids = "a0000000-0000-4000-8000-00000000000"
         by_id = await client.put(f"{path}/{ids}2/{ids}4/current", json=body)
@@ -288,12 +288,21 @@ async def test_plans_compare_with_the_recorded_version(api: ApiHarness) -> None:
     assert (current.version.tag, current.variables) == ("v1", {"a": 1})
 
 
+async def test_a_planner_cannot_record_a_version(idle_api: ApiHarness) -> None:
+    async with idle_api.client("planner") as client:
+        path = f"{SHOP}/deployments/web/targets/prod/eu-1/current"
+        response = await client.put(path, json={"tag": "v1"})
+
+    assert response.status_code == 403
+    assert "the role recorder is required" in response.json()["detail"]
+
+
 async def test_the_targets_of_a_deployment_share_a_limit_for_records(
     api: ApiHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("foretell.server.api.routes.inventory.MAX_DEPLOYED_VERSIONS_BYTES", 100_000)
     path = PLAN_PATH.replace("/plan", "/targets/prod/eu-1/current")
-    async with api.client() as client:
+    async with api.client("recorder") as client:
         for size, status in ((16_000, 204), (60_000, 413)):
             response = await client.put(path, json={"tag": "v1", "config": {"a": "x" * size}})
             assert response.status_code == status

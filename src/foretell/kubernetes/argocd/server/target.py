@@ -138,7 +138,7 @@ async def _find_in_other_projects(
 def _require_same_project(live_app: Application, desired: DesiredApplication) -> None:
     """Raise AgentRejected if a renamed Application was in another project.
 
-    The old name can come from the deployed version, which API clients with the `planner` role
+    The old name can come from the deployed version, which API clients with the `recorder` role
     record. Without this check, they could name another project's Application and see its manifests.
     """
     if live_app.spec.project != desired.spec.project:

@@ -37,7 +37,7 @@ from foretell.server.api.requests import (
 )
 from foretell.server.api.responses import make_json_response
 from foretell.server.api.services import get_services, require_deployment
-from foretell.server.auth.dependencies import Admin, Planner, Viewer
+from foretell.server.auth.dependencies import Admin, Recorder, Viewer
 
 router = APIRouter(prefix="/v1/workspaces")
 
@@ -125,7 +125,7 @@ async def put_recorded_version(
     request: Request,
     environment_ref: Annotated[str, Path(alias="environment", description="A UUID or a name.")],
     resource_ref: Annotated[str, Path(alias="resource", description="A UUID or an identifier.")],
-    access: Planner,
+    access: Recorder,
 ) -> Response:
     """Call this after each deploy. Later plans compare with the recorded version."""
     services = get_services(request)
