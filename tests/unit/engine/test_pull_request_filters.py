@@ -1,14 +1,17 @@
 """Which event is newer, which head can be planned, and which deployments use the repository."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from foretell.engine.plans.repository_deployments import find_referring_deployments
-from foretell.engine.steps.pull_request.changed_files import matches_any_file
+from foretell.engine.steps.pull_request.changed_files import _translate_glob, matches_any_file
 from foretell.engine.steps.pull_request.filters import explain_why_not_planned
 from foretell.engine.steps.pull_request.state import (
     EventOrder,
@@ -22,6 +25,8 @@ from foretell.inventory.repository import make_repository
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, ResourceId
 from foretell.model.pull_request import Forks, PullRequest, PullRequestEvent, PullRequestFilters
+from foretell.text.globs import matches_any
+from foretell.text.patterns import has_match
 
 NOW = datetime(2026, 3, 1, 12, tzinfo=UTC)
 SECOND = timedelta(seconds=1)
@@ -81,11 +86,23 @@ def test_if_the_order_is_unknown_a_closed_pull_request_stays_closed() -> None:
     ("pattern", "path", "expected"),
     [
         ("charts/**", "charts/web/values.yaml", True),
-        ("charts/**", "charts", False),
+        ("charts/**", "charts", True),
         ("charts/", "charts/web/values.yaml", True),
         ("/charts/", "charts/a", True),
         ("charts/", "my/charts/a", False),
-        ("charts/*", "charts/web/values.yaml", False),
+        ("charts/*", "charts/web/values.yaml", True),
+        ("charts/*/", "charts/web/values.yaml", True),
+        ("charts", "charts/web/values.yaml", True),
+        ("charts/web", "charts/web/values.yaml", True),
+        ("charts/web/", "charts/web/values.yaml", True),
+        ("./charts/web", "charts/web/values.yaml", True),
+        ("**/web", "charts/web/values.yaml", True),
+        (".", "charts/web/values.yaml", True),
+        ("charts/**.yaml", "charts/web/values.yaml", True),
+        ("charts/we", "charts/web/values.yaml", False),
+        ("web", "charts/web/values.yaml", False),
+        ("!docs", "charts/web/values.yaml", False),
+        ("[z-a]/", "[z-a]/values.yaml", True),
         ("charts/*/values.yaml", "charts/web/values.yaml", True),
         ("**/values.yaml", "values.yaml", True),
         ("**/values.yaml", "a/b/values.yaml", True),
@@ -95,7 +112,7 @@ def test_if_the_order_is_unknown_a_closed_pull_request_stays_closed() -> None:
         ("*.tf", "main.tfvars", False),
         ("v?.yaml", "a/v1.yaml", True),
         ("a.b", "aXb", False),
-        ("[ab].yaml", "a.yaml", False),
+        ("[ab].yaml", "a.yaml", True),
         ("**", "anything/at all", True),
         ("a/**/b", "a/b", True),
         ("a b-ä#.tf", "a b-ä#.tf", True),
@@ -104,6 +121,17 @@ def test_if_the_order_is_unknown_a_closed_pull_request_stays_closed() -> None:
     ],
 )
 def test_patterns_match_paths_as_documented(pattern: str, path: str, expected: bool) -> None:
+    assert matches_any_file([pattern], [path]) is expected
+
+
+@given(
+    st.lists(st.sampled_from([*"ab/.*?![\\ ", "**", "[ab]", "[b-a]"]), max_size=5).map("".join),
+    st.lists(st.sampled_from(["a", "b", "a.b", "!a", "[ab]"]), min_size=1).map("/".join),
+)
+def test_a_filter_matches_the_files_of_both_pattern_syntaxes(pattern: str, path: str) -> None:
+    expected = has_match(path, _translate_glob(pattern))
+    with suppress(ValueError):
+        expected |= matches_any(path, [pattern])
     assert matches_any_file([pattern], [path]) is expected
 
 

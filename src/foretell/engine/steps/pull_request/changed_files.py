@@ -10,7 +10,8 @@ deployment counts as changed.
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from pathlib import PurePosixPath
 
 from foretell.engine.plans.repository_deployments import Deployments
@@ -19,7 +20,8 @@ from foretell.engine.store.pull_requests import Forge
 from foretell.inventory.repository import PATHS_LABEL, READS_LABEL
 from foretell.model.inventory import Deployment
 from foretell.model.pull_request import PullRequest, PullRequestFilters
-from foretell.text.patterns import has_match
+from foretell.text.globs import compile_path_pattern
+from foretell.text.patterns import make_matcher
 
 _GLOB_PARTS = re.compile(r"\*\*/|\*\*|\*|\?|[^*?]+")
 _GLOB_REGEXES = {"**/": "(?:[^/]+/)*", "**": ".*", "*": "[^/]*", "?": "[^/]"}
@@ -110,16 +112,23 @@ def _read_metadata_list(deployment: Deployment, key: str) -> Sequence[str]:
     return [item.strip() for item in items if isinstance(item, str) and item.strip()]
 
 
-def matches_any_file(patterns: Iterable[str], files: Iterable[str]) -> bool:
+def matches_any_file(patterns: Iterable[str], files: Collection[str]) -> bool:
     """Return whether one of the files matches one of the glob patterns.
+
+    A pattern matches the same files as in discovery, plus those of `_translate_glob`. Existing
+    filters such as `*.tf` rely on the latter, and a missed file passes the check without a plan.
 
     >>> matches_any_file(["*.tf"], ["infra/main.tf"])
     True
     >>> matches_any_file(["charts/*"], ["charts/web/values.yaml"])
-    False
+    True
     """
-    expressions = [_translate_glob(pattern) for pattern in patterns]
-    return any(has_match(file, expression) for file in files for expression in expressions)
+    matchers = []
+    for pattern in patterns:
+        matchers.append(make_matcher(_translate_glob(pattern)))
+        with suppress(ValueError):  # `[z-a]` is an invalid range, but a valid file name
+            matchers.append(compile_path_pattern(pattern))
+    return any(matches(file) for file in files for matches in matchers)
 
 
 def _translate_glob(pattern: str) -> str:
