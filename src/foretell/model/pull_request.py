@@ -78,6 +78,7 @@ class PullRequestEvent:
     before: str = ""
     label: str = ""
     sender: str = ""
+    is_reopening: bool = False
 
 
 @dataclass(frozen=True, slots=True)

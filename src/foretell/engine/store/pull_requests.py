@@ -9,7 +9,7 @@ that, or `HOST/OWNER/REPO@SHA`.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Protocol
 
@@ -19,6 +19,7 @@ from foretell.model.plan import DeploymentId, Plan, WorkspaceId
 from foretell.model.pull_request import Event, PullRequest, QueueEntry
 
 NO_COMMIT = ""
+_NEVER = datetime.fromtimestamp(0, UTC)
 
 
 class Reaction(StrEnum):
@@ -94,6 +95,8 @@ class PullRequestState:
             `Forks.ON_REQUEST`, a fork is planned only at this commit.
         notice: The check to show if the head has no plan.
         workspace_id: None if the repository belongs to no workspace (a tenant of the server).
+        requested_at: The time of the newest request for `requested_sha`, by GitHub's clock.
+        closed_at: The last time at which the pull request is known to have been closed.
     """
 
     pull_request: PullRequest
@@ -103,6 +106,8 @@ class PullRequestState:
     planned_deployments: tuple[DeploymentId, ...] = ()
     notice: CheckNotice | None = None
     workspace_id: WorkspaceId | None = None
+    requested_at: datetime = _NEVER
+    closed_at: datetime = _NEVER
 
     @property
     def is_head_planned(self) -> bool:

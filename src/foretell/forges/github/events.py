@@ -94,6 +94,7 @@ def _parse_pull_request_event(payload: Mapping[str, Any], action: str) -> PullRe
         before=_read_sha(payload, "before") if action == "synchronize" else "",
         label=_read_string(payload, "label.name") if action == "labeled" else "",
         sender=_read_string(payload, "sender.login"),
+        is_reopening=action == "reopened",
     )
 
 

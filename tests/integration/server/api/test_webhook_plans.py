@@ -307,6 +307,35 @@ async def test_only_a_label_from_a_user_with_write_access_approves_a_fork(
     assert [item for item in await webhook.plan_states() if item[2] == "computing"] == []
 
 
+@pytest.mark.parametrize("seconds", [0, 1])
+async def test_a_late_label_event_approves_a_fork(webhook: WebhookHarness, seconds: int) -> None:
+    webhook.filters = PullRequestFilters(forks=Forks.ON_REQUEST, labels=("plan",))
+    pull = webhook.pull
+    pull.head_repo = 2
+    pull.update(labels=("plan",))
+    request = pull.event("labeled", label={"name": "plan"}) | {"sender": {"login": "dora"}}
+    pull.update(seconds, labels=("plan", "bug"))
+
+    await webhook.process(pull.event("labeled", label={"name": "bug"}))
+    await webhook.process(request)
+
+    assert await webhook.plan_states() == [("front", short_sha(0), "computing")]
+
+
+async def test_a_label_from_before_a_reopening_approves_nothing(webhook: WebhookHarness) -> None:
+    webhook.filters = PullRequestFilters(forks=Forks.ON_REQUEST, labels=("plan",))
+    pull = webhook.pull
+    pull.head_repo = 2
+    pull.update(labels=("plan",))
+    request = pull.event("labeled", label={"name": "plan"}) | {"sender": {"login": "dora"}}
+    pull.update()
+
+    await webhook.process(pull.event("reopened"))
+    await webhook.process(request)
+
+    assert await webhook.plan_states() == []
+
+
 async def test_forks_are_planned_if_the_settings_allow_it(webhook: WebhookHarness) -> None:
     webhook.filters = PullRequestFilters(forks=Forks.ON)
     webhook.pull.head_repo = 2

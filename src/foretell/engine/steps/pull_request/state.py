@@ -6,11 +6,13 @@ push A → B. If that isn't conclusive, the current state is fetched from GitHub
 
 The state also records `requested_sha`, the commit for which a maintainer has requested a plan by
 comment or label. A plan runs code from the pull request, so with `Forks.ON_REQUEST`, that is the
-only commit of a fork that may be planned.
+only commit of a fork that may be planned. Closing the pull request revokes earlier requests. Both
+are ordered by their own timestamps, so they count even if their event is too old to set the head.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
 from enum import Enum, auto
 
 import structlog
@@ -64,6 +66,23 @@ async def _apply_pull_request_event(
     services: PullRequestServices, state: PullRequestState | None, event: PullRequestEvent
 ) -> PullRequestState:
     pull = event.pull_request
+    state = await _choose_newest_state(services, state, event)
+    state = _record_closure(state, event)
+
+    requests_fork_plan = (
+        pull.is_fork
+        and services.filters.forks is Forks.ON_REQUEST
+        and is_trigger_label(services.filters, event.label)
+    )
+    if requests_fork_plan and await has_write_access(services, pull.owner, pull.repo, event.sender):
+        return _authorize(state, pull.sha, pull.updated_at)
+    return state
+
+
+async def _choose_newest_state(
+    services: PullRequestServices, state: PullRequestState | None, event: PullRequestEvent
+) -> PullRequestState:
+    pull = event.pull_request
     if state is not None:
         order = find_event_order(state, event)
         if order is EventOrder.OLDER:
@@ -73,16 +92,35 @@ async def _apply_pull_request_event(
             if fetched:
                 return update_state(state, PullRequestEvent(fetched))
             return update_state_if_open(state, event)
+    return update_state(state, event)
 
-    state = update_state(state, event)
-    requests_fork_plan = (
-        pull.is_fork
-        and services.filters.forks is Forks.ON_REQUEST
-        and is_trigger_label(services.filters, event.label)
-    )
-    if requests_fork_plan and await has_write_access(services, pull.owner, pull.repo, event.sender):
-        return replace(state, requested_sha=pull.sha)
-    return state
+
+def _record_closure(state: PullRequestState, event: PullRequestEvent) -> PullRequestState:
+    """If an event shows that the pull request was closed, revoke the requests up to that time."""
+    pull = event.pull_request
+    if not pull.is_open:
+        closed_at = pull.updated_at
+    elif event.is_reopening:
+        # The `closed` event may be late. A request in the second of the reopening stays valid.
+        closed_at = pull.updated_at - timedelta(seconds=1)
+    else:
+        return state
+
+    if state.requested_at <= closed_at:
+        state = replace(state, requested_sha=NO_COMMIT)
+    return replace(state, closed_at=max(state.closed_at, closed_at))
+
+
+def _authorize(state: PullRequestState, sha: str, requested_at: datetime) -> PullRequestState:
+    """Record a maintainer's request. Only one is kept: that for the head, or else the newest."""
+    if requested_at <= state.closed_at:
+        return state
+
+    head = state.pull_request.sha
+    stored_priority = (state.requested_sha == head, state.requested_at)
+    if (sha == head, requested_at) < stored_priority:
+        return state
+    return replace(state, requested_sha=sha, requested_at=requested_at)
 
 
 async def _accept_comment(services: PullRequestServices, comment: PlanComment) -> bool:
@@ -108,7 +146,7 @@ async def _authorize_commented_commit(
 
     # Authorize before refreshing: the fetched head may have been pushed after the comment.
     if _head_predates_comment(state, comment):
-        state = replace(state, requested_sha=state.pull_request.sha)
+        state = _authorize(state, state.pull_request.sha, comment.created_at)
 
     # GitHub's response can be older than an event that it has already delivered.
     if fetched and fetched.updated_at >= state.pull_request.updated_at:
