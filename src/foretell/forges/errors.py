@@ -11,10 +11,16 @@ from foretell.errors import (
 from foretell.system.http import Response
 
 
+class CredentialsRejected(Forbidden):
+    """Status 401. Unlike a missing permission, this can be temporary."""
+
+
 def make_status_error(response: Response, message: str) -> ForetellError:
     """Return the error for a response's HTTP status. The caller must handle rate limits first."""
     match response.status:
-        case 401 | 403:
+        case 401:
+            return CredentialsRejected(message)
+        case 403:
             return Forbidden(message)
         case 404 | 410:
             return NotFound(message)

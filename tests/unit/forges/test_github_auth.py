@@ -13,6 +13,8 @@ from foretell.forges.github.auth import (
     GithubRepository,
     TokenAuth,
 )
+from foretell.forges.github.client import AUTH_GRACE_PERIOD
+from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
 from tests.support.forges.github_clients import (
     REPO,
@@ -103,10 +105,10 @@ async def test_a_key_can_be_replaced_without_a_restart() -> None:
     keys = [app_key()]
     async with make_http(fake) as http:
         auth = AppAuth(http, "77", lambda: keys[0], fake.clock)
-        await auth.get_token(REPO)
+        token = await auth.get_token(REPO)
         fake.apps[77].keys = [public_key(app_key(1))]
         keys[0] = app_key(1)
-        auth.invalidate_token(REPO)
+        auth.invalidate_token(REPO, token)
         await auth.get_token(REPO)
     assert count_token_requests(fake) == 2
 
@@ -135,12 +137,63 @@ async def test_missing_permissions_of_the_app_are_named() -> None:
             await github.get(REPO, "pulls/7")
 
 
-async def test_a_refused_key_is_an_authentication_error() -> None:
+async def test_overlapping_requests_share_the_replacement_of_a_revoked_token() -> None:
+    barrier = asyncio.Barrier(3)
+
+    class OverlappingLimiter(FakeRateLimiter):
+        async def acquire(self, *args: object, **kwargs: object) -> None:
+            if count_token_requests(fake) == 1:
+                await barrier.wait()  # each request has the first token now
+                if count_token_requests(fake) == 1:
+                    fake.revoke_tokens()
+
     fake = make_fake_github()
+    async with open_client(fake, rate_limiter=OverlappingLimiter()) as github:
+        await asyncio.gather(*(github.get(REPO, "pulls/7") for _ in range(barrier.parties)))
+    assert count_token_requests(fake) == 2
+
+
+async def test_a_token_that_was_already_discarded_can_be_renewed() -> None:
+    fake = make_fake_github()
+    async with make_http(fake) as http:
+        auth = make_app_auth(fake, http)
+        token = await auth.get_token(REPO)
+        assert auth.invalidate_token(REPO, token)
+        assert auth.invalidate_token(REPO, token)
+
+
+@pytest.mark.parametrize(
+    ("token", "path"),
+    [("", "pulls/7"), ("", "/installation"), ("", "access_tokens"), ("ghp_1", "pulls/7")],
+)
+async def test_status_401_is_permanent_only_if_it_lasts(token: str, path: str) -> None:
+    clock = ManualClock()
+    fake = make_fake_github(clock)
+    async with open_client(fake, token=token) as github:
+        for _ in range(2):
+            fake.faults.append(Fault(path=path, status=401, times=100))
+            with pytest.raises(Unavailable, match="401"):
+                await github.get(REPO, "pulls/7")
+            clock.advance(AUTH_GRACE_PERIOD)
+            with pytest.raises(Forbidden, match="401"):
+                await github.get(REPO, "pulls/7")
+
+            fake.faults.clear()
+            fake.add_token("ghp_1", "octocat", {"pull_requests": "write"})
+            await github.get(REPO, "pulls/7")
+            fake.revoke_tokens()
+
+
+async def test_a_refused_key_is_an_authentication_error() -> None:
+    clock = ManualClock()
+    fake = make_fake_github(clock)
     fake.apps[77].keys = []
     async with open_client(fake) as github:
+        with pytest.raises(Unavailable, match="check the credentials"):
+            await github.get_author()
+        clock.advance(AUTH_GRACE_PERIOD)
         with pytest.raises(Forbidden, match="check the credentials"):
-            await github.get(REPO, "pulls/7")
+            await github.get_author()
 
 
 @pytest.mark.parametrize(

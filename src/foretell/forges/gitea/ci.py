@@ -7,6 +7,7 @@ Source: Gitea docs, "Compared to GitHub Actions", "Actions variables" and "API U
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from datetime import timedelta
 
 from foretell.forges.gitea.history import GiteaHistory
 from foretell.forges.github.auth import TokenAuth
@@ -53,8 +54,10 @@ async def open_repository(
     async with HttpClient(require_env(environ, "GITHUB_API_URL"), options) as http:
         name = "Forgejo" if environ.get("FORGEJO_ACTIONS") else "Gitea"
         auth = TokenAuth(http, token, forge_name=name)
+        github = Github(http, auth, InMemoryRateLimiter(), SystemClock(), forge_name=name)
+        github.auth_grace_period = timedelta(0)  # `GiteaHistory` has fallbacks for Forbidden
         yield GithubRepositoryClient(
-            github=Github(http, auth, InMemoryRateLimiter(), SystemClock(), forge_name=name),
+            github=github,
             repository=read_workflow_repository(environ),
             job_url=job_url,
             check_prefix="foretell",

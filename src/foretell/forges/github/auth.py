@@ -25,6 +25,7 @@ from typing import Any, Protocol
 from urllib.parse import parse_qsl
 
 from foretell.errors import Forbidden, NotFound, Unavailable
+from foretell.forges.errors import CredentialsRejected
 from foretell.forges.github.app_keys import sign_jwt, split_pem_keys
 from foretell.system.clock import Clock
 from foretell.system.http import HttpClient, Response
@@ -73,7 +74,7 @@ class Auth(Protocol):
         Raises NotFound if the App isn't installed. Can also raise Forbidden or Unavailable.
         """
 
-    def invalidate_token(self, repository: GithubRepository) -> bool:
+    def invalidate_token(self, repository: GithubRepository, token: str) -> bool:
         """Discard a rejected token. Return whether a new one can be tried."""
 
     def get_rate_limit_account(self, repository: GithubRepository) -> str:
@@ -97,7 +98,7 @@ class TokenAuth:
     async def get_token(self, repository: GithubRepository) -> str:
         return self._token
 
-    def invalidate_token(self, repository: GithubRepository) -> bool:
+    def invalidate_token(self, repository: GithubRepository, token: str) -> bool:
         """Return False: a configured token can't be renewed."""
         return False
 
@@ -164,9 +165,14 @@ class AppAuth:
                 await self._renew_token(installation, repository)
             return installation.token
 
-    def invalidate_token(self, repository: GithubRepository) -> bool:
+    def invalidate_token(self, repository: GithubRepository, token: str) -> bool:
         """Discard the token and the installation's id, since the App may have been reinstalled."""
-        return self._installations.pop(_normalize_case(repository), None) is not None
+        key = _normalize_case(repository)
+        installation = self._installations.get(key)
+        # An overlapping request may have discarded or replaced the token already.
+        if installation and installation.token == token:
+            del self._installations[key]
+        return True
 
     def get_rate_limit_account(self, repository: GithubRepository) -> str:
         """Return the repository's owner: an App has separate rate limits for each owner."""
@@ -312,7 +318,7 @@ def _read_json_or_raise(response: Response, description: str, forge_name: str = 
     reason = f"(status {response.status}): {response.text(200)}"
     message = f"cannot get {description} from {forge_name} {reason}"
     if response.status == 401:
-        raise Forbidden(f"{message}; check the credentials and this machine's clock")
+        raise CredentialsRejected(f"{message}; check the credentials and this machine's clock")
     if response.status == 404:
         raise NotFound(message)
     if response.status == 422:

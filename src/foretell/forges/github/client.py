@@ -6,8 +6,8 @@ All code that calls the same GitHub server shares one client. The API of an Ente
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -15,8 +15,9 @@ from foretell.errors import (
     ForetellError,
     NotFound,
     RateLimited,
+    Unavailable,
 )
-from foretell.forges.errors import make_status_error
+from foretell.forges.errors import CredentialsRejected, make_status_error
 from foretell.forges.github.auth import (
     NEXT_PAGE_LINK,
     AppAuth,
@@ -39,6 +40,8 @@ WRITE_BURST = 10
 DEFAULT_RETRY_DELAY = timedelta(minutes=1)
 """The wait after a secondary rate limit that doesn't specify one."""
 _MAX_RETRY_DELAY = timedelta(hours=1)
+AUTH_GRACE_PERIOD = timedelta(minutes=5)
+"""How long status 401 counts as an outage, before the credentials count as invalid."""
 PAGE_SIZE = 100
 """The largest page size of GitHub."""
 _REDIRECT_STATUSES = frozenset({301, 307, 308})
@@ -51,6 +54,9 @@ class Github:
     Unavailable (5xx, no response), or RateLimited. If GitHub asks for a delay, all workers pause
     their requests for that long. A request waits up to `max_wait` for Foretell's own rate limit,
     then raises RateLimited, so that the worker can do something else.
+
+    Status 401 raises Unavailable until it has lasted for `auth_grace_period`. Callers treat
+    Forbidden as final, so a brief failure would otherwise lose a report or a maintainer's request.
 
     `forge_name` names the server in errors, because Gitea and Forgejo offer a part of this API.
     """
@@ -71,6 +77,8 @@ class Github:
         self._rate_limiter = rate_limiter
         self._clock = clock
         self._max_wait = max_wait
+        self._rejected_since: dict[str, datetime] = {}
+        self.auth_grace_period = AUTH_GRACE_PERIOD
         self.on_failure: Callable[[ForetellError], None] | None = None
         """An optional callback that is called with each error before it's raised."""
 
@@ -86,7 +94,8 @@ class Github:
 
     async def get_author(self) -> Author:
         """Return the account of these credentials."""
-        return await self._auth.get_author()
+        with self._apply_auth_grace_period("author"):
+            return await self._auth.get_author()
 
     async def get(
         self, repository: GithubRepository, path: str, params: Mapping[str, str] | None = None
@@ -163,30 +172,48 @@ class Github:
         else:
             full_path = f"{repository.path}/{path}".removesuffix("/")
 
-        async def send() -> Response:
-            headers = make_headers(await self._auth.get_token(repository))
-            await self._wait_for_rate_limit(repository, is_write=method != "GET")
+        is_write = method != "GET"
+
+        async def send(token: str) -> Response:
+            headers = make_headers(token)
+            await self._wait_for_rate_limit(repository, is_write=is_write)
             return await self._http.request(
                 method, full_path, body=body, params=params, headers=headers, idempotent=idempotent
             )
 
+        scope = self._make_rate_limit_key(repository, is_write=is_write)
         try:
-            response = await send()
-            if response.status == 401 and self._auth.invalidate_token(repository):
-                response = await send()
-            if response.status in _REDIRECT_STATUSES:
-                # Don't follow it: the new name may belong to another workspace (tenant).
-                raise NotFound(
-                    f"the repository {repository.owner}/{repository.name} was renamed or moved: "
-                    "put its new name in the inventory"
-                )
-            if 200 <= response.status < 300:
-                return response
-            raise await self._make_error(method, repository, full_path, response)
+            with self._apply_auth_grace_period(scope):
+                token = await self._auth.get_token(repository)
+                response = await send(token)
+                if response.status == 401 and self._auth.invalidate_token(repository, token):
+                    response = await send(await self._auth.get_token(repository))
+                if response.status in _REDIRECT_STATUSES:
+                    # Don't follow it: the new name may belong to another workspace (tenant).
+                    raise NotFound(
+                        f"the repository {repository.owner}/{repository.name} was renamed or "
+                        "moved: put its new name in the inventory"
+                    )
+                if 200 <= response.status < 300:
+                    return response
+                raise await self._make_error(method, repository, full_path, response)
         except ForetellError as error:
             if self.on_failure:
                 self.on_failure(error)
             raise
+
+    @contextmanager
+    def _apply_auth_grace_period(self, scope: str) -> Iterator[None]:
+        """Convert status 401 to Unavailable at first. A success in `scope` resets the period."""
+        try:
+            yield
+        except CredentialsRejected as error:
+            now = self._clock.now()
+            rejected_since = self._rejected_since.setdefault(scope, now)
+            if now - rejected_since < self.auth_grace_period:
+                raise Unavailable(error.message) from error
+            raise
+        self._rejected_since.pop(scope, None)
 
     async def _wait_for_rate_limit(self, repository: GithubRepository, *, is_write: bool) -> None:
         rate = WRITES_PER_SECOND if is_write else READS_PER_SECOND
