@@ -345,6 +345,14 @@ class Reason(StrEnum):
 
     If the target does run a newer version, [record that
     version](../guides/server.md#4-record-what-is-deployed)."""
+    NOT_RECORDED = "not-recorded"
+    """No deployed version is recorded for a target. For a pull request of the repository that the
+    target renders, Foretell compares with the merge base. Otherwise, all objects show as added.
+    The target stays in the suggested selector, because it may run any version.
+
+    `no deployed version is recorded`
+
+    [Record the deployed version](../guides/server.md#4-record-what-is-deployed)."""
     NOTE = "note"
     """Foretell's render differs from the real deployment in a way that usually doesn't matter.
 

@@ -36,6 +36,8 @@ class Consequence(Flag):
     """A mandatory rule doesn't pass, unless its policy has `onIncomplete: warn`."""
     UNPROVEN_FINDINGS = auto()
     """Findings don't block, because a guessed input may have caused them."""
+    UNPROVEN_BASELINE = auto()
+    """The target may run something else than the old side, so it's always suggested for deploy."""
 
 
 _HIDDEN = Consequence.UNKNOWN | Consequence.INCOMPLETE_INPUT
@@ -83,6 +85,7 @@ CONSEQUENCES: Mapping[Reason, Consequence] = {
     Reason.NOT_FOLLOWED: Consequence.REVIEW | Consequence.INCOMPLETE_INPUT,
     Reason.SHARED_OBJECT: Consequence.REVIEW | Consequence.OUTSIDE_DIFF,
     Reason.NOT_EVALUATED: Consequence.UNKNOWN_IF_EMPTY,
+    Reason.NOT_RECORDED: Consequence.UNPROVEN_BASELINE,
     Reason.DEFAULT_VALUES: Consequence.NONE,
     Reason.ASKS_CLUSTER: Consequence.NONE,
     Reason.NOT_CHECKED: Consequence.NONE,

@@ -8,11 +8,13 @@ fields, which `choose_revision` reads in the same way for Helm, Argo CD and Terr
 """
 
 import re
-from typing import Final
+from dataclasses import replace
+from typing import Any, Final
 
 from foretell.errors import InvalidRequest, Problem
-from foretell.model.context import Version, make_version
+from foretell.model.context import Side, TargetBranch, Version, make_version
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest
+from foretell.text.nested import map_strings
 
 COMMIT_KEYS: Final = ("commit", "git/sha")
 """The keys in a version's metadata that name its commit."""
@@ -57,6 +59,25 @@ def choose_revision(
         return head.sha.lower()
     numbers = list(_read_metadata(version.metadata, _PULL_REQUEST_KEYS, _PR_NUMBER).values())
     return f"refs/pull/{numbers[0]}/head" if numbers else ""
+
+
+def make_merge_base_side(proposed: Side, branch: TargetBranch, head: CommitRef) -> Side:
+    """Return the side that renders a pull request's merge base in place of its head."""
+    sha = branch.merge_base
+
+    def replace_head(fields: JsonObject) -> dict[str, Any]:
+        return dict(map_strings(fields, lambda text: sha if text == head.sha else text))
+
+    metadata = replace_head(proposed.version.metadata) | {"git/sha": sha, "git/branch": branch.name}
+    metadata |= {key: sha for key in COMMIT_KEYS if key in metadata}
+    # Drop the number, or a template such as `refs/pull/NUMBER/head` selects the head on both sides.
+    for key in _PULL_REQUEST_KEYS:
+        metadata.pop(key, None)
+
+    version = Version(sha, config=replace_head(proposed.version.config), metadata=metadata)
+    # The request's other overrides, such as Helm values, are a part of the change.
+    request_config = {"revision": sha} if "revision" in proposed.request_config else {}
+    return replace(proposed, version=version, request_config=request_config, is_merge_base=True)
 
 
 def require_commit(request: PlanRequest) -> str:

@@ -10,6 +10,7 @@ import json
 from collections.abc import Callable, Sequence
 from itertools import groupby
 
+from foretell.model.diagnostic import Consequence
 from foretell.model.rollup import TargetRollup
 from foretell.model.target import is_target_list
 
@@ -22,8 +23,13 @@ def suggest_selector(targets: Sequence[TargetRollup]) -> str | None:
 
     It omits only the targets that are proven unchanged.
     """
-    selector = build_selector(targets, lambda rollup: rollup.has_changes is not False)
+    selector = build_selector(targets, _may_need_deploy)
     return selector if selector and len(selector.encode()) <= SELECTOR_LIMIT else None
+
+
+def _may_need_deploy(rollup: TargetRollup) -> bool:
+    beyond_diff = Consequence.OUTSIDE_DIFF | Consequence.UNPROVEN_BASELINE
+    return rollup.has_changes is not False or bool(rollup.consequences & beyond_diff)
 
 
 def build_selector(

@@ -52,6 +52,9 @@ class Agent(ABC):
     """Plan only deployments with `plan.enabled: true`, for example because a plan costs money."""
     detects_drift: bool = False
     """Whether a plan reads the real objects, so that it shows changes that were made by hand."""
+    always_reads_live_state: bool = False
+    """Whether the old side of a diff comes from the target, even if a version is recorded.
+    `detects_drift` implies this."""
     shares_renders: bool = False
     """Whether targets with the same config reuse cached work. One worker then plans them."""
     has_peers: bool = False
@@ -83,6 +86,11 @@ class Agent(ABC):
     only if `repository.url` is `.`, and only to values without secrets. `a.b` is the key `b` of the
     map `a`, and `a.*` is any of its keys.
     """
+
+    @property
+    def renders_records(self) -> bool:
+        """Whether the old side of a diff is rendered from the record of a deployment."""
+        return not (self.always_reads_live_state or self.detects_drift)
 
     @abstractmethod
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:

@@ -58,16 +58,32 @@ async def _fetch_branch(forge: Forge, head: CommitRef, name: str) -> TargetBranc
 
 def add_baseline(done: Done, context: DispatchContext, agent: Agent) -> Done:
     """Add the baseline, and notes on unrelated changes, to an outcome and its applications."""
+    if _shows_all_as_new(done):
+        context = replace(context, current=None)  # the agent has rejected the merge base, if any
+
     compared = done.compared
     if compared.baseline is None:
         compared = _fill_in_baseline(compared, context, agent)
 
     notes = _explain_unrelated_changes(compared, context)
+    if agent.renders_records and context.current and context.current.is_merge_base:
+        baseline = "the target branch" if compared.merged_into else "the pull request's merge base"
+        detail = f"no deployed version is recorded, so this plan compares with {baseline}"
+        notes.append(Diagnostic(Reason.NOT_RECORDED, detail))
+
     applications = {
         name: _add_to_outcome(application, compared, notes)
         for name, application in done.applications.items()
     }
     return replace(_add_to_outcome(done, compared, notes), applications=applications)
+
+
+def _shows_all_as_new(done: Done) -> bool:
+    return any(
+        diagnostic.reason is Reason.NOT_RECORDED
+        for outcome in (done, *done.applications.values())
+        for diagnostic in outcome.diagnostics
+    )
 
 
 def _fill_in_baseline(

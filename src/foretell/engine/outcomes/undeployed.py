@@ -24,7 +24,7 @@ from foretell.model.finding import Severity
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.result import UNRENDERED, Done, KindResult
-from foretell.model.revision import is_same_commit
+from foretell.model.revision import is_same_commit, make_merge_base_side
 from foretell.reasons import Reason
 from foretell.system.quiet import get_log
 
@@ -87,16 +87,10 @@ async def _compare_with_target_branch(agents: Agents, context: DispatchContext) 
 
 def _make_branch_context(context: DispatchContext) -> DispatchContext:
     """Return the context with the target branch in place of the deployed version."""
-    branch = context.target_branch
-    assert branch is not None
-    side = context.side
-
-    metadata = {**side.version.metadata, "git/sha": branch.merge_base, "git/branch": branch.name}
-    # Drop the number, or a template such as `refs/pull/NUMBER/head` selects the head on both sides.
-    metadata.pop("github/pull-request", None)
-
-    version = replace(side.version, tag=branch.merge_base, metadata=metadata)
-    return replace(context, current=replace(side, version=version, is_merge_base=True))
+    assert context.target_branch is not None
+    assert context.head is not None
+    side = make_merge_base_side(context.side, context.target_branch, context.head)
+    return replace(context, current=side)
 
 
 def _exempt_unchanged_applications(*, vs_deployed: Done, vs_branch: Done) -> Done:

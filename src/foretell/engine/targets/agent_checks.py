@@ -27,6 +27,7 @@ class AgentCheck:
         request_error: Why the request's `jobAgentConfig` is forbidden, or None. It fails only the
             targets that use this agent.
         reads_live_state: Whether it queries the target if no deployed version is recorded.
+        renders_records: Whether the old side of its diff comes from the record of a deployment.
         keys: The config keys that a pull request may change.
     """
 
@@ -34,6 +35,7 @@ class AgentCheck:
     disabled_reason: str | None
     request_error: str | None
     reads_live_state: bool
+    renders_records: bool
     keys: AgentKeys
 
 
@@ -72,6 +74,7 @@ def _check_agent(
             disabled_reason=disabled_reason,
             request_error=None,
             reads_live_state=False,
+            renders_records=False,
             keys=AgentKeys(),
         )
 
@@ -90,6 +93,7 @@ def _check_agent(
         disabled_reason=disabled_reason,
         request_error=request_error,
         reads_live_state=agent.reads_live_state(config),
+        renders_records=agent.renders_records,
         keys=AgentKeys(
             repository_keys=agent.repository_keys,
             connection_keys=agent.connection_keys,

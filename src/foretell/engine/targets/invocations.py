@@ -28,7 +28,8 @@ from foretell.model.agent_pairs import AgentPair
 from foretell.model.context import AgentRef, DispatchContext, Revisions, Side, Version, make_version
 from foretell.model.inventory import AgentSpec
 from foretell.model.invocation import Status
-from foretell.model.plan import AgentId, InvocationId, Plan, PlanRequest
+from foretell.model.plan import AgentId, InvocationId, Plan
+from foretell.model.revision import make_merge_base_side
 from foretell.model.target import SelectorMatcher
 from foretell.system.ids import new_id
 from foretell.system.reads import Changes
@@ -151,11 +152,13 @@ class InvocationBuilder:
         # No version is recorded. Unless the agent can query the target, assume that the pull
         # request's merge base is deployed.
         request = self._plan.request
-        reads_live_state = self._agent_checks[spec.type, spec.name].reads_live_state
-        if reads_live_state or not request.webhook.merge_base:
+        check = self._agent_checks[spec.type, spec.name]
+        branch = self._inputs.target_branch
+        if branch is None or request.github is None or check.reads_live_state:
             return None
-        side = builder.build_side(target, spec, _make_merge_base_version(request))
-        return replace(side, is_merge_base=True)
+        if not (check.renders_records or request.is_from_webhook):
+            return None
+        return make_merge_base_side(self._build_proposed_side(head, spec), branch, request.github)
 
     def _restrict(
         self, context: DispatchContext, spec: AgentSpec, check: AgentCheck
@@ -240,10 +243,3 @@ def _reject(invocation: PlannedInvocation, error: ForetellError) -> PlannedInvoc
 
 def _make_ref(spec: AgentSpec) -> AgentRef:
     return AgentRef(spec.id, spec.name, spec.type)
-
-
-def _make_merge_base_version(request: PlanRequest) -> Version:
-    sha = request.webhook.merge_base
-    branch = request.webhook.base_branch
-    metadata = {**request.metadata, "git/sha": sha, "git/branch": branch}
-    return Version(sha, metadata=metadata)

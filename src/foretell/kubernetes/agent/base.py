@@ -12,6 +12,7 @@ control the agent needs:
 
 from abc import abstractmethod
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Generic, TypeVar
 
@@ -93,7 +94,27 @@ class KubernetesAgent(Agent, Generic[C]):
         ):
             with mask_errors():
                 context = await fetch_revisions(context, self.checkouts, self.tools)
+            branch = context.target_branch
+            if (
+                context.current
+                and context.current.is_merge_base
+                and branch
+                and not branch.plans_merge
+            ):
+                return await self._plan_against_merge_base(context, branch.merge_base)
             return await self._plan(context)
+
+    async def _plan_against_merge_base(self, context: DispatchContext, merge_base: str) -> Done:
+        """Plan an API request, or show all objects as new if the merge base isn't a baseline.
+
+        Only the render shows whether the target uses the pull request's repository, because its URL
+        may be a secret. The merge base also fails if the pull request adds the chart.
+        """
+        with suppress(AgentRejected):  # an error of the proposed side occurs again below
+            done = await self._plan(context)
+            if done.compared.current_commit == merge_base:
+                return done
+        return await self._plan(replace(context, current=None))
 
     async def _configure_sides(self, context: DispatchContext) -> ConfiguredSides[C]:
         phases = PhaseTimer(self.tools.clock)

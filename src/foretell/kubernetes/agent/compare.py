@@ -31,9 +31,10 @@ from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplicati
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
 from foretell.model.context import ComparisonMode, DispatchContext
-from foretell.model.diagnostic import is_unknown
+from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import Key, derive_key_with_id
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 
@@ -53,13 +54,15 @@ async def compare_target(
     """Return the result of `compare_manifests` as an outcome, with a note if a side is missing."""
     diff = await compare_manifests(tools, current, proposed, diff_config)
     warnings = diff.warnings
+    diagnostics = diff.diagnostics
     if proposed is None and are_all_deleted(diff.result.resources):
         warnings = (TARGET_REMOVED_NOTE, *warnings)
     if current is None and context.mode is ComparisonMode.REVISIONS:
         warnings = (*warnings, TARGET_ADDED_NOTE)
     elif current is None:
-        warnings = (*warnings, f"{UNKNOWN_CURRENT_NOTE}: {diff_config.unknown_current_hint}")
-    return Done((diff.result,), notes=warnings, diagnostics=diff.diagnostics)
+        detail = f"{UNKNOWN_CURRENT_NOTE}: {diff_config.unknown_current_hint}"
+        diagnostics = (*diagnostics, Diagnostic(Reason.NOT_RECORDED, detail))
+    return Done((diff.result,), notes=warnings, diagnostics=diagnostics)
 
 
 async def compare_manifests(

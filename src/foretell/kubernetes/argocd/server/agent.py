@@ -56,6 +56,7 @@ class ArgoCdAgent(Agent):
 
     type = "argo-cd"
     config_reader = CONFIG
+    always_reads_live_state = True
     timeout = timedelta(minutes=30)
     """Includes the time that a target waits behind other targets of the same Argo CD server. The
     `timeout` in the config starts only after that wait."""

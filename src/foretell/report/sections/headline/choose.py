@@ -15,7 +15,9 @@ from collections.abc import Sequence
 
 from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus
+from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
+from foretell.reasons import Reason
 from foretell.report.changes.applications import ApplicationChange
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.target_status import fails_on_assumption, is_unknown
@@ -43,7 +45,22 @@ def write_headline(
     targets = [
         rollup for rollup in report.targets if rollup.is_affected and not rollup.is_undeployed
     ]
-    return _choose_form(HeadlineContext(report, destinations, targets, applications))
+    headline = _choose_form(HeadlineContext(report, destinations, targets, applications))
+
+    unrecorded = [rollup for rollup in targets if _lacks_baseline(rollup)]
+    if not unrecorded:
+        return headline
+    where = f" for {destinations.describe(unrecorded)}" if len(unrecorded) < len(targets) else ""
+    return headline.append(f" (no deployed version is recorded{where})")
+
+
+def _lacks_baseline(rollup: TargetRollup) -> bool:
+    """Return whether a target's objects show as new only because no version is recorded."""
+    return any(
+        diagnostic.reason is Reason.NOT_RECORDED and invocation.evidence.compared.baseline is None
+        for invocation in rollup.target.invocations
+        for diagnostic in invocation.evidence.diagnostics
+    )
 
 
 def _choose_form(context: HeadlineContext) -> Headline:
