@@ -76,6 +76,7 @@ nav:
       - Server:
           - guides/server.md
           - guides/kubernetes.md
+          - guides/record.md
           - guides/request-a-plan.md
           - guides/github.md
           - guides/github-webhook.md

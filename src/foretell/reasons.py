@@ -167,6 +167,13 @@ class Reason(StrEnum):
     `cannot tell whether the backend changes, because init fails for the base's backend`
 
     Compare the repaired files yourself."""
+    UNUSABLE_RECORD = "unusable-record"
+    """A server can't render the version that is recorded as deployed. For example, its tag doesn't
+    exist, a secret that it used is gone, or the target now has another type of job agent.
+
+    `the recorded version 1.8.2 can't be rendered`
+
+    [Replace or delete the record](../guides/record.md#replace-or-delete-a-record)."""
     TIMING = "timing"
     """The result depends on the order in which two changes reach the cluster. For example, you
     change both a Flux Kustomization and its files, and Flux may deploy the new files with the old
@@ -254,6 +261,16 @@ class Reason(StrEnum):
 
     [List the path under `discovery.apps`](../guides/discovery.md#override-auto-detection), with the
     environments that you deploy it to."""
+    ASSUMED_INVENTORY = "assumed-inventory"
+    """A server rendered the deployed version with today's inventory, or a part of it, so the diff
+    can lack changes of variables and config. Either the record is older than snapshots, or a
+    setting that contains a credential has changed since. The target stays in the suggested
+    selector.
+
+    `the record of 1.8.2 has no snapshot, so it's rendered with today's variables and config`
+
+    The next recorded deployment fixes this. If the target matches today's inventory, you can
+    [replace the record](../guides/record.md#replace-or-delete-a-record) now."""
     REPAIRED = "repaired"
     """The base revision can't be rendered, and your change repairs it. Objects that are missing
     from the base's render appear as added, although they may already exist in the cluster.
@@ -352,7 +369,7 @@ class Reason(StrEnum):
 
     `no deployed version is recorded`
 
-    [Record the deployed version](../guides/server.md#4-record-what-is-deployed)."""
+    [Record the deployed version](../guides/record.md)."""
     NOTE = "note"
     """Foretell's render differs from the real deployment in a way that usually doesn't matter.
 

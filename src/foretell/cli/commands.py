@@ -85,6 +85,7 @@ _COMMANDS_BY_TASK: Final = {
         "worker": CommandEntry("service:worker", "Run an additional worker for a server."),
         "migrate": CommandEntry("service:migrate", "Migrate the database schema."),
         "token": CommandEntry("token:app", "Create, list and revoke API tokens."),
+        "record": CommandEntry("record:record", "Record on a server that a version is deployed."),
         "show": CommandEntry("show:show", "Show a plan that is stored on a server."),
     },
     "Run in Kubernetes": {

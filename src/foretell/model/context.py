@@ -16,16 +16,17 @@ server stores them as JSON (see `server/store/stored_names.py` for renames), and
 `engine/plans/retry.py` hashes all fields but the ids to detect that an input has changed.
 """
 
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest
-from foretell.model.diagnostic import Assumption, AssumptionKind
+from foretell.model.diagnostic import Assumption, AssumptionKind, Diagnostic
 from foretell.model.finding import Amendment
 from foretell.model.inventory import (
     COMPARE_ALL,
     NO_GUESSES,
+    AgentSpec,
     CompareSettings,
     Guesses,
 )
@@ -125,15 +126,36 @@ class TargetBranch:
 
 
 @dataclass(frozen=True, slots=True)
-class Deployed:
-    """A version that a client has recorded as deployed to a target.
+class InventorySnapshot:
+    """The inventory's input to one target's render, at the time of a deployment.
 
     Attributes:
-        variables: The values that it was deployed with, or None to use the inventory's.
+        agents: The selected agents. Their configs include the deployment's overrides.
+        variables, deployment, environment, resource, clusters: As in `Side`.
+    """
+
+    agents: tuple[AgentSpec, ...]
+    variables: JsonObject
+    deployment: JsonObject
+    environment: JsonObject
+    resource: JsonObject
+    clusters: tuple[JsonObject, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Deployed:
+    """The *record* of a deployment: a version that a client has reported as running on a target.
+
+    Attributes:
+        variables: The values that the client has reported, which replace the snapshot's.
+        snapshot: None in a record from before Foretell took snapshots.
+        recorded_by: The name of the client's token, or None in such an older record.
     """
 
     version: Version
     variables: JsonObject | None = None
+    snapshot: InventorySnapshot | None = None
+    recorded_by: str | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +174,8 @@ class Side:
         clusters: The inventory's Argo CD clusters, such as `{"name": "eu-1", "labels": {...}}`.
         is_merge_base: Whether `version` is the pull request's merge base, which is the fallback
             if no deployed version is recorded.
+        borrowed_keys: For a snapshot, the config keys that take today's credentials and
+            restrictions from the proposed side. See `engine/targets/snapshots.py`.
     """
 
     version: Version
@@ -166,6 +190,13 @@ class Side:
     clusters: tuple[JsonObject, ...] = ()
     is_merge_base: bool = False
     guesses: Guesses = NO_GUESSES
+    borrowed_keys: tuple[str, ...] = ()
+
+    def with_reported_variables(self, variables: JsonObject | None) -> "Side":
+        """Return the side with a client's variables, if there are any."""
+        if variables is None:
+            return self
+        return replace(self, variables=variables, inventory_variables=self.variables)
 
     def build_template_variables(self) -> dict[str, Any]:
         """Return the variables for templates.
@@ -249,6 +280,8 @@ class DispatchContext:
     """Render the unchanged charts and directories too (`foretell plan --all`)."""
     assumption: Assumption | None = None
     """A guess that the target depends on. The engine adds it to the agent's result."""
+    record_diagnostics: tuple[Diagnostic, ...] = ()
+    """Reasons why `current` may differ from the deployment. The engine adds them to the result."""
     amendments: tuple[Amendment, ...] = ()
     """Replacements that the engine applies to the agent's findings."""
 

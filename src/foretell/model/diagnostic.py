@@ -65,6 +65,7 @@ CONSEQUENCES: Mapping[Reason, Consequence] = {
     Reason.NOT_COMPARABLE: _HIDDEN,
     Reason.SEVERAL_DEFINITIONS: _HIDDEN,
     Reason.ONE_SIDE: _HIDDEN,
+    Reason.UNUSABLE_RECORD: _HIDDEN,
     Reason.TIMING: _HIDDEN,
     Reason.RESUMED: _HIDDEN,
     Reason.OUTDATED_DEPENDENCY: _HIDDEN,
@@ -76,6 +77,7 @@ CONSEQUENCES: Mapping[Reason, Consequence] = {
     # Rules get everything that a repair deploys. Blocking it would keep the base broken.
     Reason.UNREADABLE_BASE: Consequence.UNKNOWN,
     Reason.REPAIRED: _ASSUMED | Consequence.UNKNOWN_IF_EMPTY,
+    Reason.ASSUMED_INVENTORY: _ASSUMED | Consequence.UNPROVEN_BASELINE,
     Reason.PLACEHOLDER: _GUESSED | Consequence.UNKNOWN_IF_EMPTY,
     # If the source is really another repository, an empty diff is still right.
     Reason.ASSUMED_SOURCE: _GUESSED,

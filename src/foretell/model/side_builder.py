@@ -12,7 +12,7 @@ deployment's overrides and variables. A variable can have a different value for 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import InvalidRequest
@@ -53,20 +53,17 @@ class SideBuilder:
         agent: AgentSpec,
         version: Version,
         *,
-        variables: JsonObject | None = None,
         request_config: JsonObject | None = None,
     ) -> Side:
         """Return the input of an agent for `version`.
 
         Args:
-            variables: Values that a client has recorded as deployed. They replace the inventory's,
-                which remain available as `Side.inventory_variables`.
             request_config: The client's overrides of the agent's config.
 
         Raises:
             InvalidRequest: A variable has no value for the target, or an ambiguous one.
         """
-        side = Side(
+        return Side(
             version=version,
             variables=resolve_variables(self.deployment.variables, target.resource, self.matches),
             agent_config=merge_config(agent.config, self.deployment.job_agent_config),
@@ -78,9 +75,6 @@ class SideBuilder:
             clusters=self.clusters,
             guesses=target.resource.guesses,
         )
-        if variables is None:
-            return side
-        return replace(side, variables=variables, inventory_variables=side.variables)
 
 
 def resolve_variables(

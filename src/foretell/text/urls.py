@@ -201,3 +201,12 @@ def _parse_userinfo(userinfo: str, scheme: str) -> tuple[str, str]:
     if hides_host or not is_safe_user or _CONTROL_CHARACTER.search(user + password):
         raise InvalidRequest(_INVALID_URL_OR_PATH_MESSAGE)
     return user, password
+
+
+def remove_credentials(text: str) -> str:
+    """Remove `user:password@` from an HTTP or OCI URL. Other texts and templates stay unchanged.
+
+    >>> remove_credentials("https://ci:s3cret@example.com/{{ deployment.slug }}.git")
+    'https://example.com/{{ deployment.slug }}.git'
+    """
+    return re.sub(r"(?i)\A(https?|oci)://[^/{]*@", r"\1://", text)

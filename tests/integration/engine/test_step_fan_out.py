@@ -199,13 +199,9 @@ async def test_the_current_side_is_what_was_deployed(harness: EngineHarness) -> 
     harness.resources = make_resources(2)
     await harness.save_inventory()
     async with harness.store.begin() as tx:
-        await tx.record_deployed(
-            harness.deployment.id,
-            harness.environments[0].id,
-            harness.resources[0].id,
-            deployed=Deployed(Version("v1"), {"was": "so"}),
-            at=harness.clock.now(),
-        )
+        target = harness.environments[0].id, harness.resources[0].id
+        records = {target: Deployed(Version("v1"), {"was": "so"})}
+        await tx.save_records(harness.deployment.id, records, harness.clock.now())
     await harness.run_plan()
     deployed, undeployed = sorted(agent.contexts, key=lambda context: context.side.resource["name"])
     assert deployed.current is not None

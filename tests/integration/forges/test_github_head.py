@@ -122,9 +122,7 @@ async def test_without_a_recorded_version_the_merge_base_is_current(head: HeadHa
     async with head.store.begin() as tx:
         target = head.environments[0].id, head.resources[0].id
         deployed = Deployed(Version("v1"))
-        await tx.record_deployed(
-            head.deployment.id, *target, deployed=deployed, at=head.clock.now()
-        )
+        await tx.save_records(head.deployment.id, {target: deployed}, head.clock.now())
     await head.process(head.pull.event("opened"))
     sides = {slug: context.current for slug, context in head.contexts.items()}
     tags = {slug: side and side.version.tag for slug, side in sides.items()}

@@ -460,6 +460,8 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
 WITHOUT_SCENARIO = {
     Reason.NOT_EVALUATED: "it needs helmfile, which the fast tests don't install",
     Reason.UNPINNED: "it needs a registry",
+    Reason.ASSUMED_INVENTORY: "it needs a server: see test_recorded_versions.py",
+    Reason.UNUSABLE_RECORD: "it needs a server: see test_recorded_versions.py",
     Reason.NOT_RECORDED: "it needs a server: see test_recorded_versions.py",
 }
 CASES = [(reason, name) for reason, scenarios in SCENARIOS.items() for name in scenarios]

@@ -4,10 +4,12 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+import psycopg
 import pytest
 
 from foretell.reasons import Reason
 from tests.support.everyday.plans import get_diagnostic
+from tests.support.server.database import dump_database
 from tests.support.server.hosted_repository import (
     NO_DELETES,
     REPOSITORY,
@@ -98,3 +100,164 @@ async def test_all_objects_are_new_unless_the_merge_base_is_rendered(
 
     assert list_actions(plan) == {"menu": "add", "theme": "add"}
     assert plan["headline"].endswith("(no deployed version is recorded)")
+
+
+async def apply_color(shop: HostedRepository, color: object, **config: Any) -> None:
+    """Upload an inventory whose variable `color` goes to the chart."""
+    defaults = {"repoURL": shop.url, "revision": "{{ version.tag }}", "chart": "web"}
+    defaults_with_values = {**defaults, "values": {"color": "{{ variables.color }}"}}
+    await shop.apply(
+        {"variables": [{"key": "color", "default": color}]},
+        jobAgents=[{"name": "helm", "type": "helm", "config": defaults_with_values | config}],
+        environments=[{"name": "production"}],
+        resources=[{"identifier": "eu"}],
+        policies=[NO_DELETES],
+    )
+
+
+async def record(shop: HostedRepository, **fields: Any) -> None:
+    body = {"tag": shop.branches.git("rev-parse", "main"), **fields}
+    (await shop.server.client.put(f"{WEB}/current", json=body)).raise_for_status()
+
+
+def write_secret(path: Path, text: str) -> dict[str, str]:
+    path.write_text(text)
+    return {"file": str(path)}
+
+
+async def test_a_changed_variable_is_shown_until_a_new_snapshot(shop: HostedRepository) -> None:
+    await apply_color(shop, "green")
+    await record(shop)
+    await apply_color(shop, "blue")
+
+    await record(shop, metadata={"run": "2"})
+    plan = await plan_main(shop)
+    assert "green → blue" in plan["headline"]
+    assert plan["summary"]["suggestedTargetSelector"] == ALL_TARGETS
+
+    await record(shop, variables={"color": "pink"})
+    await record(shop)
+    assert "pink → blue" in (await plan_main(shop))["headline"]
+
+    await record(shop, newSnapshot=True)
+    assert (await plan_main(shop))["summary"]["suggestedTargetSelector"] == "false"
+
+
+async def test_a_changed_config_is_shown(shop: HostedRepository) -> None:
+    await apply_color(shop, "green")
+    await record(shop)
+
+    await apply_color(shop, "green", values={})
+
+    assert "green → red" in (await plan_main(shop))["headline"]
+
+
+async def test_an_older_record_is_an_assumption_that_passes_rules(shop: HostedRepository) -> None:
+    await apply_color(shop, "green")
+    await record(shop)
+    with psycopg.connect(shop.database) as connection:
+        connection.execute("UPDATE deployed SET body = body::jsonb - 'snapshot' - 'recorded_by'")
+
+    plan = await plan_main(shop)
+
+    assert "today's variables" in plan["targets"][0]["assumptions"][0]
+    assert (plan["conclusion"], plan["risk"]) == ("success", "review")
+    assert plan["summary"]["suggestedTargetSelector"] == ALL_TARGETS
+
+
+async def test_a_wrong_record_is_unknown_and_can_be_deleted(shop: HostedRepository) -> None:
+    await apply_color(shop, "green")
+    await record(shop, tag="nope")
+
+    plan = await plan_main(shop)
+
+    (target,) = plan["targets"]
+    assert (target["status"], target["hasChanges"]) == ("completed", None)
+    assert "foretell record" in get_diagnostic(Reason.UNUSABLE_RECORD, target).detail
+    assert plan["conclusion"] == "failure", "the rule against deletions can't be evaluated"
+
+    await shop.server.client.delete(f"{WEB}/targets/production/eu/current")
+    assert (await plan_main(shop))["conclusion"] == "neutral"
+
+
+async def test_an_error_of_the_new_version_is_not_blamed_on_the_record(
+    shop: HostedRepository,
+) -> None:
+    await apply_color(shop, "green")
+    await record(shop)
+    shop.commit_to_main({"web/templates/menu.yaml": "{{ fail `broken` }}"})
+
+    (target,) = (await plan_main(shop))["targets"]
+
+    assert target["status"] == "errored"
+    assert "record" not in target["message"]
+
+
+async def test_another_type_of_agent_cannot_use_the_record(shop: HostedRepository) -> None:
+    await apply_color(shop, "green")
+    await record(shop)
+    await shop.apply_agent("manifests", {"path": "web/templates/menu.yaml"}, policies=[NO_DELETES])
+
+    plan = await plan_main(shop)
+
+    assert "no longer has" in get_diagnostic(Reason.UNUSABLE_RECORD, *plan["targets"]).detail
+    assert plan["conclusion"] == "failure"
+    assert "no deployed version" not in plan["headline"]
+
+
+async def test_a_withdrawn_credential_is_not_used(shop: HostedRepository, tmp_path: Path) -> None:
+    await apply_color(
+        shop, "green", repoURL=write_secret(tmp_path / "old", "http://u:p@127.0.0.1:1/x")
+    )
+    await record(shop)
+    await apply_color(shop, "blue", repoURL=write_secret(tmp_path / "new", shop.url))
+
+    plan = await plan_main(shop)
+
+    assert "green → blue" in plan["headline"]
+    assert "repoURL" in get_diagnostic(Reason.ASSUMED_INVENTORY, *plan["targets"]).detail
+
+
+async def test_a_snapshot_has_no_secret(shop: HostedRepository, tmp_path: Path) -> None:
+    url = shop.url.replace("://", "://ci:canary-in-url@")
+    await apply_color(shop, write_secret(tmp_path / "color", "canary-in-file"), repoURL=url)
+    await record(shop)
+    await apply_color(shop, "blue")
+
+    plan = await plan_main(shop)
+
+    assert list_actions(plan) == {"theme": "modify"}
+    assert "canary" not in str(plan) + str(dump_database(shop.database))
+
+
+async def test_a_value_that_became_a_secret_is_masked(
+    shop: HostedRepository, tmp_path: Path
+) -> None:
+    await apply_color(shop, "canary")
+    await record(shop)
+    await apply_color(shop, write_secret(tmp_path / "color", "canary"))
+
+    plan = await plan_main(shop)
+
+    assert plan["headline"] == "No changes"
+    assert "canary" not in str(plan)
+
+
+async def test_nothing_is_recorded_unless_all_targets_can_be(shop: HostedRepository) -> None:
+    await shop.apply(
+        {"variables": [{"key": "color"}]},
+        jobAgents=[{"name": "helm", "type": "helm", "config": {"chart": "web"}}],
+        environments=[{"name": "production"}],
+        resources=[{"identifier": "eu", "variables": {"color": "red"}}, {"identifier": "us"}],
+    )
+    client = shop.server.client
+
+    for selector in ("", 'resource.identifier == "ap"', "resource."):
+        response = await client.put(
+            f"{WEB}/current", json={"tag": "v1", "resourceSelector": selector}
+        )
+        assert response.status_code == 422
+    assert "recordedBy" not in (await client.get(f"{WEB}/targets")).text
+
+    await record(shop, resourceSelector='resource.identifier == "eu"')
+    assert (await shop.server.read_page("/w/shop/web")).count(" by admin") == 1

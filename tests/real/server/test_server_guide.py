@@ -113,8 +113,9 @@ async def test_the_commands_work_as_they_are_printed(shop: Shop) -> None:
     _, apply = read_code_block(GUIDE, "inventory apply").splitlines()
     (await shop.server.client.delete("/v1/workspaces/shop/inventory")).raise_for_status()
     assert await shop.paste(apply) == read_code_block(GUIDE, "add deployments/web")
-    for target in TARGETS:
-        await shop.paste(read_code_block(GUIDE, "/current").replace(TARGETS[0], target))
+    record = read_code_block(GUIDE, "foretell record")
+    assert matches_server_output(read_code_block(GUIDE, "Recorded"), await shop.paste(record))
+    await shop.paste(record.replace("production", "staging"))
     shop.branches.git("checkout", "-b", "my-branch")
     head = shop.branches.commit(make_template("theme", "green"))
     shop.server.github.add_pull("acme/shop", 456, head).base_sha = shop.branches.main
@@ -163,7 +164,7 @@ async def test_a_branch_is_not_blamed_for_being_behind(shop: Shop) -> None:
 
     plan = await shop.read_plan()
     assert {target["hasChanges"] for target in plan["targets"]} == {False}
-    assert not list_diagnostics(*plan["targets"])
+    assert [note.reason for note in list_diagnostics(*plan["targets"])] == [Reason.NOT_RECORDED]
     assert plan["headline"] in comment
     assert plan["version"]["tag"] == head
 

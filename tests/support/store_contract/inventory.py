@@ -175,11 +175,11 @@ class InventoryTests(StoreTests):
 
     async def test_an_older_record_never_replaces_a_newer_one(self, harness: StoreHarness) -> None:
         plan = await harness.insert_plan()
-        target_ids = (harness.deployment.id, harness.environments[0].id, harness.resources[0].id)
+        target_ids = (harness.environments[0].id, harness.resources[0].id)
         new, old = Deployed(Version("v2")), Deployed(Version("v1", UNUSUAL_TEXT), {})
         async with harness.store.begin() as tx:
-            await tx.record_deployed(*target_ids, deployed=old, at=NOW - MINUTE)
-            await tx.record_deployed(*target_ids, deployed=new, at=NOW)
-            await tx.record_deployed(*target_ids, deployed=old, at=NOW - MINUTE)
+            await tx.save_records(harness.deployment.id, {target_ids: old}, NOW - MINUTE)
+            await tx.save_records(harness.deployment.id, {target_ids: new}, NOW)
+            await tx.save_records(harness.deployment.id, {target_ids: old}, NOW - MINUTE)
             inputs = await tx.get_plan_inputs(plan)
-        assert inputs.deployed == {target_ids[1:]: new}
+        assert inputs.deployed == {target_ids: new}

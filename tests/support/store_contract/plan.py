@@ -207,8 +207,8 @@ class PlanTests(StoreTests):
         environment, resource = harness.environments[0], harness.resources[0]
         deployed = Deployed(Version("v1", config=UNUSUAL_JSON), {"replicas": 2})
         async with harness.store.begin() as tx:
-            await tx.record_deployed(
-                harness.deployment.id, environment.id, resource.id, deployed=deployed, at=NOW
+            await tx.save_records(
+                harness.deployment.id, {(environment.id, resource.id): deployed}, NOW
             )
             inputs = await tx.get_plan_inputs(plan)
             inventory = await tx.get_inventory(harness.workspace.id)

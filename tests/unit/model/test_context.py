@@ -179,8 +179,10 @@ def test_a_side_separates_the_config_of_the_request_from_the_inventory() -> None
 def test_templates_see_the_version_under_both_of_its_names() -> None:
     target = Target(Environment(EnvironmentId("e"), "production"), RESOURCE)
     agent = AgentSpec(AgentId("a"), "agent", "scripted")
-    side = SideBuilder(Deployment(DeploymentId("d"), "web", "Web"), matches_tier).build_side(
-        target, agent, Version("v1"), variables={"x": 1}
+    side = (
+        SideBuilder(Deployment(DeploymentId("d"), "web", "Web"), matches_tier)
+        .build_side(target, agent, Version("v1"))
+        .with_reported_variables({"x": 1})
     )
     variables = side.build_template_variables()
     assert variables["version"] == variables["release"]["version"]

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.cli.demo.tools import find_demo_helm
 from foretell.cli.options import get_command_name
+from foretell.engine.steps.record import Recording, record
 from foretell.engine.store.inventory import Workspace
 from foretell.inventory.changes import index_items
 from foretell.inventory.identity import make_workspace_id
@@ -20,7 +21,7 @@ from foretell.model.context import Deployed, Version
 from foretell.model.inventory import Inventory, InventoryKind
 from foretell.model.plan import PlanRequest, WorkspaceId, make_page_path
 from foretell.model.roles import Role
-from foretell.model.target import select_targets
+from foretell.model.target import select_inventory_targets
 from foretell.system.settings import Settings
 
 if TYPE_CHECKING:
@@ -128,25 +129,16 @@ async def _save_inventory(backend: "Backend", loaded: LoadedInventory) -> None:
 
 
 async def _record_base_version_as_deployed(backend: "Backend", inventory: Inventory) -> None:
-    matches = make_matcher()
-    request = PlanRequest(BASE_TAG)
-    async with backend.store.begin() as tx:
-        for deployment in inventory.deployments:
-            targets = select_targets(
-                deployment,
-                inventory.environments,
-                inventory.resources,
-                request=request,
-                matches=matches,
-            )
-            for target in targets:
-                await tx.record_deployed(
-                    deployment.id,
-                    target.environment.id,
-                    target.resource.id,
-                    deployed=Deployed(Version(BASE_TAG)),
-                    at=backend.clock.now(),
-                )
+    tasks = backend.tasks
+    for deployment in inventory.deployments:
+        targets = select_inventory_targets(
+            deployment, inventory, PlanRequest(BASE_TAG), make_matcher()
+        )
+        reported = Deployed(Version(BASE_TAG), recorded_by="demo")
+        recording = Recording(
+            deployment=deployment, inventory=inventory, targets=targets, reported=reported
+        )
+        await record(tasks.store, tasks.agents, tasks.selectors, tasks.clock, recording=recording)
 
 
 def _format_next_steps(url: str, link: str, token: str, inventory: Path) -> str:

@@ -13,7 +13,7 @@ In the second row, the secret was rotated. Its old value is unknown, so it's fou
 
 import re
 from base64 import b64encode
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from foretell.inventory.secrets import MaskedSecret
@@ -28,10 +28,34 @@ def mask_deployed_secrets(
     deployed: object, proposed: object, placeholders: Mapping[str, MaskedSecret]
 ) -> Any:
     """Return a copy of the JSON value `deployed`, with placeholders instead of secrets."""
+
+    def mask(text: str, proposed_text: str) -> str:
+        # Current secrets go first: the second pass treats a missing placeholder as a rotation.
+        text = _mask_known_secrets(text, proposed_text, placeholders)
+        return _mask_rotated_secrets(text, proposed_text, placeholders)
+
+    return _map_string_pairs(deployed, proposed, mask)
+
+
+def mask_current_secrets(
+    deployed: object, proposed: object, placeholders: Mapping[str, MaskedSecret]
+) -> Any:
+    """Like `mask_deployed_secrets`, for a config whose older secrets are placeholders already."""
+
+    def mask(text: str, proposed_text: str) -> str:
+        if text == proposed_text:  # masking only one side would invent a change
+            return text
+        return _mask_known_secrets(text, proposed_text, placeholders)
+
+    return _map_string_pairs(deployed, proposed, mask)
+
+
+def _map_string_pairs(deployed: object, proposed: object, mask: Callable[[str, str], str]) -> Any:
+    """Replace each string of `deployed` with `mask(string, its proposed counterpart or "")`."""
     if isinstance(deployed, Mapping):
         counterparts = proposed if isinstance(proposed, Mapping) else {}
         return {
-            key: mask_deployed_secrets(value, counterparts.get(key), placeholders)
+            key: _map_string_pairs(value, counterparts.get(key), mask)
             for key, value in deployed.items()
         }
 
@@ -43,14 +67,11 @@ def mask_deployed_secrets(
         masked = []
         for index, entry in enumerate(deployed):
             counterpart = by_name.get(entry["name"]) if _has_name(entry) else by_index.get(index)
-            masked.append(mask_deployed_secrets(entry, counterpart, placeholders))
+            masked.append(_map_string_pairs(entry, counterpart, mask))
         return masked
 
     if isinstance(deployed, str):
-        proposed_text = proposed if isinstance(proposed, str) else ""
-        # Current secrets go first: the second pass treats a missing placeholder as a rotation.
-        text = _mask_known_secrets(deployed, proposed_text, placeholders)
-        return _mask_rotated_secrets(text, proposed_text, placeholders)
+        return mask(deployed, proposed if isinstance(proposed, str) else "")
     return deployed
 
 

@@ -79,6 +79,13 @@ class Agent(ABC):
     """
     connection_keys: frozenset[str] = frozenset()
     """Config keys that get real secrets. A pull request can't put a new URL or secret there."""
+    unrecorded_keys: frozenset[str] | None = None
+    """Config keys that always have today's value, even for a version that was deployed earlier.
+
+    For subclasses of `KubernetesAgent`. List restrictions, time limits, and each credential
+    together with the URL that gets it. A URL that has its own credentials (`user:password@`) only
+    needs to be in `connection_keys`. With None, an earlier config is used only if it has no secret.
+    """
     code_keys: frozenset[str] = frozenset()
     """Config keys that a pull request may set if the agent runs that pull request's code anyway.
 

@@ -65,7 +65,7 @@ def add_baseline(done: Done, context: DispatchContext, agent: Agent) -> Done:
     if compared.baseline is None:
         compared = _fill_in_baseline(compared, context, agent)
 
-    notes = _explain_unrelated_changes(compared, context)
+    notes = [*context.record_diagnostics, *_explain_unrelated_changes(compared, context)]
     if agent.renders_records and context.current and context.current.is_merge_base:
         baseline = "the target branch" if compared.merged_into else "the pull request's merge base"
         detail = f"no deployed version is recorded, so this plan compares with {baseline}"

@@ -176,6 +176,8 @@ def _is_conclusive(vs_branch: Done) -> bool:
 
 def _limits_rules(diagnostic: Diagnostic) -> bool:
     """Return whether rules may get other objects than those that will be deployed."""
+    if diagnostic.reason is Reason.ASSUMED_INVENTORY:  # it concerns only the old side
+        return False
     return is_unknown([diagnostic]) or diagnostic.is_assumption
 
 

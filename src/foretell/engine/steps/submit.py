@@ -71,7 +71,7 @@ async def submit(
         OutcomeUnknown: The database failed during the commit, and the plan may have been saved.
     """
     request = submission.request
-    await _check_selectors(selectors, request)
+    await check_selectors(selectors, request)
     reject_secret_references({"jobAgentConfig": request.job_agent_config, "config": request.config})
 
     # All attempts use the same id, so each can find a plan that an earlier one has committed.
@@ -116,7 +116,8 @@ async def _save_plan(store: Store, limits: PlanLimits, submission: Submission, p
     return plan
 
 
-async def _check_selectors(selectors: Selectors, request: PlanRequest) -> None:
+async def check_selectors(selectors: Selectors, request: PlanRequest) -> None:
+    """Raise InvalidRequest, with the name of the field, if one of the selectors is invalid."""
     for name, selector in (
         ("environmentSelector", request.environment_selector),
         ("resourceSelector", request.resource_selector),

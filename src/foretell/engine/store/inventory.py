@@ -5,7 +5,7 @@ Each *workspace*, a tenant of the server, has one *inventory*. Its *items* are d
 agents and policies. A *target* is one deployment on one resource, such as `web` on `prod-eu`.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
@@ -20,6 +20,8 @@ from foretell.model.inventory import (
     Policy,
 )
 from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
+
+TargetIds = tuple[EnvironmentId, ResourceId]
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +41,7 @@ class RecordedVersion:
     resource_id: ResourceId
     tag: str
     recorded_at: datetime
+    recorded_by: str | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,7 +99,7 @@ class InventoryTx(Protocol):
     async def list_recorded_versions(
         self, deployment_id: DeploymentId
     ) -> Sequence[RecordedVersion]:
-        """Return the tag that `record_deployed` has saved for each target."""
+        """Return the tag that `save_records` has saved for each target."""
 
     async def list_observed_targets(
         self, deployment_id: DeploymentId, *, lock: bool = False
@@ -111,13 +114,15 @@ class InventoryTx(Protocol):
     async def count_recorded_versions(self, ids: Sequence[str]) -> Mapping[str, int]:
         """Count the recorded versions by deployment, environment or resource id. Omits zeros."""
 
-    async def record_deployed(
-        self,
-        deployment_id: DeploymentId,
-        environment_id: EnvironmentId,
-        resource_id: ResourceId,
-        *,
-        deployed: Deployed,
-        at: datetime,
+    async def lock_records(
+        self, deployment_id: DeploymentId, targets: Collection[TargetIds]
+    ) -> Mapping[TargetIds, Deployed]:
+        """Return the existing records of these targets, and lock all records of the deployment."""
+
+    async def save_records(
+        self, deployment_id: DeploymentId, records: Mapping[TargetIds, Deployed], at: datetime
     ) -> None:
-        """Save a target's deployed version, unless the saved one is newer than `at`."""
+        """Save each target's record, unless the saved one is newer than `at`."""
+
+    async def delete_record(self, deployment_id: DeploymentId, target: TargetIds) -> bool:
+        """Delete a target's record, and return whether it had one."""

@@ -12,6 +12,7 @@ from foretell.engine.agent.interface import Agent, Agents, describe_missing_agen
 from foretell.engine.store.planned import PlanInputs
 from foretell.engine.targets.authority import AgentKeys
 from foretell.engine.targets.request_config import check_request_config
+from foretell.engine.targets.snapshots import SnapshotKeys, collect_snapshot_keys
 from foretell.errors import InvalidRequest
 from foretell.model.config_merge import merge_config
 from foretell.model.inventory import AgentSpec, Deployment
@@ -27,7 +28,7 @@ class AgentCheck:
         request_error: Why the request's `jobAgentConfig` is forbidden, or None. It fails only the
             targets that use this agent.
         reads_live_state: Whether it queries the target if no deployed version is recorded.
-        renders_records: Whether the old side of its diff comes from the record of a deployment.
+        snapshot_keys: None unless the old side of its diff comes from the record of a deployment.
         keys: The config keys that a pull request may change.
     """
 
@@ -35,7 +36,7 @@ class AgentCheck:
     disabled_reason: str | None
     request_error: str | None
     reads_live_state: bool
-    renders_records: bool
+    snapshot_keys: SnapshotKeys | None
     keys: AgentKeys
 
 
@@ -74,7 +75,7 @@ def _check_agent(
             disabled_reason=disabled_reason,
             request_error=None,
             reads_live_state=False,
-            renders_records=False,
+            snapshot_keys=None,
             keys=AgentKeys(),
         )
 
@@ -93,7 +94,7 @@ def _check_agent(
         disabled_reason=disabled_reason,
         request_error=request_error,
         reads_live_state=agent.reads_live_state(config),
-        renders_records=agent.renders_records,
+        snapshot_keys=collect_snapshot_keys([spec], agents).get(spec.type),
         keys=AgentKeys(
             repository_keys=agent.repository_keys,
             connection_keys=agent.connection_keys,

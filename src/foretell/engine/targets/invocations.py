@@ -5,7 +5,7 @@ input, the *context*, has two *sides* to compare, each with a version, a config 
 
     proposed    the requested version, with the head's inventory
     current     the base revision with its own inventory or, if the plan has no base, the version
-                that is recorded as deployed
+                that is recorded as deployed, with the inventory of that time
 
 A problem with one target must not fail the plan. So it isn't raised, but becomes an invocation
 with a final status and no context. The status `UNSUPPORTED` means that the target is skipped.
@@ -23,9 +23,11 @@ from foretell.engine.targets.agent_checks import AgentCheck, AgentChecks
 from foretell.engine.targets.authority import Authority, make_refusal
 from foretell.engine.targets.identities import TargetIdentities
 from foretell.engine.targets.revisions import RevisionTarget, TargetPair
+from foretell.engine.targets.snapshots import CurrentSide, build_recorded_side
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.model.agent_pairs import AgentPair
 from foretell.model.context import AgentRef, DispatchContext, Revisions, Side, Version, make_version
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.inventory import AgentSpec
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, Plan
@@ -46,6 +48,11 @@ class InvocationBuilder:
         self._plan = plan
         self._inputs = inputs
         self._agent_checks = agent_checks
+        self._snapshot_keys = {
+            agent_type: check.snapshot_keys
+            for (agent_type, _), check in agent_checks.items()
+            if check.snapshot_keys
+        }
         self._identities = TargetIdentities(inputs, matches)
         # Use the base's settings, so that a change can't add an ignore rule for itself.
         self._compare = (inputs.find_base_deployment() or inputs.deployment).plan.compare
@@ -107,13 +114,14 @@ class InvocationBuilder:
     ) -> DispatchContext:
         inputs = self._inputs
         proposed = current = revisions = None
+        record_diagnostics: tuple[Diagnostic, ...] = ()
         if pair.head and agents.proposed:
             proposed = self._build_proposed_side(pair.head, agents.proposed)
         if pair.base and agents.current:
             version = Version(inputs.base_checkout.revision if inputs.base_checkout else "")
             current = pair.base.side_builder.build_side(pair.base.target, agents.current, version)
         elif inputs.base is None and pair.head and agents.current:
-            current = self._build_deployed_side(pair.head, agents.current)
+            current, record_diagnostics = self._build_deployed_side(pair.head, agents.current)
         if inputs.base_checkout and inputs.checkout:
             revisions = Revisions(inputs.base_checkout, inputs.checkout)
 
@@ -129,6 +137,7 @@ class InvocationBuilder:
             revisions=revisions,
             plans_all=self._plan.request.plans_all,
             assumption=inputs.assumptions.get(pair.target.resource.identifier),
+            record_diagnostics=record_diagnostics,
             amendments=inputs.amendments.get(pair.target.key, ()),
             target_branch=inputs.target_branch,
         )
@@ -141,13 +150,12 @@ class InvocationBuilder:
             head.target, spec, make_version(request), request_config=request.job_agent_config
         )
 
-    def _build_deployed_side(self, head: RevisionTarget, spec: AgentSpec) -> Side | None:
-        """Return the current side in a plan without a base. None if its version is unknown."""
-        builder = head.side_builder
+    def _build_deployed_side(self, head: RevisionTarget, spec: AgentSpec) -> CurrentSide:
+        """Return the current side in a plan without a base."""
         target = head.target
-        deployed = self._inputs.deployed.get((target.environment.id, target.resource.id))
-        if deployed:
-            return builder.build_side(target, spec, deployed.version, variables=deployed.variables)
+        record = self._inputs.deployed.get((target.environment.id, target.resource.id))
+        if record:
+            return build_recorded_side(record, head, spec, self._snapshot_keys)
 
         # No version is recorded. Unless the agent can query the target, assume that the pull
         # request's merge base is deployed.
@@ -155,10 +163,11 @@ class InvocationBuilder:
         check = self._agent_checks[spec.type, spec.name]
         branch = self._inputs.target_branch
         if branch is None or request.github is None or check.reads_live_state:
-            return None
-        if not (check.renders_records or request.is_from_webhook):
-            return None
-        return make_merge_base_side(self._build_proposed_side(head, spec), branch, request.github)
+            return CurrentSide(None)
+        if check.snapshot_keys is None and not request.is_from_webhook:
+            return CurrentSide(None)
+        proposed = self._build_proposed_side(head, spec)
+        return CurrentSide(make_merge_base_side(proposed, branch, request.github))
 
     def _restrict(
         self, context: DispatchContext, spec: AgentSpec, check: AgentCheck

@@ -98,4 +98,8 @@ class InventoryRevision:
         builder = self._side_builder
         inventory = self._inventory
         targets = select_inventory_targets(builder.deployment, inventory, request, builder.matches)
-        return {target.key: RevisionTarget(target, builder, inventory.agents) for target in targets}
+        return {target.key: self.define(target) for target in targets}
+
+    def define(self, target: Target) -> RevisionTarget:
+        """Return a target with this revision's config, even if no selector matches it."""
+        return RevisionTarget(target, self._side_builder, self._inventory.agents)

@@ -19,10 +19,13 @@ from typing import Generic, TypeVar
 from pydantic import BaseModel
 
 from foretell.engine.agent.config import ConfigReader
+from foretell.engine.agent.deployed_secrets import mask_current_secrets
 from foretell.engine.agent.errors import limit_attempts, mask_errors, reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.engine.agent.repository import fetch_revisions
+from foretell.engine.targets.snapshots import REPLACE_RECORD_HINT, borrow_settings
 from foretell.errors import AgentRejected, AmbiguousYaml
+from foretell.inventory.secrets import ResolvedValue
 from foretell.inventory.validation import FieldError
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import (
@@ -32,7 +35,7 @@ from foretell.kubernetes.agent.manifests import (
     Manifests,
 )
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
-from foretell.model.context import DispatchContext, Side
+from foretell.model.context import ComparisonMode, DispatchContext, Side, Version
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult, Outcome, require_proof_of_no_changes
@@ -40,6 +43,7 @@ from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
 from foretell.system.memory_cache import MemoryCache, await_both_sides
+from foretell.text.wording import abbreviate_hashes
 
 C = TypeVar("C", bound=BaseModel)
 
@@ -94,15 +98,32 @@ class KubernetesAgent(Agent, Generic[C]):
         ):
             with mask_errors():
                 context = await fetch_revisions(context, self.checkouts, self.tools)
+            if context.current is None or context.mode is ComparisonMode.REVISIONS:
+                return await self._plan(context)
+            if not context.current.is_merge_base:
+                return await self._plan_against_record(context, context.current.version)
+
             branch = context.target_branch
-            if (
-                context.current
-                and context.current.is_merge_base
-                and branch
-                and not branch.plans_merge
-            ):
-                return await self._plan_against_merge_base(context, branch.merge_base)
+            if branch is None or branch.plans_merge:
+                return await self._plan(context)
+            return await self._plan_against_merge_base(context, branch.merge_base)
+
+    async def _plan_against_record(self, context: DispatchContext, recorded: Version) -> Done:
+        """Plan against the deployed version. If only that one fails, the changes are unknown."""
+        try:
             return await self._plan(context)
+        except AgentRejected as error:
+            if context.proposed is None or self.tools.settings.is_local:
+                raise
+            cause = error.message.removeprefix(CURRENT_ERROR_PREFIX).rstrip(".")
+
+        # This raises again if the proposed side has an error, and else gives the rules its objects.
+        done = await self._plan(replace(context, current=None))
+        detail = (
+            f"the recorded version {abbreviate_hashes(recorded.tag)} can't be rendered. "
+            f"{REPLACE_RECORD_HINT}. The error is: {cause}"
+        )
+        return _make_changes_unknown(done, Diagnostic(Reason.UNUSABLE_RECORD, detail))
 
     async def _plan_against_merge_base(self, context: DispatchContext, merge_base: str) -> Done:
         """Plan an API request, or show all objects as new if the merge base isn't a baseline.
@@ -119,8 +140,18 @@ class KubernetesAgent(Agent, Generic[C]):
     async def _configure_sides(self, context: DispatchContext) -> ConfiguredSides[C]:
         phases = PhaseTimer(self.tools.clock)
         phases.begin("config")
-        proposed = await self._resolve_config(context.proposed, context, error_prefix="")
-        current = await self._resolve_config(context.current, context, CURRENT_ERROR_PREFIX)
+        current = proposed = None
+        today = ResolvedValue({})
+        if context.proposed:
+            with mask_errors():
+                today = await self._resolve_config(context.proposed, context)
+                proposed = self._read_config(today, context.proposed, context)
+        if context.current:
+            with mask_errors(prefix=CURRENT_ERROR_PREFIX):
+                resolved = await self._resolve_config(context.current, context)
+                if context.current.borrowed_keys:
+                    resolved = _borrow_from_today(resolved, today, context.current.borrowed_keys)
+                current = self._read_config(resolved, context.current, context)
         return ConfiguredSides(current, proposed, context, phases)
 
     async def _plan(self, context: DispatchContext) -> Done:
@@ -148,14 +179,13 @@ class KubernetesAgent(Agent, Generic[C]):
             unknown = KindResult(MANIFEST, current="", proposed="", has_changes=None)
             return Done((unknown,), diagnostics=(Diagnostic(Reason.MALFORMED_YAML, error.message),))
 
-    async def _resolve_config(
-        self, side: Side | None, context: DispatchContext, error_prefix: str
-    ) -> ConfiguredSide[C] | None:
-        if side is None:
-            return None
-        with mask_errors(prefix=error_prefix):
-            resolved = await self.config_reader.resolve(side, self.tools, context.workspace_id)
-            config = self.config_reader.read(resolved.value)
+    async def _resolve_config(self, side: Side, context: DispatchContext) -> ResolvedValue:
+        return await self.config_reader.resolve(side, self.tools, context.workspace_id)
+
+    def _read_config(
+        self, resolved: ResolvedValue, side: Side, context: DispatchContext
+    ) -> ConfiguredSide[C]:
+        config = self.config_reader.read(resolved.value)
         return ConfiguredSide(config, side, context, resolved.secrets, resolved.placeholders)
 
 
@@ -215,6 +245,42 @@ class ManifestAgent(KubernetesAgent[C]):
 
     async def _render_proposed(self, proposed: ConfiguredSide[C] | None) -> Manifests | None:
         return None if proposed is None else await self.render(proposed)
+
+
+def _borrow_from_today(
+    recorded: ResolvedValue, today: ResolvedValue, keys: Sequence[str]
+) -> ResolvedValue:
+    # A value that the inventory had in plain text may have been moved into a secret since.
+    config = mask_current_secrets(recorded.value, today.value, today.placeholders)
+    return ResolvedValue(
+        borrow_settings(config, today.value, keys),
+        recorded.secrets | today.secrets,
+        {**recorded.placeholders, **today.placeholders},
+    )
+
+
+def _make_changes_unknown(done: Done, cause: Diagnostic) -> Done:
+    """Replace the diffs of a plan without a current side, which show all objects as added."""
+    results = tuple(
+        KindResult(
+            result.kind,
+            current="",
+            proposed=result.proposed,
+            has_changes=None,
+            unmasked=result.unmasked and replace(result.unmasked, changes=()),
+        )
+        for result in done.results
+    )
+    others = [
+        diagnostic
+        for diagnostic in done.diagnostics
+        if diagnostic.reason is not Reason.NOT_RECORDED
+    ]
+    applications = {
+        name: _make_changes_unknown(application, cause)
+        for name, application in done.applications.items()
+    }
+    return replace(done, results=results, diagnostics=(cause, *others), applications=applications)
 
 
 def _fail_on_new_errors(done: Done) -> Done:

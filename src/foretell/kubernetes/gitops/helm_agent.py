@@ -73,6 +73,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         "values",
         "valuesFiles",
     }
+    unrecorded_keys = frozenset({"kubeconfig", "timeout"})
     config_reader = CONFIG
     subject = "the chart"
     shares_results = True

@@ -56,6 +56,17 @@ class ManifestsAgent(SourceAgent[DirectoryConfig]):
             "timeout",
         }
     )
+    unrecorded_keys = frozenset(
+        {
+            "allowedSources",
+            "applicationRows",
+            "branch",
+            "follow",
+            "plugins",
+            "repoAliases",
+            "timeout",
+        }
+    )
     subject = "the path"
     needs_kustomization = False
 

@@ -55,6 +55,7 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
     Reason.SEVERAL_DEFINITIONS: Explanation("an object is defined twice", "Keep one definition"),
     Reason.ONE_SIDE: Explanation("only one side can be rendered", _REVIEW),
     Reason.UNREADABLE_BASE: Explanation("its old version can't be read", _REVIEW),
+    Reason.UNUSABLE_RECORD: Explanation("its deployed version can't be rendered", ""),
     Reason.TIMING: Explanation("it depends on the order of deployment", _REVIEW),
     Reason.OWN_ARTIFACT: Explanation("its artifact isn't built yet", "Review the changed files"),
     Reason.RESUMED: Explanation("it's resumed", "Check what was merged while it was suspended"),

@@ -39,6 +39,7 @@ _REQUEST_MODELS: tuple[type[BaseModel], ...] = (
     bodies.PlanBody,
     bodies.NestedPlanBody,
     bodies.DeployedVersionBody,
+    bodies.DeployedVersionsBody,
     bodies.OverrideBody,
     bodies.WorkspaceBody,
     InventoryModel,

@@ -162,13 +162,23 @@ class DeployedVersionBody(StrictModel):
     config: JsonMap = Field(default_factory=dict)
     metadata: JsonMap = Field(default_factory=dict)
     variables: JsonMap | None = None
+    new_snapshot: bool = Field(
+        default=False, description="Take a new snapshot, even if this version is already recorded."
+    )
     content_hash: str = Field(default="", max_length=200, description="Accepted, but ignored.")
 
-    def to_model(self) -> Deployed:
+    def to_model(self, recorded_by: str) -> Deployed:
         """Convert the body to its type in `foretell.model`."""
         reject_contradictions(self.metadata, None)
         version = Version(self.tag, self.name, self.config, self.metadata)
-        return Deployed(version, self.variables)
+        return Deployed(version, self.variables, recorded_by=recorded_by)
+
+
+class DeployedVersionsBody(DeployedVersionBody):
+    """The version deployed on all targets that match both selectors. An empty one matches all."""
+
+    environment_selector: str = ""
+    resource_selector: str = ""
 
 
 class OverrideBody(StrictModel):

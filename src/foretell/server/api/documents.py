@@ -38,10 +38,17 @@ class DeploymentListDocument(Document, kw_only=True):
 
 
 class RecordedVersionDocument(Document, kw_only=True):
-    """The version that a client has reported as deployed, and when it did."""
+    """The version that a client has reported as deployed, when, and with which token's name."""
 
     tag: str
     recorded_at: Time
+    recorded_by: str | None = None
+
+
+class RecordedTargetsDocument(Document, kw_only=True):
+    """The targets for which a version was recorded, each as `ENVIRONMENT/RESOURCE`."""
+
+    targets: tuple[str, ...]
 
 
 class ObservedVersionDocument(Document, kw_only=True):

@@ -26,12 +26,14 @@ from foretell.server.api.documents import (
     OverrideResultDocument,
     PolicyInputDocument,
     ProblemDocument,
+    RecordedTargetsDocument,
     TargetListDocument,
 )
 from foretell.server.api.problems import PROBLEM_JSON
 
 _RESPONSE_MODELS = (
     DeploymentListDocument,
+    RecordedTargetsDocument,
     TargetListDocument,
     PlanDocument,
     PlanEndDocument,

@@ -8,12 +8,12 @@ Implements `InventoryTx` of `engine/store/inventory.py`, with `sql/inventory.sql
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
 from datetime import datetime
 from typing import Any
 
-from foretell.engine.store.inventory import ObservedTarget, RecordedVersion, Workspace
+from foretell.engine.store.inventory import ObservedTarget, RecordedVersion, TargetIds, Workspace
 from foretell.engine.store.planned import PlanInputs
 from foretell.errors import Conflict, NotFound
 from foretell.inventory.identity import parse_uuid
@@ -28,7 +28,7 @@ from foretell.model.inventory import (
     Policy,
     Resource,
 )
-from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
+from foretell.model.plan import DeploymentId, JsonObject, WorkspaceId
 from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, decode_all, dump
 from foretell.server.store.session import Row, Session
@@ -142,26 +142,47 @@ class Inventories(Session):
         rows = await self.fetch_rows("count_recorded_versions", {"ids": list(ids)})
         return {row["id"]: row["count"] for row in rows}
 
-    async def record_deployed(
-        self,
-        deployment_id: DeploymentId,
-        environment_id: EnvironmentId,
-        resource_id: ResourceId,
-        *,
-        deployed: Deployed,
-        at: datetime,
+    async def lock_records(
+        self, deployment_id: DeploymentId, targets: Collection[TargetIds]
+    ) -> Mapping[TargetIds, Deployed]:
+        await self.execute("lock_key", {"key": f"records {deployment_id}"})
+        rows = await self.fetch_rows("records", _make_target_params(deployment_id, targets))
+        return _decode_records(rows)
+
+    async def save_records(
+        self, deployment_id: DeploymentId, records: Mapping[TargetIds, Deployed], at: datetime
     ) -> None:
-        """Save the deployed version, unless a newer record exists."""
-        await self.execute(
-            "record_deployed",
-            {
-                "deployment_id": deployment_id,
-                "environment_id": environment_id,
-                "resource_id": resource_id,
-                "body": Json(dump(deployed)),
-                "at": at,
-            },
+        bodies = [Json(dump(record)) for record in records.values()]
+        params = {**_make_target_params(deployment_id, records), "bodies": bodies, "at": at}
+        await self.execute("save_records", params)
+
+    async def delete_record(self, deployment_id: DeploymentId, target: TargetIds) -> bool:
+        return await self.returns_row(
+            "delete_records", _make_target_params(deployment_id, [target])
         )
+
+
+def _make_target_params(
+    deployment_id: DeploymentId, targets: Collection[TargetIds]
+) -> Mapping[str, Any]:
+    return {
+        "deployment_id": deployment_id,
+        "environment_ids": [environment_id for environment_id, _ in targets],
+        "resource_ids": [resource_id for _, resource_id in targets],
+    }
+
+
+def _decode_records(rows: Iterable[Row]) -> Mapping[TargetIds, Deployed]:
+    records = {}
+    # Each snapshot lists all Argo CD clusters. Share equal lists, or memory grows quadratically.
+    shared_clusters: dict[str, tuple[JsonObject, ...]] = {}
+    for row in rows:
+        record = decode(Deployed, row["body"])
+        if snapshot := record.snapshot:
+            clusters = shared_clusters.setdefault(repr(snapshot.clusters), snapshot.clusters)
+            record = replace(record, snapshot=replace(snapshot, clusters=clusters))
+        records[row["environment_id"], row["resource_id"]] = record
+    return records
 
 
 def _decode_inventory(rows: Iterable[Row]) -> Inventory:
@@ -195,9 +216,5 @@ def decode_plan_inputs(rows: Sequence[Row], deployment_id: DeploymentId) -> Plan
     return PlanInputs(
         deployment=deployments[deployment_id],
         inventory=inventory,
-        deployed={
-            (row["environment_id"], row["resource_id"]): decode(Deployed, row["body"])
-            for row in rows
-            if row["kind"] == "deployed"
-        },
+        deployed=_decode_records(row for row in rows if row["kind"] == "deployed"),
     )

@@ -300,7 +300,9 @@ async def test_a_planner_cannot_record_a_version(idle_api: ApiHarness) -> None:
 async def test_the_targets_of_a_deployment_share_a_limit_for_records(
     api: ApiHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("foretell.server.api.routes.inventory.MAX_DEPLOYED_VERSIONS_BYTES", 100_000)
+    monkeypatch.setattr(
+        "foretell.server.api.routes.deployments.MAX_DEPLOYED_VERSIONS_BYTES", 100_000
+    )
     path = PLAN_PATH.replace("/plan", "/targets/prod/eu-1/current")
     async with api.client("recorder") as client:
         for size, status in ((16_000, 204), (60_000, 413)):

@@ -56,11 +56,13 @@ def write_headline(
 
 def _lacks_baseline(rollup: TargetRollup) -> bool:
     """Return whether a target's objects show as new only because no version is recorded."""
-    return any(
-        diagnostic.reason is Reason.NOT_RECORDED and invocation.evidence.compared.baseline is None
-        for invocation in rollup.target.invocations
-        for diagnostic in invocation.evidence.diagnostics
-    )
+    for invocation in rollup.target.invocations:
+        evidence = invocation.evidence
+        reasons = {diagnostic.reason for diagnostic in evidence.diagnostics}
+        is_unrecorded = Reason.NOT_RECORDED in reasons and Reason.UNUSABLE_RECORD not in reasons
+        if is_unrecorded and evidence.compared.baseline is None:
+            return True
+    return False
 
 
 def _choose_form(context: HeadlineContext) -> Headline:

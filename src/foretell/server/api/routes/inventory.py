@@ -1,7 +1,7 @@
-"""Routes for a workspace's inventory, its single items, and the versions deployed on its targets.
+"""Routes for a workspace's inventory and its single items.
 
 The inventory's items are deployments, environments, resources (such as clusters), job agents and
-policies. `api/items.py` validates and saves them. A *target* is a resource in an environment.
+policies. `api/items.py` validates and saves them.
 
 The routes for single items are the same for each kind, so `_add_item_routes` generates them.
 """
@@ -14,10 +14,7 @@ from fastapi import APIRouter, HTTPException, Path, Query, Request, Response
 from foretell.inventory.changes import index_items
 from foretell.inventory.load.schema import InventoryModel
 from foretell.model.inventory import InventoryKind
-from foretell.model.plan import EnvironmentId, ResourceId
-from foretell.model.secret_reference import reject_secret_references
 from foretell.report.document.encoding import encode
-from foretell.server.api.bodies import DeployedVersionBody
 from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
 from foretell.server.api.item_documents import make_item_document
 from foretell.server.api.items import MODELS, SINGULAR_NAMES, ItemLookup, save_inventory, save_item
@@ -33,17 +30,13 @@ from foretell.server.api.requests import (
     read_body,
     read_json_object,
     read_media_type,
-    read_model,
 )
 from foretell.server.api.responses import make_json_response
-from foretell.server.api.services import get_services, require_deployment
-from foretell.server.auth.dependencies import Admin, Recorder, Viewer
+from foretell.server.api.services import get_services
+from foretell.server.auth.dependencies import Admin, Viewer
 
 router = APIRouter(prefix="/v1/workspaces")
 
-MAX_DEPLOYED_VERSIONS_BYTES = 128 * 1024**2
-"""The maximum total size of a deployment's recorded versions. Every plan loads all of them."""
-_MIN_BYTES_PER_TARGET = 16 * 1024
 _YAML_TYPES = ("application/yaml", "application/x-yaml", "text/yaml", "text/x-yaml")
 _INVENTORY_MEDIA_TYPES = {
     "",  # no Content-Type header
@@ -109,55 +102,6 @@ async def delete_inventory(request: Request, access: Admin) -> Response:
             if ids:
                 await tx.delete_items(access.workspace.id, kind, ids)
     return Response(status_code=204)
-
-
-@router.put(
-    "/{workspaceId}/deployments/{deploymentId}/targets/{environment}/{resource:path}/current",
-    operation_id="putCurrent",
-    summary="Record the version deployed on a target",
-    status_code=204,
-    response_class=Response,
-    responses=describe_problems(*WRITE_ERRORS),
-    openapi_extra=describe_body(DeployedVersionBody),
-    tags=["inventory"],
-)
-async def put_recorded_version(
-    request: Request,
-    environment_ref: Annotated[str, Path(alias="environment", description="A UUID or a name.")],
-    resource_ref: Annotated[str, Path(alias="resource", description="A UUID or an identifier.")],
-    access: Recorder,
-) -> Response:
-    """Call this after each deploy. Later plans compare with the recorded version."""
-    services = get_services(request)
-    body = await read_model(request, DeployedVersionBody)
-    reject_secret_references({"config": body.config, "variables": body.variables})
-    async with services.store.begin() as tx:
-        deployment = await require_deployment(tx, access)
-        inventory = await tx.get_inventory(access.workspace.id)
-        environment = ItemLookup(InventoryKind.ENVIRONMENT, environment_ref).get(inventory)
-        resource = ItemLookup(InventoryKind.RESOURCE, resource_ref).get(inventory)
-
-        max_target_count = len(inventory.environments) * len(inventory.resources)
-        _check_deployed_version_size(body, max_target_count)
-        await tx.record_deployed(
-            deployment.id,
-            EnvironmentId(environment.id),
-            ResourceId(resource.id),
-            deployed=body.to_model(),
-            at=services.clock.now(),
-        )
-    return Response(status_code=204)
-
-
-def _check_deployed_version_size(body: DeployedVersionBody, max_target_count: int) -> None:
-    """Raise 413 if the version is too large. The more targets, the lower the limit."""
-    limit = max(MAX_DEPLOYED_VERSIONS_BYTES // max_target_count, _MIN_BYTES_PER_TARGET)
-    if len(body.model_dump_json().encode()) > limit:
-        raise HTTPException(
-            413,
-            f"a recorded version is limited to {limit:,} bytes in this inventory: send only the "
-            "config, metadata and variables that templates and rules use",
-        )
 
 
 def _add_item_routes(kind: InventoryKind) -> None:

@@ -95,15 +95,32 @@ DELETE FROM job_agent WHERE workspace_id = %(workspace_id)s AND id = ANY(%(ids)s
 -- name: delete_policies
 DELETE FROM policy WHERE workspace_id = %(workspace_id)s AND id = ANY(%(ids)s::uuid[])
 
--- name: record_deployed
+-- name: records
+SELECT environment_id, resource_id, body
+FROM deployed
+WHERE deployment_id = %(deployment_id)s AND (environment_id, resource_id) IN (
+    SELECT * FROM unnest(%(environment_ids)s::uuid[], %(resource_ids)s::uuid[])
+)
+
+-- name: delete_records
+DELETE FROM deployed
+WHERE deployment_id = %(deployment_id)s AND (environment_id, resource_id) IN (
+    SELECT * FROM unnest(%(environment_ids)s::uuid[], %(resource_ids)s::uuid[])
+)
+RETURNING resource_id
+
+-- name: save_records
 INSERT INTO deployed (deployment_id, environment_id, resource_id, body, recorded_at)
-VALUES (%(deployment_id)s, %(environment_id)s, %(resource_id)s, %(body)s, %(at)s)
+SELECT %(deployment_id)s::uuid, environment_id, resource_id, body, %(at)s
+FROM unnest(%(environment_ids)s::uuid[], %(resource_ids)s::uuid[], %(bodies)s::json[])
+    AS record (environment_id, resource_id, body)
 ON CONFLICT (deployment_id, environment_id, resource_id)
 DO UPDATE SET body = EXCLUDED.body, recorded_at = EXCLUDED.recorded_at
 WHERE deployed.recorded_at <= EXCLUDED.recorded_at
 
 -- name: recorded_versions
-SELECT environment_id, resource_id, body #>> '{version,tag}' AS tag, recorded_at
+SELECT environment_id, resource_id, body #>> '{version,tag}' AS tag, recorded_at,
+    body ->> 'recorded_by' AS recorded_by
 FROM deployed WHERE deployment_id = %(deployment_id)s
 
 -- name: count_recorded_versions

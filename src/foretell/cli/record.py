@@ -1,0 +1,88 @@
+"""`foretell record`: report a deployment to a server, which compares later plans with it."""
+
+import asyncio
+import json
+from typing import Annotated
+
+import typer
+
+from foretell.cli.client import DeploymentRef, open_client
+from foretell.cli.options import (
+    DEFAULT_SERVER,
+    DeploymentOption,
+    ServerOption,
+    TokenOption,
+    WorkspaceOption,
+    require_options,
+)
+from foretell.errors import InvalidRequest
+from foretell.text.wording import abbreviate_hashes, join_names, pluralize
+
+
+def record(  # noqa: PLR0913 - a command's options are its parameters
+    *,
+    tag: Annotated[
+        str,
+        typer.Option(
+            "--tag", metavar="TAG", help="The deployed version: a git tag or a commit id."
+        ),
+    ] = "",
+    environment_selector: Annotated[
+        str, typer.Option(metavar="CEL", help="Only the environments that match. Default: all.")
+    ] = "",
+    resource_selector: Annotated[
+        str, typer.Option(metavar="CEL", help="Only the resources that match. Default: all.")
+    ] = "",
+    commit: Annotated[
+        str, typer.Option(metavar="SHA", help="The version's commit, if its tag isn't in git.")
+    ] = "",
+    variables: Annotated[
+        str,
+        typer.Option(
+            metavar="JSON", help="All deployed variables, if they aren't the inventory's."
+        ),
+    ] = "",
+    new_snapshot: Annotated[
+        bool,
+        typer.Option(
+            "--new-snapshot",
+            help="Save today's variables and config, even if this version is already recorded.",
+        ),
+    ] = False,
+    workspace: WorkspaceOption = "",
+    deployment: DeploymentOption = "",
+    server: ServerOption = DEFAULT_SERVER,
+    token: TokenOption = "",
+) -> None:
+    """Record on a server that a version is deployed.
+
+    Run it after each deployment, with a token that has the role recorder. It records all selected
+    targets or none, and fails if the selectors match no target.
+
+    Example:  foretell record -w shop -d web --tag v1.4.0
+    """
+    require_options(workspace=workspace, deployment=deployment, tag=tag)
+    body = {
+        "tag": tag,
+        "metadata": {"commit": commit} if commit else {},
+        "variables": _parse_variables(variables) if variables else None,
+        "environmentSelector": environment_selector,
+        "resourceSelector": resource_selector,
+        "newSnapshot": new_snapshot,
+    }
+
+    async def send() -> list[str]:
+        async with open_client(server, token) as client:
+            return await client.record(DeploymentRef(workspace, deployment), body)
+
+    targets = asyncio.run(send())
+    count = pluralize(len(targets), "target")
+    typer.echo(f"Recorded {abbreviate_hashes(tag)} for {count}: {join_names(targets)}")
+
+
+def _parse_variables(text: str) -> object:
+    try:
+        return json.loads(text)
+    except json.JSONDecodeError as error:
+        expected = 'expected JSON such as {"replicas": 3}'
+        raise InvalidRequest(f"--variables: {expected}: {error}") from None
