@@ -305,8 +305,11 @@ class _PlanRun:
                 if not isinstance(response, Requeue):
                     return invocation, response
 
-                state = response.pending.state if response.pending else invocation.state
-                invocation = replace(invocation, state=state, message=response.message)
+                invocation = replace(invocation, message=response.message)
+                if response.pending:
+                    invocation = replace(invocation, state=response.pending.state, failures=0)
+                else:
+                    invocation = replace(invocation, failures=invocation.failures + 1)
                 self._progress.report(response.message)
                 await runner.sleep(response.delay.total_seconds())
         except asyncio.CancelledError:

@@ -31,6 +31,7 @@ class Invocation:
         state: The agent's progress, from its last `Pending` outcome.
         started_at: The time of the first attempt. `timeout` counts from here, to exclude the time
             in the queue.
+        failures: The number of attempts that have failed since the agent last responded.
         has_policies: Whether the Foretell workspace has any policies to evaluate.
     """
 
@@ -43,6 +44,7 @@ class Invocation:
     state: JsonObject | None = None
     started_at: datetime | None = None
     attempts: int = 0
+    failures: int = 0
     message: str = ""
     plan_status: PlanStatus = PlanStatus.COMPUTING
     plan_reason: PlanReason | None = None

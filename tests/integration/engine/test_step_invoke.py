@@ -108,6 +108,21 @@ async def test_the_delay_grows_while_an_agent_is_unavailable(harness: EngineHarn
     assert len(agent.plan_calls) == 10
 
 
+async def test_only_consecutive_errors_make_the_delay_grow(harness: EngineHarness) -> None:
+    error = AgentUnavailable("502 from the gateway")
+    script: list[ScriptEntry] = [error, *[Pending({}, 5 * SECOND)] * 7, error, error]
+    install_agent(harness, *script)
+    await harness.save_inventory()
+    await harness.fan_out()
+
+    delays = []
+    for _ in script:
+        await harness.run_jobs(Step.INVOKE)
+        delays += [job.after_seconds for job in await harness.list_jobs()]
+
+    assert delays == [1, *[5] * 7, 1, 2]
+
+
 async def test_a_requested_retry_delay_is_used(harness: EngineHarness) -> None:
     install_agent(harness, AgentUnavailable("429", retry_after=17 * SECOND), CHANGED)
     await harness.save_inventory()

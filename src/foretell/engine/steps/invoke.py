@@ -218,7 +218,7 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
 
 def _requeue_with_backoff(invocation: Invocation, clock: Clock, error: AgentUnavailable) -> Requeue:
     """Back off for 1 s, 2 s, 4 s … 60 s, unless the error has a `retry_after`."""
-    doublings = min(invocation.attempts - 1, _MAX_BACKOFF_DOUBLINGS)
+    doublings = min(invocation.failures, _MAX_BACKOFF_DOUBLINGS)
     backoff = min(timedelta(seconds=2**doublings), _MAX_RETRY_DELAY)
     delay = min(error.retry_after or backoff, _compute_time_left(invocation, clock))
     return Requeue(delay, error.message)

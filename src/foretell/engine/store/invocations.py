@@ -47,7 +47,7 @@ class InvocationTx(Protocol):
         """Save the agent's state for its next call."""
 
     async def save_message(self, invocation_id: InvocationId, message: str) -> bool:
-        """Save the reason why an unsettled invocation has no results yet."""
+        """Count a failed attempt of an unsettled invocation, and save its error."""
 
     async def save_done(
         self, invocation_id: InvocationId, done: Done, verdicts: Sequence[Verdict], at: datetime

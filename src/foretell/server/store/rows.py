@@ -92,6 +92,7 @@ def decode_invocation(row: Row, results: tuple[KindResult, ...] = ()) -> Invocat
         message=row["message"],
         started_at=row["started_at"],
         attempts=row["attempts"],
+        failures=row["failures"],
         plan_status=PlanStatus(row["plan_status"]),
         plan_reason=_decode_reason(row["plan_reason"]),
         plan_deadline_at=row["deadline_at"],

@@ -16,7 +16,8 @@ COALESCE(
     (SELECT dispatch_context FROM deployment_plan_target_result WHERE id = anchor.parent_id)
 ) AS context,
 anchor.timeout_after, anchor.status, anchor.agent_state, anchor.message, anchor.started_at,
-anchor.attempts, plan.status AS plan_status, plan.reason AS plan_reason, plan.deadline_at,
+anchor.attempts, anchor.failures,
+plan.status AS plan_status, plan.reason AS plan_reason, plan.deadline_at,
 EXISTS (SELECT FROM policy WHERE policy.workspace_id = plan.workspace_id) AS has_policies
 
 -- columns: kind_columns
@@ -90,13 +91,13 @@ SELECT dispatch_context FROM deployment_plan_target_result WHERE id = %(invocati
 
 -- name: save_pending
 UPDATE deployment_plan_target_result
-SET agent_state = %(state)s, message = %(message)s
+SET agent_state = %(state)s, message = %(message)s, failures = 0
 WHERE id = %(invocation_id)s AND status = 'computing'
 RETURNING set_config('synchronous_commit', 'off', TRUE)
 
 -- name: save_message
 UPDATE deployment_plan_target_result
-SET message = %(message)s
+SET message = %(message)s, failures = failures + 1
 WHERE id = %(invocation_id)s AND status = 'computing'
 RETURNING set_config('synchronous_commit', 'off', TRUE)
 
