@@ -13,7 +13,7 @@ from datetime import timedelta
 
 import structlog
 
-from foretell.engine.store.reports import PostedNotice
+from foretell.engine.store.reports import Head
 from foretell.model.plan import Plan
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Pending
@@ -42,11 +42,8 @@ class SignalingReporter:
         if len(self._reported_ids) >= self._plan_count:
             self.all_reported.set()
 
-    async def report_head(self, plan: Plan) -> None:
-        raise AssertionError(f"plan {plan.id} is from the webhook")
-
-    async def report_notice(self, posted: PostedNotice) -> None:
-        raise AssertionError("only the webhook posts notices")
+    async def report_head(self, head: Head) -> None:
+        raise AssertionError(f"{head} is from the webhook")
 
 
 async def run_worker(

@@ -16,16 +16,23 @@ from foretell.forges.github.reporter import GithubReporter, ReporterOptions
 from foretell.model.context import Deployed, DispatchContext, Version
 from foretell.model.inventory import Deployment
 from foretell.model.limits import PlanLimits
-from foretell.model.plan import CommitRef, DeploymentId, JsonObject, PlanRequest, WebhookContext
-from foretell.model.pull_request import get_pr_or_commit_key
+from foretell.model.plan import (
+    CommitRef,
+    DeploymentId,
+    JsonObject,
+    PlanRequest,
+    WebhookContext,
+)
+from foretell.model.pull_request import PullRequestFilters, get_pr_or_commit_key
 from foretell.model.result import Done, Outcome
 from foretell.server.worker.tasks import Tasks
 from foretell.system.ids import new_id
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, make_result
-from tests.support.engine.fakes import FakeAgents
-from tests.support.engine.harness import EngineHarness, open_harness
+from tests.support.engine.fakes import FakeAgents, ScriptedValidator
+from tests.support.engine.harness import EngineHarness, make_policy, open_harness
 from tests.support.forges.github_clients import make_fake_github, open_client
 from tests.support.forges.github_events import MERGE_BASE, Pull
+from tests.support.forges.reporter_harness import DENIED
 from tests.support.services.github import FakeGithub, Fault
 
 REPOSITORY = "acme/shop"
@@ -41,12 +48,15 @@ class HeadHarness(EngineHarness):
     github: FakeGithub = field(default_factory=make_fake_github)
     forge: GithubForge | None = None
     pull: Pull = field(default_factory=Pull)
+    filters: PullRequestFilters = field(default_factory=PullRequestFilters)
     outcomes: dict[str, Done] = field(default_factory=dict)
     contexts: dict[str, DispatchContext] = field(default_factory=dict)
 
     @property
     def tasks(self) -> Tasks:
-        return replace(super().tasks, forge=self.forge, limits=self.limits)
+        return replace(
+            super().tasks, forge=self.forge, limits=self.limits, pull_request_filters=self.filters
+        )
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         slug = context.side.deployment["slug"]
@@ -57,12 +67,19 @@ class HeadHarness(EngineHarness):
         self.deployment = Deployment(DeploymentId(new_id()), slug, slug, metadata=LABELS | metadata)
         await self.save_inventory()
 
+    async def deny(self, selector: str) -> None:
+        """Add a policy that denies the selected targets."""
+        self.validator = ScriptedValidator({"no-fridays": DENIED})
+        self.policies = [make_policy("no-fridays", selector=selector)]
+        await self.save_inventory()
+
     async def receive(self, payload: dict[str, Any], name: str = "pull_request") -> None:
         """Update the pull request on GitHub, and store its event as the webhook does."""
         self.clock.advance(timedelta(seconds=1))  # plans are ordered by their creation time
         pull = self.github.pull(self.github.repo(REPOSITORY), self.pull.number)
         pull.sha, pull.base_ref, pull.base_sha = self.pull.sha, self.pull.base, MERGE_BASE
         pull.draft, pull.created_at = self.pull.draft, self.pull.at
+        pull.state = self.pull.state
         event = parse_event(name, payload)
         assert event
         key = get_pr_or_commit_key(event)
@@ -228,6 +245,24 @@ async def test_a_pull_request_into_another_branch_has_another_check(head: HeadHa
     assert head.list_checks() == {"foretell / plan": "failure", "foretell / plan (mine)": "success"}
 
 
+async def test_a_requested_denial_survives_closing_and_reopening(head: HeadHarness) -> None:
+    head.filters = PullRequestFilters(paths=("charts/",))
+    head.outcomes = {"web": CHANGED}
+    await head.deny('deployment.slug == "web"')
+    await head.process(head.pull.event("opened"))
+    assert head.list_checks() == {"foretell / plan": "success"}
+    await head.comment("foretell plan -d web")
+    assert head.list_checks() == {"foretell / plan": "failure"}
+
+    for state, action in (("closed", "closed"), ("open", "reopened")):
+        head.pull.update(state=state)
+        await head.process(head.pull.event(action))
+
+    assert head.list_checks() == {"foretell / plan": "failure"}
+    (comment,) = head.comments
+    assert "no-fridays" in comment
+
+
 @pytest.mark.parametrize("action", ["push", "close"])
 async def test_the_check_of_an_abandoned_head_is_canceled(head: HeadHarness, action: str) -> None:
     head.outcomes = {"web": CHANGED}
@@ -245,6 +280,29 @@ async def test_the_check_of_an_abandoned_head_is_canceled(head: HeadHarness, act
     assert not any(old_sha[:7] in comment for comment in head.comments)
 
 
+@pytest.mark.parametrize(("outcome", "conclusion"), [(CHANGED, "neutral"), (BROKEN, "failure")])
+async def test_closing_a_second_pull_request_of_the_commit_keeps_the_check_of_the_first(
+    head: HeadHarness, outcome: Done, conclusion: str
+) -> None:
+    head.outcomes = {"web": outcome}
+    await head.process(head.pull.event("opened"))
+    assert head.list_checks() == {"foretell / plan": conclusion}
+
+    head.pull = replace(head.pull, number=8)
+    head.github.add_pull(REPOSITORY, head.pull.number, head.pull.sha)
+    await head.start_plans()
+    for step in (Step.FAN_OUT, Step.REPORT, Step.REPORT):
+        await head.run_jobs(step)
+
+    head.pull.update(state="closed")
+    await head.receive(head.pull.event("closed"))
+    head.clock.advance(head.limits.deadline / 10)
+    await head.run_jobs(Step.PULL_REQUEST)
+    await head.drain()
+
+    assert head.list_checks() == {"foretell / plan": conclusion}
+
+
 async def test_a_check_completes_if_the_pull_request_closes_before_the_last_report(
     head: HeadHarness,
 ) -> None:
@@ -255,7 +313,6 @@ async def test_a_check_completes_if_the_pull_request_closes_before_the_last_repo
     for step in (Step.INVOKE, Step.SETTLE):
         await head.run_jobs(step)
     head.pull.update(state="closed")
-    head.github.pull(head.github.repo(REPOSITORY), head.pull.number).state = "closed"
     await head.receive(head.pull.event("closed"))
     await head.run_jobs(Step.PULL_REQUEST)
     await head.drain()

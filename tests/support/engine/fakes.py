@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from foretell.engine.agent.interface import Agent
-from foretell.engine.store.reports import PostedNotice
+from foretell.engine.store.reports import Head
 from foretell.errors import Problem
 from foretell.model.plan import JsonObject, Plan
 from foretell.model.plan_report import PlanReport
@@ -70,9 +70,6 @@ class RecordingReporter:
             raise self._errors.pop(0)
         self.calls.append((plan, report))
 
-    async def report_head(self, plan: Plan) -> None:
+    async def report_head(self, head: Head) -> None:
         """Fail: tests of the webhook's reports use the real reporter."""
-        raise AssertionError(f"plan {plan.id} is from the webhook")
-
-    async def report_notice(self, posted: PostedNotice) -> None:
-        raise AssertionError("only the webhook posts notices")
+        raise AssertionError(f"{head} is from the webhook")

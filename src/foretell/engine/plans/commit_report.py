@@ -1,20 +1,43 @@
-"""Combine the plans of a pull request's head commit into the report for one comment and check.
+"""Derive the webhook's comments and checks from the stored pull requests and plans (ADR 63).
 
 The webhook starts one `Plan` (a job) for each deployment, an application or Terraform module. Its
 result is a `PlanReport`, and a `CommitReport` lists several of those in `plans`. Plans are
 submitted one by one, so `web` can finish before `database` has a plan. The check must then wait.
+
+A comment belongs to a pull request, but a check to a commit, for which anybody can open a second
+pull request. `choose_check` therefore considers all of them.
 """
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from datetime import timedelta
 
 from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Tx
+from foretell.engine.store.pull_requests import PullRequestState
+from foretell.engine.store.reports import CheckNotice
+from foretell.errors import RateLimited
 from foretell.model.commit import CommitReport
-from foretell.model.conclusion import needs_comment
-from foretell.model.plan import Plan, PlanRequest
+from foretell.model.conclusion import Conclusion, needs_comment
+from foretell.model.plan import DeploymentId, Plan, PlanRequest
 from foretell.model.plan_report import PlanReport
 from foretell.report.risk import assess_risk
+
+_EXPIRED = CheckNotice(
+    "A plan has expired: comment `foretell plan`",
+    "The server no longer has all plans of this commit, so it can't tell whether they pass.",
+    Conclusion.ACTION_REQUIRED,
+)
+_WORST_FIRST = (
+    Conclusion.FAILURE,
+    Conclusion.ACTION_REQUIRED,
+    Conclusion.CANCELED,
+    None,
+    Conclusion.NEUTRAL,
+    Conclusion.SKIPPED,
+    Conclusion.SUCCESS,
+)
+_RETRY_DELAY = timedelta(seconds=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,25 +45,46 @@ class HeadReport:
     """The report on a pull request's head.
 
     Attributes:
-        all_submitted: Whether all automatic plans have been submitted. They may still be running.
+        report: None if the head has no plan.
+        notice: The reason why plans are missing, or None if all exist. They may still be running.
         needs_comment: Whether to create a comment if there is none yet.
     """
 
-    report: CommitReport
-    all_submitted: bool
-    needs_comment: bool
+    report: CommitReport | None
+    notice: CheckNotice | None
+    needs_comment: bool = False
+
+
+def choose_check(heads: Sequence[HeadReport]) -> CommitReport | CheckNotice:
+    """Return the worst result among the pull requests of one commit and target branch.
+
+    A result outranks the notice of an unplanned pull request. Otherwise, a stranger could block a
+    commit by proposing it from a fork.
+    """
+    results: list[CommitReport | CheckNotice] = []
+    notices: list[CommitReport | CheckNotice] = []
+    for head in heads:
+        has_failed = head.report is not None and head.report.conclusion is Conclusion.FAILURE
+        if head.notice and (has_failed or head.notice is _EXPIRED):
+            results.append(head.notice)
+        elif head.notice:
+            notices.append(head.notice)
+        elif head.report:
+            results.append(head.report)
+    return min(results or notices, key=lambda check: _WORST_FIRST.index(check.conclusion))
 
 
 async def load_head_report(
-    tx: Tx, plan: Plan, make_url: Callable[[PlanReport], str]
-) -> HeadReport | None:
-    """Return the report on the head of `plan`, or None if its plans have been replaced or stopped.
+    tx: Tx, state: PullRequestState, make_url: Callable[[PlanReport], str]
+) -> HeadReport:
+    """Return the report on an open pull request. `make_url` returns a plan's page, or "".
 
-    `make_url` returns the URL of a stored plan's page, or "".
+    Raises RateLimited while the `pull_request` step is replacing the plans.
     """
-    plans = await tx.list_webhook_plans(plan)
+    plans = await list_current_plans(tx, state)
+    notice = await _explain_missing_plans(tx, state, plans)
     if not plans:
-        return None
+        return HeadReport(report=None, notice=notice)
 
     parts: list[CommitReport] = []
     has_noteworthy_plan = False
@@ -53,13 +97,13 @@ async def load_head_report(
             parts.append(part)
             has_noteworthy_plan = has_noteworthy_plan or _is_noteworthy(head_plan, part)
 
-    all_submitted = await _has_all_plans(tx, plan, plans)
-    merged = _merge_reports(plan.request, parts, all_submitted=all_submitted)
+    all_submitted = notice is None
+    merged = _merge_reports(plans[0].request, parts, all_submitted=all_submitted)
 
     # A single deployment gets a comment even for "No changes".
     is_single_result = all_submitted and len(merged.plans) == 1 and not merged.is_computing
     should_comment = is_single_result or has_noteworthy_plan or merged.has_unplanned_changes
-    return HeadReport(merged, all_submitted=all_submitted, needs_comment=should_comment)
+    return HeadReport(merged, notice, needs_comment=should_comment)
 
 
 def _merge_reports(
@@ -84,20 +128,32 @@ def _merge_reports(
     return replace(merged, risk=assess_risk(merged))
 
 
-async def _has_all_plans(tx: Tx, newest: Plan, plans: Sequence[Plan]) -> bool:
-    head = newest.request.github
-    state = await tx.get_pull_request_state(newest.request.webhook.pull_request_key)
-    # The `pull_request` step saves `planned_sha` only after it has submitted every plan.
-    if state is None or head is None or state.planned_sha != head.sha:
-        return False
+async def list_current_plans(tx: Tx, state: PullRequestState) -> list[Plan]:
+    """Return the plan that decides each deployment for a pull request's head, newest first."""
+    newest: dict[DeploymentId, Plan] = {}
+    for plan in await tx.list_webhook_plans(state):
+        # If the pull request was retargeted, plans against its previous base branch don't count.
+        if plan.request.webhook.base_branch == state.pull_request.base:
+            newest.setdefault(plan.deployment_id, plan)
+    return list(newest.values())
 
-    # If the pull request was retargeted, plans against its previous base branch don't count.
-    planned_ids = {
-        plan.deployment_id
-        for plan in plans
-        if plan.request.webhook.base_branch == state.pull_request.base
-    }
-    return planned_ids.issuperset(state.planned_deployments)
+
+async def _explain_missing_plans(
+    tx: Tx, state: PullRequestState, plans: Sequence[Plan]
+) -> CheckNotice | None:
+    # The `pull_request` step marks the head as planned only after it has submitted every plan.
+    if not state.is_head_planned:
+        return state.notice or _EXPIRED
+
+    planned_ids = {plan.deployment_id for plan in plans}
+    if planned_ids.issuperset(state.planned_deployments):
+        return None if plans else state.notice or _EXPIRED
+
+    # That step supersedes the old plans before it saves the new state.
+    key = state.pull_request.key
+    if await tx.list_pending_deliveries(key) or await tx.get_pull_request_state(key) != state:
+        raise RateLimited("the pull request's plans are being replaced", _RETRY_DELAY)
+    return _EXPIRED
 
 
 def _is_noteworthy(plan: Plan, part: CommitReport) -> bool:

@@ -6,15 +6,15 @@ import structlog
 
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.queue import Job, Step
-from foretell.engine.store.reports import Reporter
+from foretell.engine.store.reports import Head, Reporter
 from foretell.errors import RateLimited
-from foretell.model.plan import Plan, PlanId, PlanStatus
+from foretell.model.plan import PlanId, PlanStatus
 
 _log = structlog.get_logger()
 
 
-async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -> None:
-    """Publish the plan's current state with each reporter, even if another one fails.
+async def report(store: Store, reporters: Sequence[Reporter], job_id: str) -> None:
+    """Publish the current state of a plan or a `Head` with each reporter, even if another fails.
 
     After a rate limit, all reporters are called again later.
 
@@ -22,16 +22,9 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
         ExceptionGroup: The reporters' other errors. The queue retries the job.
     """
     async with store.begin() as tx:
-        plan = await tx.get_plan(plan_id)
-        publish = await _prepare_report(tx, plan) if plan else None
-    if plan is None or publish is None:
+        publish = await _prepare_report(tx, job_id, has_reporters=bool(reporters))
+    if publish is None:
         return
-
-    if plan.request.github and not reporters and plan.status is not PlanStatus.COMPUTING:
-        # Log why the pull request gets no comment.
-        _log.warning(
-            "report.no_credentials", plan=plan_id, error="no credentials for GitHub are set"
-        )
 
     errors = []
     delays = []
@@ -45,24 +38,36 @@ async def report(store: Store, reporters: Sequence[Reporter], plan_id: PlanId) -
 
     if delays:
         async with store.begin() as tx:
-            await tx.enqueue([Job(Step.REPORT, plan_id, after=max(delays))])
+            await tx.enqueue([Job(Step.REPORT, job_id, after=max(delays))])
     if errors:
-        raise ExceptionGroup(f"reporting plan {plan_id} failed", errors)
+        raise ExceptionGroup(f"reporting {job_id} failed", errors)
 
 
-async def _prepare_report(tx: Tx, plan: Plan) -> Callable[[Reporter], Awaitable[None]] | None:
+async def _prepare_report(
+    tx: Tx, job_id: str, *, has_reporters: bool
+) -> Callable[[Reporter], Awaitable[None]] | None:
     """Return the call to make for each reporter, or None if there is nothing to do."""
-    if not plan.request.is_from_webhook:
-        plan_report = await tx.get_report(plan.id)
-        if plan_report is None:
-            return None
-        return lambda reporter: reporter.report(plan, plan_report)
+    if head := Head.from_job_id(job_id):
+        return lambda reporter: reporter.report_head(head)
 
-    # The webhook starts a plan for each deployment, and those of one commit share a comment and a
-    # check. Forward to the newest plan: the queue merges waiting jobs that have the same id.
-    commit_plans = await tx.list_webhook_plans(plan)
-    newest = commit_plans[0] if commit_plans else plan
-    if newest.id != plan.id:
-        await tx.enqueue([Job(Step.REPORT, newest.id)])
+    plan = await tx.get_plan(PlanId(job_id))
+    if plan is None:
         return None
-    return lambda reporter: reporter.report_head(plan)
+    request = plan.request
+    if request.github and not has_reporters and plan.status is not PlanStatus.COMPUTING:
+        # Log why the pull request gets no comment.
+        _log.warning(
+            "report.no_credentials", plan=plan.id, error="no credentials for GitHub are set"
+        )
+
+    if request.github and request.is_from_webhook:
+        # The webhook's plans of one commit share a report. The queue merges their waiting jobs.
+        pr_key = request.webhook.pull_request_key
+        shared = Head.from_pull_request(plan.workspace_id, pr_key, request.github.sha)
+        await tx.enqueue([shared.make_report_job()])
+        return None
+
+    plan_report = await tx.get_report(plan.id)
+    if plan_report is None:
+        return None
+    return lambda reporter: reporter.report(plan, plan_report)

@@ -7,13 +7,13 @@ A `pr_key` is `HOST/OWNER/REPO#NUMBER`, followed by `@SHA` for a merge group. A 
 that, or `HOST/OWNER/REPO@SHA`.
 """
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Protocol
 
-from foretell.engine.store.reports import CheckNotice
+from foretell.engine.store.reports import CheckNotice, Head
 from foretell.model.context import TargetBranch
 from foretell.model.plan import DeploymentId, Plan, WorkspaceId
 from foretell.model.pull_request import Event, PullRequest, QueueEntry
@@ -90,7 +90,9 @@ class PullRequestState:
 
     Attributes:
         before: The head before the last push. It orders events that have the same timestamp.
-        planned_sha: The head that was planned automatically, for `planned_deployments`.
+        planned_sha: The head that was planned automatically.
+        planned_deployments: The deployments that were planned for this or an earlier head, also on
+            request. They are planned again after each push, and after reopening.
         requested_sha: The head for which a person with write access requested a plan. With
             `Forks.ON_REQUEST`, a fork is planned only at this commit.
         notice: The check to show if the head has no plan.
@@ -113,6 +115,17 @@ class PullRequestState:
     def is_head_planned(self) -> bool:
         """Whether each deployment that the head affects has a plan."""
         return self.planned_sha == self.pull_request.sha
+
+    @property
+    def head(self) -> Head | None:
+        """The commit to report on. None if it's closed, or belongs to no workspace."""
+        pull = self.pull_request
+        if self.workspace_id is None or not pull.is_open:
+            return None
+        return Head.from_pull_request(self.workspace_id, pull.key, pull.sha)
+
+    def with_planned(self, ids: Iterable[DeploymentId]) -> "PullRequestState":
+        return replace(self, planned_deployments=tuple(sorted({*self.planned_deployments, *ids})))
 
 
 class PullRequestTx(Protocol):
@@ -159,11 +172,13 @@ class PullRequestTx(Protocol):
         by the beginning of their idempotency key.
         """
 
-    async def list_webhook_plans(self, plan: Plan) -> Sequence[Plan]:
-        """Return the webhook's plans with the workspace, pull request and head of `plan`.
+    async def list_pull_requests_of_head(self, head: Head) -> Sequence[PullRequestState]:
+        """Return the open pull requests and merge groups that have this head."""
 
-        Returns the newest plan of each deployment, newest first, even if it has failed. Omits
-        plans that `mark_superseded` has marked.
+    async def list_webhook_plans(self, state: PullRequestState) -> Sequence[Plan]:
+        """Return the webhook's plans of a pull request's head, newest first.
+
+        Includes failed plans. Omits plans that `mark_superseded` has marked.
         """
 
     async def list_plans_of_commit(self, owner: str, repo: str, sha: str) -> Sequence[Plan]:

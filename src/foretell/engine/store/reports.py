@@ -7,14 +7,20 @@ overwrite them. These records outlive the plans, as the comment does.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from datetime import datetime, timedelta
+from dataclasses import astuple, dataclass
+from datetime import UTC, datetime, timedelta
 from typing import Protocol
+from uuid import UUID
 
+from foretell.engine.store.queue import Job, Step
 from foretell.model.conclusion import Conclusion
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.model.plan_report import PlanReport
-from foretell.model.pull_request import PullRequest
+
+UNCONFIRMED = "unconfirmed"
+"""Replaces the stored digest if GitHub may or may not have received a write."""
+_NO_PLAN_ID = PlanId(str(UUID(int=0)))
+_END_OF_TIME = datetime(9999, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,14 +39,39 @@ class CheckNotice:
 
 
 @dataclass(frozen=True, slots=True)
-class PostedNotice:
-    """A notice for one commit. Its `id` and `created_at` let it own a check as a plan does."""
+class Head:
+    """A commit that the webhook reports on. Several pull requests can share it, and its check."""
 
-    id: str
-    created_at: datetime
     workspace_id: WorkspaceId
-    pull_request: PullRequest
-    notice: CheckNotice
+    host: str
+    owner: str
+    repo: str
+    sha: str
+
+    @classmethod
+    def from_pull_request(cls, workspace_id: WorkspaceId, pr_key: str, sha: str) -> "Head":
+        host, owner, repo = pr_key.partition("#")[0].split("/")
+        return cls(workspace_id, host, owner, repo, sha=sha)
+
+    @classmethod
+    def from_job_id(cls, job_id: str) -> "Head | None":
+        """Parse the id of a `report` job. Return None for the id of a plan."""
+        workspace_id, *commit = job_id.split("/")
+        return cls(WorkspaceId(workspace_id), *commit) if commit else None
+
+    def make_report_job(self) -> Job:
+        return Job(Step.REPORT, "/".join(astuple(self)))
+
+
+@dataclass(frozen=True, slots=True)
+class HeadOwner:
+    """The owner of the webhook's comments and checks, which belong to no single plan.
+
+    Their writers read the current state under the lease, so each of them counts as the newest.
+    """
+
+    id: PlanId = _NO_PLAN_ID
+    created_at: datetime = _END_OF_TIME
 
 
 class Reporter(Protocol):
@@ -49,11 +80,8 @@ class Reporter(Protocol):
     async def report(self, plan: Plan, report: PlanReport) -> None:
         """Show a plan that was requested for one deployment."""
 
-    async def report_head(self, plan: Plan) -> None:
-        """Show all webhook plans of a commit in one report. `plan` is the newest of them."""
-
-    async def report_notice(self, posted: PostedNotice) -> None:
-        """Write the check of a head that has no plan."""
+    async def report_head(self, head: Head) -> None:
+        """Show the current state of the webhook's plans of a commit, or why it has none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +153,7 @@ class ReportTx(Protocol):
     """
 
     async def acquire_lease(
-        self, location: ReportLocation, plan: Plan, writer_id: str, ttl: timedelta
+        self, location: ReportLocation, plan: Plan | HeadOwner, writer_id: str, ttl: timedelta
     ) -> Lease | None:
         """Lock `location` for `ttl`. Returns None if another writer has the lease.
 
@@ -152,7 +180,7 @@ class ReportTx(Protocol):
     ) -> None: ...
 
     async def claim_check(
-        self, location: ReportLocation, plan: Plan | PostedNotice, external_id: str
+        self, location: ReportLocation, plan: Plan | HeadOwner, external_id: str
     ) -> PublishedCheck | None:
         """Make `plan` the owner of a check, and return the check. None if a newer plan owns it."""
 
@@ -160,18 +188,20 @@ class ReportTx(Protocol):
         """Update a check that `claim_check` has returned."""
 
     async def list_outdated_checks(
-        self, location: ReportLocation, plan: Plan, *, is_plan_outdated: bool
+        self, location: ReportLocation, plan: Plan | HeadOwner, *, is_plan_outdated: bool
     ) -> Sequence[PublishedCheck]:
         """Return the unfinished checks that no plan will complete, sorted by name.
 
         Args:
             is_plan_outdated: If False, return the checks of older plans on the pull request's other
-                commits. If True, return those of `plan` itself, which for a webhook plan include
-                the shared check on `location.commit`.
+                commits. If True, return those of `plan` itself.
         """
 
+    async def list_open_checks(self, location: ReportLocation) -> Sequence[PublishedCheck]:
+        """Return the checks on `location.commit` that are unfinished, or may be."""
+
     async def list_removed_target_checks(
-        self, location: ReportLocation, plan: Plan
+        self, location: ReportLocation, plan: Plan | HeadOwner
     ) -> Sequence[PublishedCheck]:
         """Return the commit's published checks that older plans still own, sorted by name.
 

@@ -8,6 +8,8 @@ request if nothing relevant has changed, and returns the new state. The fields e
     set     ""                 a write was attempted, but GitHub's response may have been lost
     set     set      True      in progress
     set     set      False     completed
+
+After a failed request, the digest is `UNCONFIRMED`, and `is_open` describes the state before it.
 """
 
 from collections.abc import Mapping
@@ -15,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
-from foretell.engine.store.reports import PublishedCheck
+from foretell.engine.store.reports import UNCONFIRMED, PublishedCheck
 from foretell.errors import NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
@@ -173,6 +175,8 @@ class CommitStatusWriter:
 
 def _can_skip_update(previous: PublishedCheck, check: CheckContent, body_digest: str) -> bool:
     """Return whether the check is unchanged, or was in progress and still is."""
+    if previous.digest == UNCONFIRMED:
+        return False
     was_in_progress = bool(previous.digest) and previous.is_open
     return body_digest == previous.digest or (was_in_progress and check.conclusion is None)
 

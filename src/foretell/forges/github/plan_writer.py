@@ -17,7 +17,13 @@ from typing import TypeVar
 import structlog
 
 from foretell.engine.store.interface import Store
-from foretell.engine.store.reports import Lease, PublishedCheck, ReportLocation
+from foretell.engine.store.reports import (
+    UNCONFIRMED,
+    HeadOwner,
+    Lease,
+    PublishedCheck,
+    ReportLocation,
+)
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, RateLimited
 from foretell.forges.comment import CommentWriter, make_marker
 from foretell.forges.github.auth import GithubRepository
@@ -34,8 +40,6 @@ from foretell.system.ids import new_id
 _LEASE_TIMEOUT = timedelta(minutes=3)
 """A lease ends after this time unless it's renewed. Long enough for one request and its retries."""
 _LEASE_RETRY_DELAY = timedelta(seconds=5)
-_PLACEHOLDER_DIGEST = "begun"
-"""Stored in place of the comment's digest while the comment is being created."""
 _PERMANENT_ERRORS = (InvalidRequest, NotFound, Forbidden, Conflict)
 """These are logged, and the rest of the report continues."""
 _log = structlog.get_logger()
@@ -57,17 +61,23 @@ class ReportChannel:
     async def write_check(self, previous: PublishedCheck, name: str, check: CheckContent) -> None:
         """Write a check that the caller has claimed, and store its new state."""
         writer = make_check_writer(self.github, self.repository)
-        written = await suppress_permanent_errors(
-            writer.write(previous, name, check), f"check {name}"
+        # After an error, GitHub may have either content, so the next write must not be skipped.
+        written: PublishedCheck | None = replace(
+            previous, name=previous.name or name, digest=UNCONFIRMED
         )
-        if written is not None and written != previous:
-            async with self.store.begin() as tx:
-                await tx.save_check(self.location, written)
+        try:
+            written = await suppress_permanent_errors(
+                writer.write(previous, name, check), f"check {name}"
+            )
+        finally:
+            if written is not None and written != previous:
+                async with self.store.begin() as tx:
+                    await tx.save_check(self.location, written)
 
 
 @asynccontextmanager
 async def open_plan_writer(
-    channel: ReportChannel, plan: Plan, signing_key: bytes
+    channel: ReportChannel, plan: Plan | HeadOwner, signing_key: bytes
 ) -> AsyncIterator["PlanWriter"]:
     """Yield a writer that holds the lease. Raises RateLimited if another worker has the lease."""
     writer_id = new_id()
@@ -88,7 +98,7 @@ class PlanWriter:
     """Writes one plan's comment and checks, inside the block of `open_plan_writer`."""
 
     channel: ReportChannel
-    plan: Plan
+    plan: Plan | HeadOwner
     lease: Lease
     writer_id: str
     signing_key: bytes = field(repr=False)
@@ -129,9 +139,8 @@ class PlanWriter:
         if not is_still_newest:
             return
 
-        if not comment_may_exist:
-            # Record the attempt, so that later plans find the comment if GitHub's reply is lost.
-            await self._save_comment(None, _PLACEHOLDER_DIGEST)
+        # Record the attempt, so that later reports write the comment if GitHub's reply is lost.
+        await self._save_comment(self.lease.comment_id, UNCONFIRMED)
         comments = GithubComments(self.channel.github, self.channel.repository, pr_number)
         writer = CommentWriter(comments, marker, may_create=may_create)
         comment_id = await suppress_permanent_errors(
@@ -156,12 +165,7 @@ class PlanWriter:
             await self.channel.write_check(previous, check.name, check.content)
 
     async def complete_removed_target_checks(self) -> None:
-        """Complete the checks of removed targets, so that they don't block the merge.
-
-        Does nothing for a plan with selectors, where a missing target may just be filtered out.
-        """
-        if self.plan.request.has_selectors:
-            return
+        """Complete the checks of removed targets, so that they don't block the merge."""
         async with self.store.begin() as tx:
             removed_checks = await tx.list_removed_target_checks(self.location, self.plan)
         for previous in removed_checks:

@@ -1,8 +1,8 @@
 """Show a server's plans on GitHub: a comment on the pull request, and checks on its head.
 
 Workers finish plans in any order, and may report the same plan several times. A slow plan of an
-earlier push must not overwrite a newer result, and a retry must not post a second comment. So each
-report takes these steps:
+earlier push must not overwrite a newer result, and a retry must not post a second comment. So the
+report of a requested plan takes these steps:
 
 1. Find the pull request and its head commit.
 2. Acquire the *lease*, a database lock that expires, so that one worker writes at a time.
@@ -10,22 +10,31 @@ report takes these steps:
    checks instead, and stop.
 4. Write the comment and each check, unless a newer plan has claimed it in the database.
 
+The webhook's reports need only the lease, because they are derived from the stored state alone.
+
 `plan_checks.py` chooses the checks, and `plan_writer.py` does the writing under the lease.
 """
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections import defaultdict
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 
 import structlog
 
-from foretell.engine.plans.commit_report import load_head_report
+from foretell.engine.plans.commit_report import HeadReport, choose_check, load_head_report
 from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store
-from foretell.engine.store.reports import PostedNotice, ReportLocation, get_location_id
+from foretell.engine.store.reports import (
+    CheckNotice,
+    Head,
+    HeadOwner,
+    ReportLocation,
+    get_location_id,
+)
 from foretell.forges.check_names import identify_head_check
-from foretell.forges.github.auth import GithubRepository
+from foretell.forges.github.checks import SUPERSEDED_CHECK
 from foretell.forges.github.client import Github
 from foretell.forges.github.forge import HeadCommit, find_head
 from foretell.forges.github.plan_checks import NamedCheck, PlanChecks
@@ -37,6 +46,7 @@ from foretell.forges.github.plan_writer import (
 )
 from foretell.model.plan import Plan, PlanReason, PlanStatus, make_page_path
 from foretell.model.plan_report import PlanReport
+from foretell.model.pull_request import PullRequest
 from foretell.report.markdown.check import CheckContent, make_commit_check
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
@@ -111,67 +121,67 @@ class GithubReporter:
                 await writer.write_comment(format_text, is_final=is_final)
                 for check in checks.make_all():
                     await writer.write_check(check)
-                if report.status is PlanStatus.COMPLETED:
+                if report.status is PlanStatus.COMPLETED and not plan.request.has_selectors:
                     await writer.complete_removed_target_checks()
 
-    async def report_head(self, plan: Plan) -> None:
-        """Write one comment and one check for all plans that the webhook started for a commit.
+    async def report_head(self, head: Head) -> None:
+        """Write the webhook's check of a commit, and a comment on each of its pull requests.
 
         Raises the same errors as `report`.
         """
-        async with self._open_writer(plan) as writer:
-            if writer is None:
-                return
-            # Read under the lease, so that an older state never replaces a newer one.
+        async with self._open_head_writer(head, pr_number=None) as writer:
             async with self._store.begin() as tx:
-                combined = await load_head_report(tx, plan, self._make_url)
-            if combined is None:
-                await writer.cancel_checks(is_plan_outdated=True)
-                return
+                states = await tx.list_pull_requests_of_head(head)
+                open_checks = await tx.list_open_checks(writer.location)
 
-            commit = combined.report
-            steps = list_server_steps(commit)
-            await writer.write_comment(
-                partial(format_commit_comment, commit, footer=_FOOTER, next_steps=steps),
-                is_final=not commit.is_computing,
-                may_create=combined.needs_comment,
-            )
-            if combined.all_submitted:
-                webhook = plan.request.webhook
-                external_id, name = identify_head_check(
-                    self._options.prefix,
-                    plan.workspace_id,
-                    webhook.base_branch,
-                    webhook.default_branch,
+            reports_by_check = defaultdict(list)
+            for pull in (state.pull_request for state in states):
+                if report := await self._report_pull_request(head, pull):
+                    check = identify_head_check(
+                        self._options.prefix, head.workspace_id, pull.base, pull.default_branch
+                    )
+                    reports_by_check[check].append(report)
+
+            for (external_id, name), reports in reports_by_check.items():
+                await writer.write_check(NamedCheck(external_id, name, _make_head_check(reports)))
+
+            written_ids = {external_id for external_id, _ in reports_by_check}
+            for previous in open_checks:
+                if previous.external_id not in written_ids:  # no open pull request needs it
+                    await writer.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
+
+    async def _report_pull_request(self, head: Head, pull: PullRequest) -> HeadReport | None:
+        """Write a pull request's comment, and return its report. None if it has just moved on."""
+        if pull.is_merge_group:
+            return await self._load_head_report(head, pull)
+
+        # Read under the comment's lease, so that an earlier head never replaces a newer one.
+        async with self._open_head_writer(head, pull.number) as writer:
+            report = await self._load_head_report(head, pull)
+            if report and (commit := report.report):
+                steps = list_server_steps(commit)
+                await writer.write_comment(
+                    partial(format_commit_comment, commit, footer=_FOOTER, next_steps=steps),
+                    is_final=not commit.is_computing,
+                    may_create=report.needs_comment,
                 )
-                await writer.write_check(NamedCheck(external_id, name, make_commit_check(commit)))
+        return report
 
-    async def report_notice(self, posted: PostedNotice) -> None:
-        """Write the check of a head that has no plan.
-
-        This needs no lease: the caller has locked the pull request, and no plan writes the check.
-        """
-        pull = posted.pull_request
-        location = ReportLocation(
-            scope_id=posted.workspace_id,
-            owner=pull.owner,
-            repo=pull.repo,
-            pr_number=pull.ref.pr_number,
-            commit=pull.sha,
-        )
-        external_id, name = identify_head_check(
-            self._options.prefix, posted.workspace_id, pull.base, pull.default_branch
-        )
+    async def _load_head_report(self, head: Head, pull: PullRequest) -> HeadReport | None:
         async with self._store.begin() as tx:
-            previous = await tx.claim_check(location, posted, external_id)
+            state = await tx.get_pull_request_state(pull.key)
+            if state is None or (state.head, state.pull_request.base) != (head, pull.base):
+                return None
+            return await load_head_report(tx, state, self._make_url)
 
-        if previous is not None:
-            notice = posted.notice
-            check = CheckContent(
-                notice.title, notice.summary, text="", conclusion=notice.conclusion
-            )
-            channel = ReportChannel(self._store, self._github, location)
-            await channel.write_check(previous, name, check)
+    def _open_head_writer(
+        self, head: Head, pr_number: int | None
+    ) -> AbstractAsyncContextManager[PlanWriter]:
+        location = ReportLocation(
+            head.workspace_id, head.owner, head.repo, pr_number, commit=head.sha
+        )
+        channel = ReportChannel(self._store, self._github, location)
+        return open_plan_writer(channel, HeadOwner(), self._options.signing_key)
 
     def _make_url(self, report: PlanReport) -> str:
         """Return the URL of a plan's page, or "" if the server has no public URL."""
@@ -212,8 +222,13 @@ class GithubReporter:
         if plan.request.webhook.other_deployment_count is None:
             _log.warning("report.refused", what="repository", error=_UNVERIFIED_REPOSITORY_MESSAGE)
             return None
-        if plan.request.webhook.queued_heads:  # a merge group never gets a newer head
-            return HeadCommit(GithubRepository(ref.owner, ref.repo), None, ref.sha)
         async with self._store.begin() as tx:
             reported_sha = await tx.get_reported_commit(plan)
         return await suppress_permanent_errors(find_head(self._github, ref, reported_sha), "head")
+
+
+def _make_head_check(reports: Sequence[HeadReport]) -> CheckContent:
+    chosen = choose_check(reports)
+    if isinstance(chosen, CheckNotice):
+        return CheckContent(chosen.title, chosen.summary, text="", conclusion=chosen.conclusion)
+    return make_commit_check(chosen)

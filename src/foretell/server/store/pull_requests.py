@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from foretell.engine.store.pull_requests import Delivery, PullRequestState
+from foretell.engine.store.reports import Head
 from foretell.model.plan import Plan, WorkspaceId
 from foretell.model.pull_request import (
     CheckRerequested,
@@ -94,13 +95,15 @@ class PullRequests(Session):
         params = {"owner": owner, "repo": repo, "number": str(number), "key_prefix": key_prefix}
         return [decode_plan(row) for row in await self.fetch_rows("plans_of_pull_request", params)]
 
-    async def list_webhook_plans(self, plan: Plan) -> Sequence[Plan]:
-        commit = plan.request.github
-        params = {
-            "workspace_id": plan.workspace_id,
-            "key": plan.request.webhook.pull_request_key,
-            "sha": commit.sha if commit else None,
-        }
+    async def list_pull_requests_of_head(self, head: Head) -> Sequence[PullRequestState]:
+        params = {"prefix": f"{head.host}/{head.owner}/{head.repo}#", "sha": head.sha}
+        rows = await self.fetch_rows("pull_requests_with_commit", params)
+        states = (decode(PullRequestState, row["body"]) for row in rows)
+        return [state for state in states if state.head == head]
+
+    async def list_webhook_plans(self, state: PullRequestState) -> Sequence[Plan]:
+        pull = state.pull_request
+        params = {"workspace_id": state.workspace_id, "key": pull.key, "sha": pull.sha}
         return [decode_plan(row) for row in await self.fetch_rows("webhook_plans", params)]
 
     async def list_plans_of_commit(self, owner: str, repo: str, sha: str) -> Sequence[Plan]:

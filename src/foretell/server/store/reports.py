@@ -13,7 +13,7 @@ from dataclasses import asdict
 from datetime import timedelta
 from typing import Any
 
-from foretell.engine.store.reports import Lease, PostedNotice, PublishedCheck, ReportLocation
+from foretell.engine.store.reports import HeadOwner, Lease, PublishedCheck, ReportLocation
 from foretell.model.plan import Plan, PlanId
 from foretell.server.store.session import Session
 
@@ -25,7 +25,7 @@ class Reports(Session):
     """Database operations on published comments and checks."""
 
     async def acquire_lease(
-        self, location: ReportLocation, plan: Plan, writer_id: str, ttl: timedelta
+        self, location: ReportLocation, plan: Plan | HeadOwner, writer_id: str, ttl: timedelta
     ) -> Lease | None:
         await self.execute("delete_old_report_locations", {"retention": REPORT_RETENTION})
         await self.execute("delete_old_checks", {"retention": REPORT_RETENTION})
@@ -79,7 +79,7 @@ class Reports(Session):
         await self.execute("save_comment", params)
 
     async def claim_check(
-        self, location: ReportLocation, plan: Plan | PostedNotice, external_id: str
+        self, location: ReportLocation, plan: Plan | HeadOwner, external_id: str
     ) -> PublishedCheck | None:
         params = {**_make_plan_params(location, plan), "external_id": external_id}
         row = await self.fetch_first("claim_check", params)
@@ -89,18 +89,17 @@ class Reports(Session):
         await self.execute("save_check", {**_make_location_params(location), **asdict(check)})
 
     async def list_outdated_checks(
-        self, location: ReportLocation, plan: Plan, *, is_plan_outdated: bool
+        self, location: ReportLocation, plan: Plan | HeadOwner, *, is_plan_outdated: bool
     ) -> Sequence[PublishedCheck]:
-        params = {
-            **_make_plan_params(location, plan),
-            "is_superseded": is_plan_outdated,
-            # The webhook's plans of one commit share a check.
-            "is_shared": bool(plan.request.webhook.pull_request_key),
-        }
+        params = {**_make_plan_params(location, plan), "is_superseded": is_plan_outdated}
         return [PublishedCheck(**row) for row in await self.fetch_rows("outdated_checks", params)]
 
+    async def list_open_checks(self, location: ReportLocation) -> Sequence[PublishedCheck]:
+        params = {**_make_location_params(location), "commit": location.commit}
+        return [PublishedCheck(**row) for row in await self.fetch_rows("open_checks", params)]
+
     async def list_removed_target_checks(
-        self, location: ReportLocation, plan: Plan
+        self, location: ReportLocation, plan: Plan | HeadOwner
     ) -> Sequence[PublishedCheck]:
         params = _make_plan_params(location, plan)
         rows = await self.fetch_rows("removed_target_checks", params)
@@ -125,7 +124,7 @@ def _make_lease_params(
     return {**_make_location_params(location), "writer_id": writer_id, "ttl": ttl}
 
 
-def _make_plan_params(location: ReportLocation, plan: Plan | PostedNotice) -> Mapping[str, Any]:
+def _make_plan_params(location: ReportLocation, plan: Plan | HeadOwner) -> Mapping[str, Any]:
     """Return the parameters for statements that compare `plan` with the newest recorded one."""
     return {
         **_make_location_params(location),

@@ -124,7 +124,7 @@ class Tasks:
 
     async def report(self, id: str) -> None:
         """Send a plan's current state to the reporters, such as the pull request comment."""
-        await report(self.store, self.reporters, PlanId(id))
+        await report(self.store, self.reporters, id)
 
     async def sweep(self) -> None:
         """Stop overdue plans, requeue lost jobs, and delete expired data and agents' leftovers.
@@ -142,7 +142,6 @@ class Tasks:
             clock=self.clock,
             submit_plan=self._submit_plan,
             filters=self.pull_request_filters,
-            reporters=self.reporters,
             retention=self.limits.retention,
         )
         await pull_request(services, id)

@@ -22,7 +22,7 @@ from foretell.engine.steps.pull_request.changed_files import (
     select_changed_deployments,
 )
 from foretell.engine.steps.pull_request.filters import explain_why_not_planned, passes_fork_filter
-from foretell.engine.steps.pull_request.notices import start_check
+from foretell.engine.steps.pull_request.notices import save_state, start_check
 from foretell.engine.steps.pull_request.services import (
     PullRequestServices,
     add_reaction,
@@ -67,7 +67,7 @@ async def update_pull_request(
         state = replace(update.state, planned_sha=NO_COMMIT, requested_sha=NO_COMMIT)
         await close_plans(services, tx, pull_request)
 
-    await tx.save_pull_request_state(pr_key, state, services.clock.now())
+    await save_state(services, tx, state)
 
 
 async def _plan_head(
@@ -102,8 +102,9 @@ async def _plan_head(
 
     if state.is_head_planned:
         # The check exists. A requested plan replaces its notice "No deployment is affected".
+        state = state.with_planned(plan.deployment_id for plan in submitted)
         return replace(state, notice=None) if submitted else state
-    return await start_check(services, tx, state, deployments, submitted=submitted, refusal=refusal)
+    return start_check(state, deployments, submitted=submitted, refusal=refusal)
 
 
 async def _select_automatic(
@@ -121,6 +122,7 @@ async def _select_automatic(
     changed = select_changed_deployments(services.filters, deployments, changed_files)
     # If a push reverts a deployment's changes, only a new plan removes them from the comment.
     planned_ids = await _read_planned_ids_in_own_transaction(services, state.pull_request)
+    planned_ids.update(state.planned_deployments)  # their plans may have been stopped
     affected = [
         linked for linked in deployments if linked in changed or linked.deployment.id in planned_ids
     ]

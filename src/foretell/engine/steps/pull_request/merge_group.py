@@ -19,7 +19,7 @@ from foretell.engine.steps.pull_request.changed_files import (
     select_changed_deployments,
 )
 from foretell.engine.steps.pull_request.filters import explain_why_group_not_planned
-from foretell.engine.steps.pull_request.notices import start_check
+from foretell.engine.steps.pull_request.notices import save_state, start_check
 from foretell.engine.steps.pull_request.services import (
     PullRequestServices,
     fetch_pull_request,
@@ -50,7 +50,7 @@ async def update_merge_group(
     else:
         state = PullRequestState(group)
         await close_plans(services, tx, group)
-    await tx.save_pull_request_state(group.key, state, services.clock.now())
+    await save_state(services, tx, state)
 
 
 async def _plan_group(
@@ -76,7 +76,7 @@ async def _plan_group(
     log_plans(group, deployments, plans)
     state = PullRequestState(group)
     submitted = await submit_for_head(services, tx, state, plans, delivery_id=delivery_id)
-    return await start_check(services, tx, state, deployments, submitted=submitted, refusal=refusal)
+    return start_check(state, deployments, submitted=submitted, refusal=refusal)
 
 
 async def _find_members(

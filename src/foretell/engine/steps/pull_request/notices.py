@@ -1,7 +1,7 @@
 """Give every head commit a GitHub check, because a missing required check blocks the merge.
 
-The `report` step writes the check of a commit that has plans. Any other commit gets a *notice*: a
-check with a fixed text, such as "No deployment is affected" (ADR 57).
+A commit without plans gets a *notice*: a check with a fixed text, such as "No deployment is
+affected" (ADR 57). It's saved in the pull request's state, from which the `report` step writes it.
 """
 
 from collections.abc import Sequence
@@ -11,12 +11,9 @@ from foretell.engine.plans.repository_deployments import Deployments
 from foretell.engine.steps.pull_request.services import PullRequestServices
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import PullRequestState
-from foretell.engine.store.queue import Job, Step
-from foretell.engine.store.reports import CheckNotice, PostedNotice
+from foretell.engine.store.reports import CheckNotice
 from foretell.model.conclusion import Conclusion
-from foretell.model.plan import Plan, WorkspaceId
-from foretell.model.pull_request import PullRequest
-from foretell.system.ids import new_id
+from foretell.model.plan import Plan
 
 COMMENT_HINT = "Somebody with write access can comment `foretell plan` to plan this commit."
 
@@ -32,16 +29,14 @@ WAITING = CheckNotice(
 )
 
 
-async def start_check(
-    services: PullRequestServices,
-    tx: Tx,
+def start_check(
     state: PullRequestState,
     deployments: Deployments,
     *,
     submitted: Sequence[Plan],
     refusal: CheckNotice | None,
 ) -> PullRequestState:
-    """Give a new head its check, and return the state to save in `tx`.
+    """Return the state that gives a new head its check.
 
     Args:
         deployments: All deployments (applications or Terraform modules) of the repository.
@@ -53,53 +48,29 @@ async def start_check(
     if not deployments:
         return replace(state, notice=refusal, workspace_id=None)
 
-    notice = refusal
-    if refusal is None:
-        # The check stays pending until `planned_sha` is committed, and fast plans can finish before
-        # that. So report once more. The newest plan's report covers all plans of the head.
-        await tx.enqueue([Job(Step.REPORT, plan.id) for plan in submitted[-1:]])
-        state = replace(
-            state,
-            planned_sha=state.pull_request.sha,
-            planned_deployments=tuple(plan.deployment_id for plan in submitted),
-        )
-        notice = None if submitted else UNAFFECTED
-
-    workspace_id = deployments[0].workspace_id  # the same for all of them
-    if notice:
-        await post_notice(services, tx, workspace_id, state.pull_request, notice=notice)
-    return replace(state, notice=notice, workspace_id=workspace_id)
-
-
-async def post_notice(
-    services: PullRequestServices,
-    tx: Tx,
-    workspace_id: WorkspaceId,
-    pull_request: PullRequest,
-    *,
-    notice: CheckNotice,
-) -> None:
-    """Write the head's check. Raises Unavailable or RateLimited if the caller should retry."""
-    # A check belongs to a commit, and anybody can open a second pull request for the same commit.
-    # Its notice must not replace the result of a real plan.
-    if await _is_planned_for_other_pull_request(tx, pull_request):
-        return
-
-    posted = PostedNotice(
-        id=new_id(),
-        created_at=services.clock.now(),
-        workspace_id=workspace_id,
-        pull_request=pull_request,
-        notice=notice,
+    state = replace(state, workspace_id=deployments[0].workspace_id)  # the same for all of them
+    submitted_ids = tuple(plan.deployment_id for plan in submitted)
+    if refusal:
+        return replace(state.with_planned(submitted_ids), notice=refusal)
+    return replace(
+        state,
+        planned_sha=state.pull_request.sha,
+        planned_deployments=submitted_ids,
+        notice=None if submitted else UNAFFECTED,
     )
-    for reporter in services.reporters:
-        await reporter.report_notice(posted)
 
 
-async def _is_planned_for_other_pull_request(tx: Tx, pull_request: PullRequest) -> bool:
-    plans = await tx.list_plans_of_commit(pull_request.owner, pull_request.repo, pull_request.sha)
-    webhooks = (plan.request.webhook for plan in plans)
-    return any(
-        webhook.base_branch == pull_request.base and webhook.pull_request_key != pull_request.key
-        for webhook in webhooks
-    )
+async def save_state(services: PullRequestServices, tx: Tx, state: PullRequestState) -> None:
+    """Save the state. If that affects a check, report on the old and the new head."""
+    key = state.pull_request.key
+    old = await tx.get_pull_request_state(key)
+    await tx.save_pull_request_state(key, state, services.clock.now())
+
+    if old is None or _list_check_inputs(old) != _list_check_inputs(state):
+        heads = (old.head if old else None, state.head)
+        await tx.enqueue([head.make_report_job() for head in heads if head])
+
+
+def _list_check_inputs(state: PullRequestState) -> list[object]:
+    planned = set(state.planned_deployments)
+    return [state.head, state.pull_request.base, state.notice, state.is_head_planned, planned]

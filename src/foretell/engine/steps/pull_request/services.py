@@ -4,7 +4,7 @@ If GitHub credentials are missing or lack a permission, a lookup returns None or
 and RateLimited propagate, so that the event is retried.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import TypeVar
@@ -14,7 +14,6 @@ import structlog
 from foretell.engine.plans.repository_deployments import Deployments, RepositoryDeployments
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.pull_requests import Forge, Reaction
-from foretell.engine.store.reports import Reporter
 from foretell.errors import Forbidden, ForetellError
 from foretell.inventory.repository import make_repository
 from foretell.model.context import TargetBranch
@@ -51,7 +50,6 @@ class PullRequestServices:
     clock: Clock
     submit_plan: SubmitPlan
     filters: PullRequestFilters
-    reporters: Sequence[Reporter] = ()
     retention: timedelta = timedelta(hours=1)
     debounce_delay: timedelta = timedelta(seconds=2)
     max_debounce_delay: timedelta = timedelta(seconds=10)

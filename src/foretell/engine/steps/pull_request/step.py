@@ -4,7 +4,7 @@ The API stores each event as a *delivery* and enqueues this job. The job handles
 deliveries as one batch, so a burst of pushes results in plans for the last commit only.
 
 One transaction holds the lock, saves the new state and marks the deliveries as handled. Plans and
-writes to GitHub are outside that transaction and survive its rollback, so they must be idempotent.
+reactions are outside that transaction and survive its rollback, so they must be idempotent.
 """
 
 from collections.abc import Sequence

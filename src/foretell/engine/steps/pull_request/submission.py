@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, replace
 import structlog
 
 from foretell.engine.plans.repository_deployments import Deployments
-from foretell.engine.steps.pull_request.notices import WAITING, post_notice
+from foretell.engine.steps.pull_request.notices import WAITING, save_state
 from foretell.engine.steps.pull_request.services import PullRequestServices, fetch_target_branch
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import PullRequestState
@@ -95,11 +95,10 @@ async def submit_for_head(
         return await submit_plans(services, plans, delivery_id)
     except RateLimited:
         if not state.is_head_planned:
-            workspace_id = plans[0].workspace_id
-            await post_notice(services, tx, workspace_id, state.pull_request, notice=WAITING)
-            # Save the new head now, or the home page would keep showing the previous one's result.
-            waiting = replace(state, notice=WAITING, workspace_id=workspace_id)
-            await tx.save_pull_request_state(state.pull_request.key, waiting, services.clock.now())
+            waiting = replace(state, notice=WAITING, workspace_id=plans[0].workspace_id)
+            await save_state(
+                services, tx, waiting.with_planned(plan.deployment_id for plan in plans)
+            )
         raise
 
 

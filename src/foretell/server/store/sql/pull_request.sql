@@ -39,6 +39,12 @@ SELECT body FROM pull_request
 WHERE listed_in = ANY(%(workspace_ids)s::uuid[])
 ORDER BY saved_at DESC, subject
 
+-- Search the text, because JSON operators fail on a title with an escaped NUL.
+-- name: pull_requests_with_commit
+SELECT body FROM pull_request
+WHERE starts_with(subject, %(prefix)s) AND strpos(body::text, %(sha)s) > 0
+ORDER BY subject
+
 -- name: items_with_word
 SELECT workspace_id, id FROM deployment WHERE position(lower(%(word)s) IN lower(body::text)) > 0
 UNION ALL
@@ -61,14 +67,10 @@ ORDER BY created_at, id
 FOR NO KEY UPDATE
 
 -- name: webhook_plans
-SELECT * FROM (
-    SELECT DISTINCT ON (deployment_id) @plan_columns
-    FROM deployment_plan
-    WHERE request #>> '{github,sha}' = %(sha)s
-        AND request #>> '{webhook,pull_request_key}' = %(key)s
-        AND workspace_id = %(workspace_id)s AND NOT is_retired
-    ORDER BY deployment_id, created_at DESC, id DESC
-) AS plan
+SELECT @plan_columns
+FROM deployment_plan
+WHERE request #>> '{github,sha}' = %(sha)s AND request #>> '{webhook,pull_request_key}' = %(key)s
+    AND workspace_id = %(workspace_id)s AND NOT is_retired
 ORDER BY created_at DESC, id DESC
 
 -- Match both the requested and the reported commit. A request can name an abbreviated commit, or

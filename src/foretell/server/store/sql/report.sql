@@ -89,12 +89,19 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
 SELECT external_id, commit, name, check_id, digest, is_open
 FROM github_check
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
-    AND pr_number = %(pr_number)s AND is_open
+    AND pr_number = %(pr_number)s AND (is_open OR digest = 'unconfirmed')
     AND CASE
-        WHEN %(is_superseded)s THEN plan_id = %(plan_id)s OR (%(is_shared)s AND commit = %(commit)s)
+        WHEN %(is_superseded)s THEN plan_id = %(plan_id)s
         -- Commits without a pull request, such as merge groups, don't replace each other.
         ELSE pr_number <> 0 AND commit <> %(commit)s AND plan_created_at <= %(plan_created_at)s
     END
+ORDER BY name, external_id
+
+-- name: open_checks
+SELECT external_id, commit, name, check_id, digest, is_open
+FROM github_check
+WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
+    AND commit = %(commit)s AND (is_open OR digest = 'unconfirmed')
 ORDER BY name, external_id
 
 -- name: removed_target_checks
