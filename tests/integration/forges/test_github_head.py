@@ -14,11 +14,12 @@ from foretell.forges.github.events import parse_event
 from foretell.forges.github.forge import GithubForge
 from foretell.forges.github.reporter import GithubReporter, ReporterOptions
 from foretell.model.context import Deployed, DispatchContext, Version
-from foretell.model.inventory import Deployment
+from foretell.model.inventory import Deployment, Environment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import (
     CommitRef,
     DeploymentId,
+    EnvironmentId,
     JsonObject,
     PlanRequest,
     WebhookContext,
@@ -234,6 +235,31 @@ async def test_a_request_keeps_its_own_comment_and_a_check_for_each_cluster(
         "foretell / plan": "failure",
         "foretell / production / r00": "failure",
     }
+
+
+@pytest.mark.parametrize("first_selector", ["", 'environment.name == "production"'])
+async def test_a_request_for_other_targets_keeps_a_denial_in_the_comment(
+    head: HeadHarness, first_selector: str
+) -> None:
+    head.outcomes = {"web": CHANGED}
+    head.environments.append(Environment(EnvironmentId(new_id()), "staging"))
+    await head.deny('environment.name == "production"')
+    head.github.push(REPOSITORY, head.pull.number, head.pull.sha)
+    ref = CommitRef("acme", "shop", head.pull.sha, head.pull.number)
+    request = PlanRequest("v2", github=ref, webhook=WebhookContext(0))
+    await head.run_plan(replace(request, environment_selector=first_selector))
+    assert "no-fridays" in head.comments[0]
+
+    head.clock.advance(timedelta(seconds=1))
+    await head.run_plan(replace(request, environment_selector='environment.name == "staging"'))
+
+    assert head.list_checks() == {
+        "foretell / production / r00": "failure",
+        "foretell / staging / r00": "neutral",
+    }
+    (comment,) = head.comments
+    assert "no-fridays" in comment
+    assert "staging" in comment
 
 
 async def test_a_pull_request_into_another_branch_has_another_check(head: HeadHarness) -> None:

@@ -132,7 +132,7 @@ class ReportTests(StoreTests):
             assert await tx.claim_check(location, older, "x") is None
             assert await tx.claim_check(location, newer, "x") == check
 
-    async def test_checks_of_older_plans_only_are_dropped(self, harness: StoreHarness) -> None:
+    async def test_checks_of_newer_plans_are_not_claimable(self, harness: StoreHarness) -> None:
         older, location = harness.make_plan(pr=7), make_location(harness)
         newer = harness.make_plan(pr=7, at=NOW + MINUTE)
         async with harness.store.begin() as tx:
@@ -140,14 +140,10 @@ class ReportTests(StoreTests):
                 await tx.claim_check(location, older, name)
                 await tx.save_check(location, PublishedCheck(name, "c1", name, 1, "d"))
             await tx.claim_check(location, newer, "still")
-            assert [
-                check.name for check in await tx.list_removed_target_checks(location, newer)
-            ] == [
-                "a",
-                "b",
-            ]
-            assert await tx.list_removed_target_checks(location, older) == []
-            assert await tx.list_removed_target_checks(replace(location, commit="c2"), newer) == []
+            for plan, expected in ((newer, ["a", "b", "still"]), (older, ["a", "b"])):
+                checks = await tx.list_claimable_checks(location, plan)
+                assert [check.name for check in checks] == expected
+            assert await tx.list_claimable_checks(replace(location, commit="c2"), newer) == []
 
     async def test_the_reported_head_is_that_of_the_newest_plan(
         self, harness: StoreHarness

@@ -5,7 +5,8 @@
     retry.py                   reuses the successful results of an earlier plan
     progress.py                schedules the reports of a running plan
     completion.py              completes a plan, with `inherited_overrides.py` and `observations.py`
-    commit_report.py           combines the plans of a commit into one report
+    commit_report.py           combines the webhook's plans of a commit into one report
+    scoped_plans.py            does the same for requested plans with different selectors
 
 Start reading at `completion.py`.
 """

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Protocol
 
-from foretell.engine.store.reports import CheckNotice, Head
+from foretell.engine.store.reports import CheckNotice, Head, ReportLocation
 from foretell.model.context import TargetBranch
 from foretell.model.plan import DeploymentId, Plan, WorkspaceId
 from foretell.model.pull_request import Event, PullRequest, QueueEntry
@@ -179,6 +179,15 @@ class PullRequestTx(Protocol):
         """Return the webhook's plans of a pull request's head, newest first.
 
         Includes failed plans. Omits plans that `mark_superseded` has marked.
+        """
+
+    async def list_requested_plans(
+        self, location: ReportLocation, requested_sha: str
+    ) -> Sequence[Plan]:
+        """Return the API's plans that are reported on a location's commit, newest first.
+
+        `requested_sha` is another name for that commit, such as that of its merge commit. Omits
+        plans that were superseded before they finished.
         """
 
     async def list_plans_of_commit(self, owner: str, repo: str, sha: str) -> Sequence[Plan]:

@@ -200,10 +200,7 @@ class ReportTx(Protocol):
     async def list_open_checks(self, location: ReportLocation) -> Sequence[PublishedCheck]:
         """Return the checks on `location.commit` that are unfinished, or may be."""
 
-    async def list_removed_target_checks(
+    async def list_claimable_checks(
         self, location: ReportLocation, plan: Plan | HeadOwner
     ) -> Sequence[PublishedCheck]:
-        """Return the commit's published checks that older plans still own, sorted by name.
-
-        Once `plan` has claimed its own checks, these belong to targets that it no longer has.
-        """
+        """Return the commit's published checks that no newer plan owns, sorted by name."""

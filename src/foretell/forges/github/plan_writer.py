@@ -8,7 +8,7 @@ other (see `engine/store/reports.py`):
 - A plan *claims* the comment and each check in the database. After that, older plans skip them.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -112,13 +112,19 @@ class PlanWriter:
         return self.channel.location
 
     async def write_comment(
-        self, format_text: Callable[[int], str], *, is_final: bool, may_create: bool = True
+        self,
+        format_text: Callable[[int], str],
+        *,
+        is_final: bool,
+        may_create: bool = True,
+        notes: Sequence[str] = (),
     ) -> None:
         """Write `format_text(max_length)` as the comment, unless a newer plan has claimed it.
 
         Args:
             is_final: Write even an unchanged text, because the comment may have been deleted.
             may_create: If false, only update an existing comment.
+            notes: Lines of Markdown to highlight above the text.
         """
         pr_number = self.location.pr_number
         if pr_number is None or not self.lease.is_newest:
@@ -128,9 +134,10 @@ class PlanWriter:
             return
 
         marker = make_marker(self.location, self.signing_key)
+        preface = "".join(f"> [!NOTE]\n> {note}\n\n" for note in notes)
 
         def format_body(limit: int) -> str:
-            return f"{marker}\n{format_text(limit - MARKER_LENGTH)}"
+            return f"{marker}\n{preface}{format_text(limit - MARKER_LENGTH - len(preface))}"
 
         body_digest = digest("comment1", format_body(COMMENT_LIMIT))
         if body_digest == self.lease.comment_digest and not is_final:
@@ -164,12 +171,22 @@ class PlanWriter:
         if previous is not None:
             await self.channel.write_check(previous, check.name, check.content)
 
-    async def complete_removed_target_checks(self) -> None:
-        """Complete the checks of removed targets, so that they don't block the merge."""
+    async def complete_other_checks(
+        self, written_ids: Container[str], *, has_all_targets: bool
+    ) -> None:
+        """End the commit's checks that no plan writes any more, so that they don't block the merge.
+
+        Unless the plans have all targets, a finished check keeps its result.
+        """
         async with self.store.begin() as tx:
-            removed_checks = await tx.list_removed_target_checks(self.location, self.plan)
-        for previous in removed_checks:
-            await self.channel.write_check(previous, previous.name, REMOVED_TARGET_CHECK)
+            checks = await tx.list_claimable_checks(self.location, self.plan)
+        for previous in checks:
+            if previous.external_id in written_ids:
+                continue
+            if has_all_targets:
+                await self.channel.write_check(previous, previous.name, REMOVED_TARGET_CHECK)
+            elif previous.is_open or previous.digest == UNCONFIRMED:
+                await self.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
 
     async def cancel_checks(self, *, is_plan_outdated: bool) -> None:
         """Cancel the unfinished checks of this plan if it's outdated, otherwise of older plans."""

@@ -16,8 +16,8 @@ The webhook's reports need only the lease, because they are derived from the sto
 """
 
 from collections import defaultdict
-from collections.abc import AsyncIterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -25,13 +25,13 @@ import structlog
 
 from foretell.engine.plans.commit_report import HeadReport, choose_check, load_head_report
 from foretell.engine.plans.repository_plan import load_commit_report
+from foretell.engine.plans.scoped_plans import ScopedReports, select_visible_plans
 from foretell.engine.store.interface import Store
 from foretell.engine.store.reports import (
     CheckNotice,
     Head,
     HeadOwner,
     ReportLocation,
-    get_location_id,
 )
 from foretell.forges.check_names import identify_head_check
 from foretell.forges.github.checks import SUPERSEDED_CHECK
@@ -48,7 +48,7 @@ from foretell.model.plan import Plan, PlanReason, PlanStatus, make_page_path
 from foretell.model.plan_report import PlanReport
 from foretell.model.pull_request import PullRequest
 from foretell.report.markdown.check import CheckContent, make_commit_check
-from foretell.report.markdown.comment import format_comment
+from foretell.report.markdown.comment import describe_earlier_plans, format_comment
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import list_server_steps
 
@@ -87,42 +87,102 @@ class GithubReporter:
         self._options = options
 
     async def report(self, plan: Plan, report: PlanReport) -> None:
-        """Write the plan's comment and checks.
+        """Write the comment and the checks of a plan, and of its commit's other requested plans.
 
         Raises Unavailable or RateLimited if the caller should retry. If GitHub rejects a
         request permanently, the worker logs `report.refused`.
         """
-        report = replace(report, url=self._make_url(report))
-        async with self._open_writer(plan) as writer:
-            if writer is None:
+        with structlog.contextvars.bound_contextvars(plan=plan.id):
+            head = await self._find_head(plan)
+            if head is None or plan.request.github is None:
                 return
-            async with self._store.begin() as tx:
-                is_repository_plan = await tx.get_repository_record(plan.id) is not None
-                commit = await load_commit_report(tx, plan, report)
 
-            checks = PlanChecks(
-                plan.request,
-                report,
-                prefix=self._options.prefix,
-                limit=self._options.checks_limit,
-                has_duplicate_name=writer.lease.has_duplicate_name,
+            location = ReportLocation(
+                scope_id=plan.deployment_id,
+                owner=head.repository.owner,
+                repo=head.repository.name,
+                pr_number=head.pr_number,
+                commit=head.commit,
             )
-            steps = list_server_steps(commit)
-            is_final = not commit.is_computing
-            if is_repository_plan:  # one plan for all deployments of a repository
-                format_text = partial(
-                    format_commit_comment, commit, footer=_FOOTER, next_steps=steps
-                )
-                await writer.write_comment(format_text, is_final=is_final)
-                # One check for all targets, because a file that none reads can block the commit.
-                await writer.write_check(checks.make_combined(make_commit_check(commit)))
-            else:
-                format_text = partial(format_comment, report, next_steps=steps)
-                await writer.write_comment(format_text, is_final=is_final)
-                for check in checks.make_all():
-                    await writer.write_check(check)
-                if report.status is PlanStatus.COMPLETED and not plan.request.has_selectors:
-                    await writer.complete_removed_target_checks()
+            is_superseded = plan.reason is PlanReason.SUPERSEDED
+            plans = [plan]
+            if not is_superseded:
+                async with self._store.begin() as tx:
+                    requested = await tx.list_requested_plans(location, plan.request.github.sha)
+                plans = select_visible_plans(requested or plans)
+
+            channel = ReportChannel(self._store, self._github, location)
+            async with open_plan_writer(channel, plans[0], self._options.signing_key) as writer:
+                is_outdated = is_superseded or head.is_outdated
+                await writer.cancel_checks(is_plan_outdated=is_outdated)
+                if not is_outdated:
+                    await self._write_plans(writer, await self._load_reports(plans, report))
+
+    async def _load_reports(
+        self, plans: Sequence[Plan], loaded: PlanReport
+    ) -> list[tuple[Plan, PlanReport]]:
+        """Return the plans with their reports, without reading a single plan's report again."""
+        pairs = []
+        async with self._store.begin() as tx:
+            for plan in plans:
+                is_loaded = len(plans) == 1 and plan.id == loaded.id
+                if report := loaded if is_loaded else await tx.get_report(plan.id):
+                    pairs.append((plan, replace(report, url=self._make_url(report))))
+        return pairs
+
+    async def _write_plans(
+        self, writer: PlanWriter, pairs: Sequence[tuple[Plan, PlanReport]]
+    ) -> None:
+        """Write one comment for the plans (newest first), and the checks of each."""
+        if not pairs:  # they have just expired
+            return
+        reports = ScopedReports([report for _, report in pairs])
+        oldest, _ = pairs[-1]  # if a plan has all targets and changed files, it's this one
+        merged = reports.merge()
+        async with self._store.begin() as tx:
+            is_repository_plan = await tx.get_repository_record(oldest.id) is not None
+            commit = await load_commit_report(tx, oldest, merged)
+
+        deciding = reports.list_deciding()
+        steps = list_server_steps(replace(commit, plans=tuple(deciding)))
+        if is_repository_plan:  # one plan for all deployments of a repository
+            format_text = partial(format_commit_comment, commit, footer=_FOOTER, next_steps=steps)
+        else:
+            format_text = partial(format_comment, merged, next_steps=steps)
+        notes = describe_earlier_plans(deciding[1:])
+        await writer.write_comment(format_text, is_final=not commit.is_computing, notes=notes)
+
+        checks: dict[str, NamedCheck] = {}
+        for plan, report in pairs:
+            for check in await self._make_checks(writer, plan, reports.update(report)):
+                checks.setdefault(check.external_id, check)
+        for check in checks.values():
+            await writer.write_check(check)
+
+        statuses = {report.status for _, report in pairs}
+        if PlanStatus.COMPUTING not in statuses:
+            # With selectors, a missing target may just be filtered out.
+            has_all_targets = (
+                statuses == {PlanStatus.COMPLETED} and not oldest.request.has_selectors
+            )
+            await writer.complete_other_checks(checks.keys(), has_all_targets=has_all_targets)
+
+    async def _make_checks(
+        self, writer: PlanWriter, plan: Plan, report: PlanReport
+    ) -> list[NamedCheck]:
+        checks = PlanChecks(
+            plan.request,
+            report,
+            prefix=self._options.prefix,
+            limit=self._options.checks_limit,
+            has_duplicate_name=writer.lease.has_duplicate_name,
+        )
+        async with self._store.begin() as tx:
+            if await tx.get_repository_record(plan.id) is None:
+                return checks.make_all()
+            commit = await load_commit_report(tx, plan, report)
+        # One check for all targets, because a file that none reads can block the commit.
+        return [checks.make_combined(make_commit_check(commit))]
 
     async def report_head(self, head: Head) -> None:
         """Write the webhook's check of a commit, and a comment on each of its pull requests.
@@ -187,31 +247,6 @@ class GithubReporter:
         """Return the URL of a plan's page, or "" if the server has no public URL."""
         path = make_page_path(report.workspace, report.deployment_slug, report.id)
         return self._options.public_url + path if self._options.public_url else ""
-
-    @asynccontextmanager
-    async def _open_writer(self, plan: Plan) -> AsyncIterator[PlanWriter | None]:
-        """Yield a writer that holds the lease, or None if the plan must not be reported.
-
-        Cancels the unfinished checks of older plans, or those of the plan itself if it's outdated.
-        """
-        with structlog.contextvars.bound_contextvars(plan=plan.id):
-            head = await self._find_head(plan)
-            if head is None:
-                yield None
-                return
-
-            location = ReportLocation(
-                scope_id=get_location_id(plan),
-                owner=head.repository.owner,
-                repo=head.repository.name,
-                pr_number=head.pr_number,
-                commit=head.commit,
-            )
-            channel = ReportChannel(self._store, self._github, location)
-            async with open_plan_writer(channel, plan, self._options.signing_key) as writer:
-                is_outdated = plan.reason is PlanReason.SUPERSEDED or head.is_outdated
-                await writer.cancel_checks(is_plan_outdated=is_outdated)
-                yield None if is_outdated else writer
 
     async def _find_head(self, plan: Plan) -> HeadCommit | None:
         """Return the commit to report on, or None if the plan can't be reported on GitHub."""

@@ -26,6 +26,7 @@ from foretell.report.markdown.table import join_target_names
 from foretell.report.sections.approvals import APPROVALS, list_approvals
 from foretell.report.sections.baselines import describe_baselines
 from foretell.report.sections.preexisting import list_preexisting_facts
+from foretell.text.wording import join_names
 
 COMMENT_LIMIT = 65_536
 """The maximum length of a comment on GitHub, in characters. Longer ones get a 422."""
@@ -36,6 +37,7 @@ SELECTOR_LIMIT = 500
 MAX_PUSH_TARGETS = 10
 """The maximum number of targets listed as new, gone or altered since the last push."""
 
+_MAX_EARLIER_PLANS = 10
 _MAX_ABOUT_LENGTH = 2000
 _TITLE = "### Foretell Deployment Plan"
 
@@ -69,6 +71,19 @@ def format_comment(
         footer=footer or _format_show_command(report),
     )
     return body + approvals  # last, so that no untrusted text can follow the hashes
+
+
+def describe_earlier_plans(plans: Sequence[PlanReport]) -> list[str]:
+    """Return a paragraph for each earlier plan whose targets a comment includes."""
+    paragraphs = []
+    for plan in plans[:_MAX_EARLIER_PLANS]:
+        names = escape_inline(join_names([rollup.target.ref for rollup in plan.targets]))
+        source = f"[an earlier plan]({plan.url})" if plan.url else "an earlier plan"
+        paragraphs.append(
+            f"The results for {names} come from {source} of this commit, with the version "
+            f"{escape_inline(plan.tag)}."
+        )
+    return paragraphs
 
 
 def _format_above_table(report: PlanReport) -> Iterator[str]:

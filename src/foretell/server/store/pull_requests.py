@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from foretell.engine.store.pull_requests import Delivery, PullRequestState
-from foretell.engine.store.reports import Head
+from foretell.engine.store.reports import Head, ReportLocation
 from foretell.model.plan import Plan, WorkspaceId
 from foretell.model.pull_request import (
     CheckRerequested,
@@ -105,6 +105,19 @@ class PullRequests(Session):
         pull = state.pull_request
         params = {"workspace_id": state.workspace_id, "key": pull.key, "sha": pull.sha}
         return [decode_plan(row) for row in await self.fetch_rows("webhook_plans", params)]
+
+    async def list_requested_plans(
+        self, location: ReportLocation, requested_sha: str
+    ) -> Sequence[Plan]:
+        params = {
+            "deployment_id": location.scope_id,
+            "owner": location.owner,
+            "repo": location.repo,
+            "pr_number": location.pr_number or 0,
+            "commit": location.commit,
+            "requested_sha": requested_sha,
+        }
+        return [decode_plan(row) for row in await self.fetch_rows("requested_plans", params)]
 
     async def list_plans_of_commit(self, owner: str, repo: str, sha: str) -> Sequence[Plan]:
         params = {"owner": owner, "repo": repo, "sha": sha}

@@ -98,11 +98,11 @@ class Reports(Session):
         params = {**_make_location_params(location), "commit": location.commit}
         return [PublishedCheck(**row) for row in await self.fetch_rows("open_checks", params)]
 
-    async def list_removed_target_checks(
+    async def list_claimable_checks(
         self, location: ReportLocation, plan: Plan | HeadOwner
     ) -> Sequence[PublishedCheck]:
         params = _make_plan_params(location, plan)
-        rows = await self.fetch_rows("removed_target_checks", params)
+        rows = await self.fetch_rows("claimable_checks", params)
         return [PublishedCheck(**row) for row in rows]
 
 

@@ -94,3 +94,20 @@ WHERE id IN (
     AND NOT is_retired
 ORDER BY deployment_id, request #>> '{github,pr_number}', request ->> 'environment_selector',
     request ->> 'resource_selector', supersedes_key, created_at DESC, id DESC
+
+-- Include retired plans: their checks stay on the commit, for example after a reopening.
+-- name: requested_plans
+SELECT @plan_columns
+FROM deployment_plan
+WHERE deployment_id = %(deployment_id)s
+    AND lower(request #>> '{github,owner}') = lower(%(owner)s)
+    AND lower(request #>> '{github,repo}') = lower(%(repo)s)
+    AND COALESCE((request #>> '{github,pr_number}')::bigint, %(pr_number)s) = %(pr_number)s
+    AND (
+        starts_with(%(commit)s, lower(request #>> '{github,sha}'))
+        OR request #>> '{github,sha}' = %(requested_sha)s
+    )
+    AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
+    AND request #>> '{webhook,other_deployment_count}' IS NOT NULL
+    AND reason IS DISTINCT FROM 'superseded'
+ORDER BY created_at DESC, id DESC

@@ -104,12 +104,12 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
     AND commit = %(commit)s AND (is_open OR digest = 'unconfirmed')
 ORDER BY name, external_id
 
--- name: removed_target_checks
+-- name: claimable_checks
 SELECT external_id, commit, name, check_id, digest, is_open
 FROM github_check
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
     AND pr_number = %(pr_number)s AND commit = %(commit)s AND name <> ''
-    AND plan_id <> %(plan_id)s AND plan_created_at <= %(plan_created_at)s
+    AND plan_created_at <= %(plan_created_at)s
 ORDER BY name, external_id
 
 -- name: delete_old_report_locations
