@@ -137,7 +137,7 @@ chaos: setup ## kill servers, workers and connections, and check that nothing is
 	$(BIN)/python -m tests.partition
 
 fuzz: setup ## send random requests to the whole API, and try new examples in the property tests
-	$(PYTEST) -m hypothesis --hypothesis-profile=fuzz tests/unit
+	$(PYTEST) -m hypothesis --hypothesis-profile=fuzz tests/unit tests/integration/server/test_event_order.py
 	FLEET_SEEDS=$$(date +%s)000:500 $(PYTEST) --install-tools tests/real/discovery/test_generated_fleets.py
 	$(BIN)/python -m tests.fuzz
 

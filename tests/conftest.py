@@ -23,6 +23,7 @@ from foretell.system import tool_log
 from foretell.system.isolation.sandbox import CopyingIsolation, ThreadIsolation
 from foretell.system.settings import read_settings
 from foretell.system.toolchain import OPA
+from tests.support.server.database import EMPTY_TABLES
 from tests.support.shared_sandbox import open_shared_sandbox
 from tests.support.tools.downloads import find_tool
 
@@ -66,18 +67,6 @@ gc.set_threshold(100_000, 20, 20)
 # By default, structlog draws each logged exception with Rich, which can take a second.
 structlog.dev.ConsoleRenderer.get_active().exception_formatter = structlog.dev.plain_traceback
 
-# Leave the tables as a migration leaves them: no rows, and sequences at their start.
-EMPTY_TABLES = """
-DO $$
-DECLARE name text;
-BEGIN
-  SET LOCAL session_replication_role = replica;
-  FOR name IN SELECT format('%I', tablename) FROM pg_tables
-    WHERE schemaname = 'public' AND tablename <> 'alembic_version'
-  LOOP EXECUTE 'DELETE FROM ' || name; END LOOP;
-  PERFORM setval(seqrelid::regclass, seqstart, false) FROM pg_sequence;
-END $$
-"""
 DISCONNECT = """
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 WHERE datname = current_database() AND pid <> pg_backend_pid()

@@ -7,6 +7,19 @@ from psycopg.types.string import TextLoader
 
 from foretell.server.store.adapters import make_adapters
 
+# Leave the tables as a migration leaves them: no rows, and sequences at their start.
+EMPTY_TABLES = """
+DO $$
+DECLARE name text;
+BEGIN
+  SET LOCAL session_replication_role = replica;
+  FOR name IN SELECT format('%I', tablename) FROM pg_tables
+    WHERE schemaname = 'public' AND tablename <> 'alembic_version'
+  LOOP EXECUTE 'DELETE FROM ' || name; END LOOP;
+  PERFORM setval(seqrelid::regclass, seqstart, false) FROM pg_sequence;
+END $$
+"""
+
 
 def dump_database(dsn: str) -> str:
     """Return every row of every table."""

@@ -1,0 +1,353 @@
+"""A commit's checks and comments follow from its plans, whatever the order of events and jobs.
+
+The rules change two pull requests, call the API, make GitHub fail, and run jobs. `drain` empties
+the queue, and compares GitHub with the model. Each example ends with it.
+
+The model requires some plans, but others depend on timing: a commit that is replaced at once may
+never be planned. So it reads from the API which plans exist, and computes their verdicts itself.
+"""
+
+import asyncio
+import sys
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import pytest
+from hypothesis import Phase, seed, settings
+from hypothesis import strategies as st
+from hypothesis.stateful import (
+    RuleBasedStateMachine,
+    initialize,
+    precondition,
+    rule,
+    run_state_machine_as_test,
+)
+
+from tests.support.forges.github_events import Pull, send_event
+from tests.support.server.database import EMPTY_TABLES, execute
+from tests.support.server.stepped_server import ENVIRONMENTS, Target, open_stepped_server
+from tests.support.services.github import Fault
+
+pytestmark = [pytest.mark.slow, pytest.mark.hypothesis]
+
+COMMITS = {"docs": "d" * 40, "good": "a" * 40, "bad": "b" * 40}
+CHANGED = {COMMITS["docs"]: set(), COMMITS["good"]: {"web"}, COMMITS["bad"]: {"web"}}
+"""The deployments whose files each commit changes."""
+POLICY = frozenset(
+    {
+        (COMMITS["docs"], ("db", "production")),
+        (COMMITS["good"], ("db", "staging")),
+        (COMMITS["bad"], ("web", "production")),
+        ("v1", ("web", "production")),
+        ("v2", ("web", "staging")),
+    }
+)
+"""The denied tags and targets. The webhook's tag is the commit, and the API's is a version."""
+FAULTS = {
+    "502": Fault(status=502),
+    "outage": Fault(status=503, times=5),
+    "rate limit": Fault(status=429, headers={"retry-after": "1"}),
+    "lost response": Fault(status=0, after=True),
+}
+HEAD_CHECK = "foretell / plan"
+GREEN = {"success", "neutral"}
+RED = {"failure", "action_required"}
+
+numbers = st.sampled_from([1, 2])
+commits = st.sampled_from(list(COMMITS))
+timings = st.sampled_from(["drained", "started", "queued", "late"])
+"""How far an event gets before the next rule. The server hasn't received a late one yet."""
+
+
+@dataclass
+class ModelPull(Pull):
+    """A pull request, and the expectations for it.
+
+    Attributes:
+        is_authorized: Whether a maintainer has added the label since the last push or closing.
+        was_closed: Whether it was closed since the last drain. That event can cancel newer plans.
+        requested: The deployments that comments have requested since the last drain.
+        needed: The deployments that need a plan of the head.
+        planned: The deployments that have one.
+        api_tags: The tag of the newest API request for the head, by environment.
+        api_commits: The commits of all its API requests.
+    """
+
+    is_authorized: bool = False
+    was_closed: bool = False
+    requested: set[str] = field(default_factory=set)
+    needed: set[str] = field(default_factory=set)
+    planned: set[str] = field(default_factory=set)
+    api_tags: dict[str, str] = field(default_factory=dict)
+    api_commits: set[str] = field(default_factory=set)
+
+    @property
+    def is_fork(self) -> bool:
+        return self.head_repo != 1
+
+    @property
+    def passes_filters(self) -> bool:
+        return "plan" in self.labels and not self.draft and (self.is_authorized or not self.is_fork)
+
+
+class PullRequests(RuleBasedStateMachine):
+    def __init__(self, database: str) -> None:
+        super().__init__()
+        self.database = database
+        self.runner = asyncio.Runner()
+        self.run = self.runner.run
+        self.stack = AsyncExitStack()
+        self.policy = POLICY
+        self.pulls: dict[int, ModelPull] = {}
+        self.late_events: list[dict[str, Any]] = []
+        self.sent_events: list[dict[str, Any]] = []
+        self.outdated_plan_ids: set[str] = set()
+
+    # With a limit of 2, only a plan of all three targets has a combined check.
+    @initialize(
+        checks_limit=st.sampled_from([20, 2, 1]),
+        commit=commits,
+        is_fork=st.booleans(),
+        timing=timings,
+    )
+    def start(self, checks_limit: int, commit: str, is_fork: bool, timing: str) -> None:
+        server = open_stepped_server(self.database, checks_limit)
+        self.server = self.run(self.stack.enter_async_context(server))
+        self.run(self.server.put_policy(self.policy))
+        self.open(1, COMMITS[commit], is_fork, "queued")
+        self.make_ready(1, timing)
+
+    def teardown(self) -> None:
+        try:
+            if self.pulls and sys.exception() is None:
+                self.drain()
+        finally:
+            self.run(self.stack.aclose())
+            self.runner.close()
+            execute(self.database, EMPTY_TABLES)
+
+    @precondition(lambda self: len(self.pulls) == 1)
+    @rule(is_fork=st.booleans(), timing=timings)
+    def open_second_pull_request(self, is_fork: bool, timing: str) -> None:
+        self.open(2, self.pulls[1].sha, is_fork, timing)
+
+    @rule(number=numbers, commit=commits, timing=timings)
+    def push(self, number: int, commit: str, timing: str) -> None:
+        pull = self.get_pull(number)
+        before = pull.sha
+        if pull.state == "open" and COMMITS[commit] != before:
+            pull.update(sha=COMMITS[commit], is_authorized=False, api_tags={}, requested=set())
+            self.announce(pull, "synchronize", timing, before=before, after=pull.sha)
+
+    @rule(number=numbers, timing=timings)
+    def close_or_reopen(self, number: int, timing: str) -> None:
+        pull = self.get_pull(number)
+        pull.state = "closed" if pull.state == "open" else "open"
+        pull.update(is_authorized=False, was_closed=True, api_tags={}, requested=set())
+        self.announce(pull, "reopened" if pull.state == "open" else "closed", timing)
+
+    @rule(number=numbers, label=st.sampled_from(["plan", "other"]), timing=timings)
+    def toggle_label(self, number: int, label: str, timing: str) -> None:
+        pull = self.get_pull(number)
+        pull.labels = tuple(sorted(set(pull.labels) ^ {label}))
+        is_added = label in pull.labels
+        if label == "plan":
+            pull.is_authorized = is_added
+        self.announce(pull, "labeled" if is_added else "unlabeled", timing, label={"name": label})
+
+    @rule(number=numbers, timing=timings)
+    def toggle_draft(self, number: int, timing: str) -> None:
+        pull = self.get_pull(number)
+        pull.draft = not pull.draft
+        self.announce(pull, "converted_to_draft" if pull.draft else "ready_for_review", timing)
+
+    @rule(number=numbers, timing=timings)
+    def make_ready(self, number: int, timing: str) -> None:
+        """Pass all filters, which the rules above would rarely do by chance."""
+        pull = self.get_pull(number)
+        if pull.state == "closed":
+            self.close_or_reopen(number, timing)
+        if pull.draft:
+            self.toggle_draft(number, timing)
+        while not pull.passes_filters:  # a fork may need the label removed and added again
+            self.toggle_label(number, "plan", timing)
+        self.toggle_label(number, "other", timing)  # labels are often edited together
+
+    @rule(number=numbers, timing=timings)
+    def comment(self, number: int, timing: str) -> None:
+        pull = self.get_pull(number)
+        # On a fork, a comment is ignored if the server can't prove which commit its author saw.
+        if pull.state == "open" and not pull.is_fork:
+            pull.requested.add("db")
+        self.update_github(pull)
+        self.send(pull.comment("foretell plan -d db"), timing)
+
+    @rule(
+        number=numbers,
+        tag=st.sampled_from(["v1", "v2", "v3"]),
+        environments=st.sampled_from([ENVIRONMENTS, ("production",), ("staging",)]),
+        timing=timings,
+    )
+    def request_plan(
+        self, number: int, tag: str, environments: tuple[str, ...], timing: str
+    ) -> None:
+        pull = self.get_pull(number)
+        self.run(self.server.request_plan(pull, tag, environments))
+        pull.api_commits.add(pull.sha)
+        if pull.state == "open" and not pull.was_closed:
+            pull.api_tags.update(dict.fromkeys(environments, tag))
+        self.proceed(timing)
+
+    @precondition(lambda self: self.late_events)
+    @rule(position=st.integers(0, 3))
+    def deliver_late_event(self, position: int) -> None:
+        self.send(self.late_events.pop(position % len(self.late_events)), "queued")
+
+    @rule(position=st.integers(0, 9))
+    def deliver_again(self, position: int) -> None:
+        self.send(self.sent_events[position % len(self.sent_events)], "queued")
+
+    @rule(
+        fault=st.sampled_from([*FAULTS, "401"]),
+        method=st.sampled_from(["POST", "PATCH", "GET"]),
+        path=st.sampled_from(["", "/check-runs", "/comments"]),
+    )
+    def break_github(self, fault: str, method: str, path: str) -> None:
+        if fault == "401":
+            self.server.github.revoke_tokens()
+        else:
+            self.server.github.faults.append(replace(FAULTS[fault], method=method, path=path))
+
+    @rule(positions=st.lists(st.integers(0, 5), min_size=1, max_size=8))
+    def run_jobs(self, positions: list[int]) -> None:
+        for position in positions:
+            self.run(self.server.run_job(position))
+
+    @rule()
+    def drain(self) -> None:
+        while self.late_events:
+            self.send(self.late_events.pop(), "queued")
+        self.run(self.server.drain())
+        self.read_plans()
+
+        for sha in COMMITS.values():
+            assert None not in self.server.read_checks(sha).values(), "a check is pending"
+            pulls = [
+                pull for pull in self.pulls.values() if (pull.state, pull.sha) == ("open", sha)
+            ]
+            for pull in pulls:
+                self.check_webhook_plans(pull)
+                self.check_api_plans(pull)
+            if pulls:
+                self.check_head(sha, pulls)
+
+        for pull in self.pulls.values():
+            pull.update(was_closed=False, requested=set())
+
+    def check_webhook_plans(self, pull: ModelPull) -> None:
+        expected = pull.requested | (pull.needed if pull.passes_filters else set())
+        assert expected <= pull.planned, "a deployment isn't planned"
+
+        shown = self.server.read_denials(pull)
+        assert self.find_denials(pull.sha, expected) <= shown, "the comment lacks a denial"
+        if pull.passes_filters:
+            assert shown <= self.find_denials(pull.sha, expected), "the comment has an old denial"
+
+    def check_head(self, sha: str, pulls: list[ModelPull]) -> None:
+        conclusion = self.server.read_checks(sha).get(HEAD_CHECK)
+        assert conclusion in GREEN | RED, "the head's check is missing or canceled"
+
+        affected = [pull for pull in pulls if pull.needed]
+        denied = [pull for pull in pulls if pull.planned and self.server.read_denials(pull)]
+        if any(pull.passes_filters for pull in denied):
+            assert conclusion == "failure", "the check hides a denial"
+        elif denied:
+            assert conclusion in RED, "the check hides a filtered pull request's denial"
+        elif not affected or any(pull.passes_filters for pull in affected):
+            assert conclusion in GREEN, "the check is red without a denial"
+        elif conclusion in GREEN:  # the plans may be older than the filter's refusal
+            complete = [pull for pull in affected if pull.needed <= pull.planned]
+            has_passed = any(not self.find_denials(sha, pull.needed) for pull in complete)
+            assert has_passed, "the check is green without passing plans"
+        else:
+            assert conclusion == "action_required", "the check fails without a denial"
+
+    def check_api_plans(self, pull: ModelPull) -> None:
+        shown = self.server.read_denials(pull, of_api=True)
+        for environment, tag in pull.api_tags.items():
+            target = ("web", environment)
+            is_denied = (tag, target) in POLICY
+            assert (target in shown) == is_denied, "the comment lacks a target's newest verdict"
+
+        # Two pull requests of one commit have separate comments, but write the same checks.
+        requesters = [other for other in self.pulls.values() if pull.sha in other.api_commits]
+        if pull.api_tags and len(requesters) == 1:
+            checks = self.server.read_checks(pull.sha)
+            checks.pop(HEAD_CHECK, None)
+            assert checks, "the request has no check"
+            assert ("failure" in checks.values()) == bool(shown), "checks and comment disagree"
+
+    def find_denials(self, sha: str, deployments: set[str]) -> set[Target]:
+        return {target for tag, target in self.policy if tag == sha and target[0] in deployments}
+
+    def read_plans(self) -> None:
+        """Update `needed` and `planned`. A plan from before a push or closing stays outdated."""
+        for pull in self.pulls.values():
+            pull.update(needed=set(CHANGED[pull.sha]), planned=set())
+
+        for deployment, plan in self.run(self.server.list_webhook_plans()):
+            pull = self.pulls[plan["github"]["prNumber"]]
+            pull.needed.add(deployment)
+            if pull.state == "closed" or plan["github"]["sha"] != pull.sha:
+                self.outdated_plan_ids.add(plan["id"])
+            elif plan["status"] == "completed" and plan["id"] not in self.outdated_plan_ids:
+                pull.planned.add(deployment)
+
+    def get_pull(self, number: int) -> ModelPull:
+        return self.pulls.get(number, self.pulls[1])
+
+    def open(self, number: int, sha: str, is_fork: bool, timing: str) -> None:
+        pull = ModelPull(number=number, sha=sha, labels=("plan",))
+        if is_fork:
+            pull.update(head_repo=2, labels=())
+        self.pulls[number] = pull
+        self.announce(pull, "opened", timing)
+
+    def update_github(self, pull: ModelPull) -> None:
+        files = [f"{deployment}/values.yaml" for deployment in CHANGED[pull.sha]]
+        self.server.update_pull(pull, ("README.md", *files))
+
+    def announce(self, pull: ModelPull, action: str, timing: str, **fields: Any) -> None:
+        self.update_github(pull)
+        self.send(pull.event(action, **fields), timing)
+
+    def send(self, event: dict[str, Any], timing: str) -> None:
+        if timing == "late":
+            self.late_events.append(event)
+            return
+
+        name = "issue_comment" if "comment" in event else "pull_request"
+        self.run(send_event(self.server.client, event, name)).raise_for_status()
+        self.sent_events.append(event)
+        self.proceed(timing)
+
+    def proceed(self, timing: str) -> None:
+        if timing == "started":
+            self.run(self.server.start_plans())
+        elif timing == "drained":
+            self.drain()
+
+
+# After ten examples, Hypothesis mostly varies earlier ones. Separate batches find more bugs.
+@pytest.mark.parametrize("batch", range(3 if settings().derandomize else 100))
+def test_checks_and_comments_follow_from_the_plans(database: str, batch: int) -> None:
+    class Machine(PullRequests):
+        def __init__(self) -> None:
+            super().__init__(database)
+
+    options = settings(max_examples=10, stateful_step_count=30, report_multiple_bugs=False)
+    if options.derandomize:
+        seed(batch)(Machine)
+        options = settings(options, phases=[Phase.generate])  # shrinking takes minutes
+    run_state_machine_as_test(Machine, settings=options)
