@@ -20,6 +20,7 @@ from foretell.cli.options import (
 )
 from foretell.cli.output import write_stored_plan
 from foretell.cli.stored_plan import fetch_report
+from foretell.model.plan_report import OUTDATED_NOTE
 
 
 def show(  # noqa: PLR0913 - a command's options are its parameters
@@ -48,4 +49,6 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     )
 
     write_stored_plan(report, output)
+    if any(plan.is_outdated for plan in report.plans):
+        typer.echo(OUTDATED_NOTE, err=True)
     raise CommandExit(0 if report.is_computing else report.choose_exit_code(allow_empty=True))

@@ -16,7 +16,7 @@ repeated requests, so adding or renaming one changes those hashes.
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from enum import StrEnum
 from hashlib import sha256
 from typing import Any, NewType
@@ -57,6 +57,15 @@ class PlanReason(StrEnum):
     INTERNAL = "internal"
 
 
+class Refresh(StrEnum):
+    """Why the server planned a pull request without an event from GitHub (ADR 63)."""
+
+    REPEAT = "repeat"
+    """A record, the inventory or a policy has changed since the deployment's last plan."""
+    ADD = "add"
+    """After a change of the inventory, the pull request affects a further deployment."""
+
+
 @dataclass(frozen=True, slots=True)
 class CommitRef:
     """The commit and optional pull request on which a plan is reported, on any git host."""
@@ -84,6 +93,7 @@ class WebhookContext:
         is_untouched: Whether the pull request changes none of the deployment's files.
         queued_heads: For a merge queue's group, maps each pull request's key to its head commit.
         change_digest: A hash of the changed files' contents, or None if they're unknown.
+        refresh: Set if the server started the plan on its own, to keep the check up to date.
     """
 
     other_deployment_count: int | None = None
@@ -95,6 +105,7 @@ class WebhookContext:
     is_untouched: bool = False
     queued_heads: Mapping[str, str] = field(default_factory=dict, hash=False)
     change_digest: str | None = None
+    refresh: Refresh | None = None
 
     @property
     def repository_url(self) -> str:
@@ -138,6 +149,16 @@ class PlanRequest:
         """Whether the plan may leave out some of the deployment's targets."""
         return bool(self.environment_selector or self.resource_selector)
 
+    def as_refresh(self, kind: Refresh) -> "PlanRequest":
+        return replace(self.repeat(), webhook=replace(self.webhook, refresh=kind))
+
+    def repeat(
+        self, *, retry_of: PlanId | None = None, retry_target: TargetId | None = None
+    ) -> "PlanRequest":
+        """Return the request for a rerun or a retry that a person has asked for."""
+        webhook = replace(self.webhook, refresh=None)
+        return replace(self, webhook=webhook, retry_of=retry_of, retry_target=retry_target)
+
 
 @dataclass(frozen=True, slots=True)
 class Plan:
@@ -151,6 +172,9 @@ class Plan:
         message: The explanation of a failure.
         overrides: The number of overrides of policy denials. Each changes the report, so the
             count is part of the web page's cache key.
+        is_outdated: Whether a record, the inventory or a policy has changed since its request.
+        stays_outdated: For the webhook's plans, whether no refresh will make up for that.
+        shown_as: For a refresh with an unchanged result, the earlier plan that GitHub links to.
     """
 
     id: PlanId
@@ -166,6 +190,21 @@ class Plan:
     completed_at: datetime | None = None
     message: str = ""
     overrides: int = 0
+    is_outdated: bool = False
+    stays_outdated: bool = False
+    shown_as: PlanId | None = None
+
+    @property
+    def is_pending_refresh(self) -> bool:
+        """Whether it's an unfinished refresh. Until it ends, the previous plan counts."""
+        return self.request.webhook.refresh is not None and self.status is PlanStatus.COMPUTING
+
+    @property
+    def slack(self) -> timedelta:
+        """How long its jobs let newer ones go first. Nobody waits for a refresh (ADR 52)."""
+        if self.request.webhook.refresh is None:
+            return timedelta(0)
+        return (self.deadline_at - self.created_at) / 8
 
     def is_expired(self, now: datetime) -> bool:
         """Return whether the plan is no longer visible. It may be deleted later."""

@@ -8,6 +8,10 @@ from foretell.model.push import PushChanges
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import Summary, summarize
 
+OUTDATED_NOTE = (
+    "This plan is outdated: a deployed version, the inventory or a policy has changed since."
+)
+
 
 @dataclass(frozen=True, slots=True)
 class PlanReport:
@@ -21,6 +25,7 @@ class PlanReport:
         environment_selector: The request's CEL filter, or "" for all. Likewise `resource_selector`.
         push: The differences from the pull request's previously planned commit, if there is one.
         url: The plan's web page, if the server has a public URL.
+        is_outdated: Whether a record, the inventory or a policy has changed since its request.
     """
 
     id: PlanId
@@ -42,6 +47,7 @@ class PlanReport:
     resource_selector: str = ""
     push: PushChanges | None = None
     url: str = ""
+    is_outdated: bool = False
 
     def __post_init__(self) -> None:
         # A failed plan's unsettled targets still have the status `computing`, so mark them stopped.
@@ -81,4 +87,5 @@ def make_report(
         environment_selector=request.environment_selector,
         resource_selector=request.resource_selector,
         push=push,
+        is_outdated=plan.is_outdated,
     )

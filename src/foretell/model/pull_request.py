@@ -16,7 +16,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import TypeAlias
 
-from foretell.model.plan import CommitRef
+from foretell.model.plan import CommitRef, DeploymentId
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +133,13 @@ class QueueEntry:
 
     number: int
     parent_sha: str
+
+
+@dataclass(frozen=True, slots=True)
+class InputsChanged:
+    """The server's own event for a pull request: these deployments may need a refresh."""
+
+    deployment_ids: tuple[DeploymentId, ...]
 
 
 Event: TypeAlias = PullRequestEvent | MergeGroupEvent | PlanComment | CheckRerequested

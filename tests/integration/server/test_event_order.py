@@ -199,6 +199,17 @@ class PullRequests(RuleBasedStateMachine):
             pull.api_tags.update(dict.fromkeys(environments, tag))
         self.proceed(timing)
 
+    @rule(commit=commits, deployment=st.sampled_from(["web", "db"]), timing=timings)
+    def change_policy(self, commit: str, deployment: str, timing: str) -> None:
+        self.policy ^= {(COMMITS[commit], (deployment, "production"))}
+        self.run(self.server.put_policy(self.policy))
+        self.proceed(timing)
+
+    @rule(tag=st.sampled_from(["v1", "v2"]), timing=timings)
+    def record(self, tag: str, timing: str) -> None:
+        self.run(self.server.call("PUT", "deployments/web/current", {"tag": tag}))
+        self.proceed(timing)
+
     @precondition(lambda self: self.late_events)
     @rule(position=st.integers(0, 3))
     def deliver_late_event(self, position: int) -> None:

@@ -261,3 +261,27 @@ async def test_nothing_is_recorded_unless_all_targets_can_be(shop: HostedReposit
 
     await record(shop, resourceSelector='resource.identifier == "eu"')
     assert (await shop.server.read_page("/w/shop/web")).count(" by admin") == 1
+
+
+async def test_the_page_of_an_outdated_plan_says_so(shop: HostedRepository) -> None:
+    await apply_color(shop, "green")
+    path = f"/w/shop/web/plans/{(await plan_main(shop))['id']}"
+    await apply_color(shop, "green")
+    assert "is outdated" not in await shop.server.read_page(path)
+
+    await apply_color(shop, "blue")
+
+    assert "is outdated" in await shop.server.read_page(path)
+
+
+async def test_a_denial_ends_when_production_catches_up(shop: HostedRepository) -> None:
+    await apply_color(shop, "green")
+    await record(shop)
+    shop.commit_to_main({"web/templates/menu.yaml": None})
+    pull = await shop.open({"web/templates/hours.yaml": make_config_map("hours")})
+    denied = await shop.wait_for_check(pull.sha)
+    assert denied.conclusion == "failure"
+
+    await record(shop)
+
+    assert (await shop.wait_for_check(pull.sha, after=denied)).conclusion == "neutral"

@@ -65,7 +65,15 @@ class ListValidator(ScriptedValidator):
         if f"{document['proposed_version']['tag']} {target}" not in rule.rego.splitlines():
             return [Verdict(rule.policy, rule.name, VerdictStatus.PASSED)]
         denial = Denial(f"forbidden for {target}")
-        return [Verdict(rule.policy, rule.name, VerdictStatus.DENIED, denials=(denial,))]
+        return [
+            Verdict(
+                rule.policy,
+                rule.name,
+                VerdictStatus.DENIED,
+                denials=(denial,),
+                override_requirement=rule.override_requirement,
+            )
+        ]
 
 
 @dataclass
@@ -81,13 +89,17 @@ class SteppedServer:
         """Send a request to a path in the workspace, and return the response's JSON."""
         response = await self.client.request(method, f"/v1/workspaces/team/{path}", json=body)
         assert response.is_success, response.text
-        return response.json()
+        return response.json() if response.content else None
 
     async def put_policy(self, denied: Iterable[tuple[str, Target]]) -> None:
         """Replace the policy with one that denies these pairs of a tag and a target."""
         lines = sorted(" ".join([tag, *target]) for tag, target in denied)
         rule = {"name": "list", "rego": "\n".join(["package list", *lines])}
-        await self.call("PUT", "policies/gate", {"rules": [{"planValidationOpa": rule}]})
+        await self.call(
+            "PUT",
+            "policies/gate",
+            {"overrides": {"role": "admin"}, "rules": [{"planValidationOpa": rule}]},
+        )
 
     async def request_plan(self, pull: Pull, tag: str, environments: Sequence[str]) -> None:
         """Request a plan of `web` for the head. It has a selector unless it covers all targets."""

@@ -18,7 +18,7 @@ from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import LoadedInventory, load_inventory
 from foretell.inventory.selectors import make_matcher
 from foretell.model.context import Deployed, Version
-from foretell.model.inventory import Inventory, InventoryKind
+from foretell.model.inventory import InventoryKind
 from foretell.model.plan import PlanRequest, WorkspaceId, make_page_path
 from foretell.model.roles import Role
 from foretell.model.target import select_inventory_targets
@@ -79,7 +79,7 @@ async def create_example(backend: "Backend") -> Path:
 
     loaded = load_inventory([file])
     await _save_inventory(backend, loaded)
-    await _record_base_version_as_deployed(backend, loaded.inventory)
+    await _record_base_version_as_deployed(backend, loaded)
     return file
 
 
@@ -128,7 +128,8 @@ async def _save_inventory(backend: "Backend", loaded: LoadedInventory) -> None:
             await tx.put_items(workspace.id, [*index_items(loaded.inventory, kind).values()])
 
 
-async def _record_base_version_as_deployed(backend: "Backend", inventory: Inventory) -> None:
+async def _record_base_version_as_deployed(backend: "Backend", loaded: LoadedInventory) -> None:
+    inventory = loaded.inventory
     tasks = backend.tasks
     for deployment in inventory.deployments:
         targets = select_inventory_targets(
@@ -136,7 +137,11 @@ async def _record_base_version_as_deployed(backend: "Backend", inventory: Invent
         )
         reported = Deployed(Version(BASE_TAG), recorded_by="demo")
         recording = Recording(
-            deployment=deployment, inventory=inventory, targets=targets, reported=reported
+            workspace_id=WorkspaceId(make_workspace_id(loaded.workspace)),
+            deployment=deployment,
+            inventory=inventory,
+            targets=targets,
+            reported=reported,
         )
         await record(tasks.store, tasks.agents, tasks.selectors, tasks.clock, recording=recording)
 

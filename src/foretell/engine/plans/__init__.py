@@ -3,6 +3,7 @@
     repository_deployments.py  finds the deployments to plan for a repository
     repository_plan.py         stores all deployments of a repository as one plan
     retry.py                   reuses the successful results of an earlier plan
+    outdated.py                finds and marks the plans whose inputs have changed
     progress.py                schedules the reports of a running plan
     completion.py              completes a plan, with `inherited_overrides.py` and `observations.py`
     commit_report.py           combines the webhook's plans of a commit into one report

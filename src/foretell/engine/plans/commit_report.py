@@ -37,7 +37,7 @@ _WORST_FIRST = (
     Conclusion.SKIPPED,
     Conclusion.SUCCESS,
 )
-_RETRY_DELAY = timedelta(seconds=1)
+_RETRY_DELAY = timedelta(seconds=2)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,11 +48,15 @@ class HeadReport:
         report: None if the head has no plan.
         notice: The reason why plans are missing, or None if all exist. They may still be running.
         needs_comment: Whether to create a comment if there is none yet.
+        is_refresh: Whether the newest plan is a refresh, which must not repeat an unchanged text.
+        is_outdated: Whether a plan is outdated, and no refresh will change that.
     """
 
     report: CommitReport | None
     notice: CheckNotice | None
     needs_comment: bool = False
+    is_refresh: bool = False
+    is_outdated: bool = False
 
 
 def choose_check(heads: Sequence[HeadReport]) -> CommitReport | CheckNotice:
@@ -79,7 +83,7 @@ async def load_head_report(
 ) -> HeadReport:
     """Return the report on an open pull request. `make_url` returns a plan's page, or "".
 
-    Raises RateLimited while the `pull_request` step is replacing the plans.
+    Raises RateLimited while a missing plan is on its way, so that the check stays as it is.
     """
     plans = await list_current_plans(tx, state)
     notice = await _explain_missing_plans(tx, state, plans)
@@ -90,6 +94,7 @@ async def load_head_report(
     has_noteworthy_plan = False
     for head_plan in plans:
         if plan_report := await tx.get_report(head_plan.id):
+            plan_report = replace(plan_report, id=head_plan.shown_as or head_plan.id)
             # Drop the details for a plan's own comment: its commit (`github`), which the merged
             # report names once, and its differences from the previous `push`.
             plan_report = replace(plan_report, url=make_url(plan_report), github=None, push=None)
@@ -103,7 +108,13 @@ async def load_head_report(
     # A single deployment gets a comment even for "No changes".
     is_single_result = all_submitted and len(merged.plans) == 1 and not merged.is_computing
     should_comment = is_single_result or has_noteworthy_plan or merged.has_unplanned_changes
-    return HeadReport(merged, notice, needs_comment=should_comment)
+    return HeadReport(
+        merged,
+        notice,
+        needs_comment=should_comment,
+        is_refresh=plans[0].request.webhook.refresh is not None,
+        is_outdated=any(plan.stays_outdated for plan in plans),
+    )
 
 
 def _merge_reports(
@@ -132,8 +143,7 @@ async def list_current_plans(tx: Tx, state: PullRequestState) -> list[Plan]:
     """Return the plan that decides each deployment for a pull request's head, newest first."""
     newest: dict[DeploymentId, Plan] = {}
     for plan in await tx.list_webhook_plans(state):
-        # If the pull request was retargeted, plans against its previous base branch don't count.
-        if plan.request.webhook.base_branch == state.pull_request.base:
+        if not plan.is_pending_refresh:
             newest.setdefault(plan.deployment_id, plan)
     return list(newest.values())
 
@@ -153,6 +163,10 @@ async def _explain_missing_plans(
     key = state.pull_request.key
     if await tx.list_pending_deliveries(key) or await tx.get_pull_request_state(key) != state:
         raise RateLimited("the pull request's plans are being replaced", _RETRY_DELAY)
+
+    missing_ids = set(state.planned_deployments) - planned_ids
+    if any(plan.deployment_id in missing_ids for plan in await tx.list_webhook_plans(state)):
+        raise RateLimited("a refresh is adding a plan", _RETRY_DELAY)
     return _EXPIRED
 
 

@@ -7,10 +7,12 @@ from dataclasses import replace
 
 from foretell.engine.plans.inherited_overrides import inherit_overrides
 from foretell.engine.plans.observations import save_observed_versions
+from foretell.engine.plans.outdated import lock_refreshed_plans
 from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.queue import Job, Step
 from foretell.errors import Unavailable
+from foretell.model.commit import CommitReport
 from foretell.model.plan import Plan, PlanId, PlanReason, PlanStatus, make_supersede_key
 from foretell.model.plan_report import PlanReport
 from foretell.model.push import (
@@ -20,13 +22,18 @@ from foretell.model.push import (
     update_commit_history,
 )
 from foretell.report.document.encoding import encode_for_storage
+from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.clock import Clock
 
 
 async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     """Save the completed plan with its report as JSON, and enqueue the job that publishes it."""
+    # Lock these first, so that none gets an override that this plan would miss.
+    replaced = await lock_refreshed_plans(tx, plan)
+    previous = await tx.get_report(replaced[-1].id) if replaced else None
+
     report = await tx.get_report(plan.id)
-    if report and await inherit_overrides(tx, plan, report):
+    if report and await inherit_overrides(tx, plan, report, refreshed=previous):
         # Policy overrides were carried over from an earlier push, which changes the report.
         report = await tx.get_report(plan.id)
     assert report is not None, "the plan was read in this transaction"
@@ -41,12 +48,39 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     )
     commit = await load_commit_report(tx, plan, report)
     report_json, headline, brief_json = await asyncio.to_thread(encode_for_storage, report, commit)
+    if previous:
+        plan = replace(plan, shown_as=await _find_equal_plan(tx, replaced[-1], previous, commit))
 
     # `settle` doesn't lock the plan's row, so the plan may have been canceled in the meantime.
     if await tx.complete_plan(plan, report_json, push_changes):
         await tx.save_overview(plan.id, headline, brief_json)
         await save_observed_versions(tx, plan, report)
+        for older in replaced:
+            is_linked = older.id == plan.shown_as
+            await tx.mark_superseded(older.id, older.expires_at if is_linked else plan.deadline_at)
         await tx.enqueue([Job(Step.REPORT, plan.id)])
+
+
+async def _find_equal_plan(
+    tx: Tx, previous: Plan, previous_report: PlanReport, commit: CommitReport
+) -> PlanId | None:
+    """Return the plan that GitHub shows, if it still exists and a refresh has the same result."""
+    shown_id = previous.shown_as or previous.id
+    if await tx.get_plan(shown_id) is None:
+        return None
+
+    previous_commit = await load_commit_report(tx, previous, previous_report)
+    is_equal = await asyncio.to_thread(lambda: _describe(previous_commit) == _describe(commit))
+    return shown_id if is_equal else None
+
+
+def _describe(commit: CommitReport) -> list[object]:
+    """Return the text of a report, and the diffs and denials that it may have no room for."""
+    description: list[object] = [format_commit_comment(commit)]
+    for rollup in commit.targets:
+        denials = [verdict.list_digests() for verdict in rollup.verdicts if verdict.blocks]
+        description.append((rollup.target.ref, rollup.diff, denials))
+    return description
 
 
 async def _compare_with_previous_commit(

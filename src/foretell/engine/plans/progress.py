@@ -16,13 +16,13 @@ MIN_DELAY = timedelta(seconds=10)
 
 
 def make_first_report_job(plan: Plan) -> list[Job]:
-    """Return a job that reports the new plan to GitHub, or [] if it isn't for a GitHub commit."""
-    return [Job(Step.REPORT, plan.id)] if plan.request.github else []
+    """Return a job that reports the new plan to GitHub, or [] if it shows no progress there."""
+    return [Job(Step.REPORT, plan.id)] if _shows_progress(plan) else []
 
 
 def make_progress_job(plan: Plan, now: datetime) -> list[Job]:
-    """Return a delayed job that reports progress, or [] if the plan isn't for a GitHub commit."""
-    if plan.request.github is None:
+    """Return a delayed job that reports progress, or [] if the plan shows none on GitHub."""
+    if not _shows_progress(plan):
         return []
     if plan.fanned_out_at is None:  # the plan is being fanned out right now
         return [Job(Step.REPORT, plan.id, after=FIRST_DELAY)]
@@ -30,3 +30,7 @@ def make_progress_job(plan: Plan, now: datetime) -> list[Job]:
     # Waiting twice the plan's age gives updates at about 12 s, 36 s, 108 s and so on.
     age = now - plan.created_at
     return [Job(Step.REPORT, plan.id, after=max(2 * age, MIN_DELAY))]
+
+
+def _shows_progress(plan: Plan) -> bool:
+    return plan.request.github is not None and plan.request.webhook.refresh is None

@@ -7,6 +7,8 @@ therefore replace the earlier plan in the comment and the checks.
 A result is copied only if the agent's input, and any policy rules that checked it, are unchanged.
 An invocation can also return *applications*, which are stored as child targets. They are copied or
 rerun with it.
+
+A refresh (see `outdated.py`) copies results too: those of Terraform, whatever has changed.
 """
 
 from collections import defaultdict
@@ -15,19 +17,24 @@ from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
+from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.rule_selection import select_rules
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.planned import FinalStatus, PlannedApplication, PlannedTarget
+from foretell.errors import AgentRejected
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import AgentRef, ApplicationResource, DispatchContext
 from foretell.model.digest import digest
 from foretell.model.invocation import Status
-from foretell.model.plan import WEBHOOK_KEY_PREFIX, InvocationId, Plan, TargetId
+from foretell.model.plan import WEBHOOK_KEY_PREFIX, InvocationId, Plan, Refresh, TargetId
 from foretell.model.result import Done
 from foretell.model.rollup import aggregate_target
 from foretell.model.state import InvocationState, TargetState
 from foretell.model.verdict import Rule, Verdict, VerdictStatus
 
+_NOT_RUN_MESSAGE = (
+    "this target has no current plan, and its agent doesn't run on its own: comment `foretell plan`"
+)
 _DOUBLE_CLICK_TIME = timedelta(seconds=2)
 
 
@@ -96,6 +103,10 @@ async def reuse_results(
     if previous_plan_id is None:
         return ()
 
+    previous_plan = await tx.get_plan(previous_plan_id)
+    if previous_plan is None or previous_plan.stays_outdated:
+        return ()  # its results can be older than the inputs that are stored with them
+
     previous_targets = await tx.get_first_round(previous_plan_id)
     rerun_ids = _select_reruns(previous_targets, plan.request.retry_target)
     reusable = (
@@ -120,6 +131,51 @@ async def reuse_results(
         if await _copy_outcome(tx, candidate, now):
             reused_ids.add(candidate.context.invocation_id)
     return reused_ids
+
+
+async def keep_costly_results(  # noqa: PLR0913 - the arguments of `reuse_results`, and two more
+    tx: Tx,
+    selectors: Selectors,
+    plan: Plan,
+    targets: Sequence[PlannedTarget],
+    *,
+    agents: Agents,
+    previous: Plan | None,
+    now: datetime,
+) -> Collection[InvocationId]:
+    """Settle the invocations of a refresh that may only run on request, and return their ids.
+
+    Terraform executes the pull request's code, and a run can cost money. Its targets keep the
+    results and verdicts of `previous`.
+    """
+    costly = {
+        context.invocation_id: context
+        for planned in targets
+        for context in planned.list_contexts()
+        if (agent := agents.find(context.agent.type)) and (agent.opt_in or agent.detects_drift)
+    }
+    if not costly:
+        return ()
+    await tx.keep_outdated(plan.id)
+
+    missing = dict(costly)
+    previous_targets = await tx.get_first_round(previous.id) if previous else ()
+    for candidate in _match_invocations(_list_invocations(previous_targets), targets):
+        id = candidate.context.invocation_id
+        has_run = candidate.previous.state.status is not Status.UNSUPPORTED
+        if id in costly and has_run and await _copy_outcome(tx, candidate, now):
+            del missing[id]
+
+    # Skipping passes the check. That would be wrong if a rule applies, or a denial may be lost.
+    is_result_lost = not previous_targets and plan.request.webhook.refresh is Refresh.REPEAT
+    policies = await tx.list_policies(plan.workspace_id)
+    identities = [context.identity for context in missing.values()]
+    for id, rules in zip(missing, await select_rules(selectors, policies, identities), strict=True):
+        status = FinalStatus(Status.UNSUPPORTED, message=_NOT_RUN_MESSAGE)
+        if is_result_lost or any(rule.mandatory for rule in rules):
+            status = FinalStatus(Status.ERRORED, AgentRejected.reason, _NOT_RUN_MESSAGE)
+        await tx.save_final_status(id, status, now)
+    return costly.keys()
 
 
 def _select_reruns(

@@ -17,9 +17,10 @@ from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.baseline import find_target_branch
 from foretell.engine.outcomes.rule_selection import apply_policies
 from foretell.engine.plans.observations import save_repository_targets
+from foretell.engine.plans.outdated import lock_refreshed_plans
 from foretell.engine.plans.progress import make_progress_job
 from foretell.engine.plans.repository_plan import RepositorySteps
-from foretell.engine.plans.retry import reuse_results
+from foretell.engine.plans.retry import keep_costly_results, reuse_results
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.planned import PlanInputs, PlannedTarget
 from foretell.engine.store.pull_requests import Forge
@@ -36,6 +37,7 @@ from foretell.model.target import SelectorMatcher
 from foretell.system.clock import Clock
 
 _SLACK_PER_JOB = timedelta(seconds=10)
+_REFRESH_POLL_INTERVAL = timedelta(seconds=5)
 MAX_COPIED_BYTES = 256 * 1024**2
 """Every invocation stores a copy of the request's values. This limits their total per plan."""
 MAX_REPOSITORY_TARGETS = 10_000
@@ -61,6 +63,11 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     async with store.begin() as tx:
         plan = await tx.get_plan(plan_id)
         if plan is None or not _needs_targets(plan):
+            return
+        replaced = await lock_refreshed_plans(tx, plan)
+        if any(older.status is PlanStatus.COMPUTING for older in replaced):
+            # A refresh needs the results of their Terraform runs.
+            await tx.enqueue([Job(Step.FAN_OUT, plan.id, _REFRESH_POLL_INTERVAL)])
             return
         inputs = await tx.get_plan_inputs(plan)
 
@@ -94,8 +101,15 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
             await tx.save_repository_record(plan.id, record)
             await save_repository_targets(tx, plan, targets)
 
-        # A retry copies earlier results into the rows that were just inserted.
-        reused_ids = await reuse_results(tx, selectors, plan, targets, now=clock.now())
+        # A retry or a refresh copies earlier results into the rows that were just inserted.
+        now = clock.now()
+        if plan.request.webhook.refresh:
+            previous = replaced[-1] if replaced else None
+            reused_ids = await keep_costly_results(
+                tx, selectors, plan, targets, agents=agents, previous=previous, now=now
+            )
+        else:
+            reused_ids = await reuse_results(tx, selectors, plan, targets, now=now)
         jobs = [job for job in jobs if job.id not in reused_ids]
         if jobs:
             await tx.enqueue([*_spread_jobs(jobs, plan), *make_progress_job(plan, clock.now())])
@@ -110,7 +124,10 @@ def _spread_jobs(jobs: Sequence[Job], plan: Plan) -> list[Job]:
     to the plan's deadline at the latest, so that a large plan isn't starved.
     """
     limit = (plan.deadline_at - plan.created_at) / 2
-    return [replace(job, slack=min(rank * _SLACK_PER_JOB, limit)) for rank, job in enumerate(jobs)]
+    return [
+        replace(job, slack=plan.slack + min(rank * _SLACK_PER_JOB, limit))
+        for rank, job in enumerate(jobs)
+    ]
 
 
 async def _lock_waiting_plan(tx: Tx, plan_id: PlanId) -> Plan | None:

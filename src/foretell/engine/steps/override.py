@@ -7,8 +7,9 @@ until enough people with the role that the policy requires have overridden it.
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from foretell.engine.plans.commit_report import list_current_plans
 from foretell.engine.plans.inherited_overrides import save_override_scope
 from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.store.interface import Store, Tx
@@ -85,6 +86,11 @@ async def override(
     """
     async with store.begin() as tx:
         plan, report = await _lock_completed_plan(tx, request.plan_id)
+        if refresh_id := await _find_equal_refresh(tx, plan):
+            if request.target:  # ids differ between plans
+                (rollup,) = _find_targets(report, request.target)
+                request = replace(request, target=rollup.target.ref)
+            plan, report = await _lock_completed_plan(tx, refresh_id)
         denials = _find_denials(report, request)
         _check_permission(denials, person)
 
@@ -127,6 +133,13 @@ async def _lock_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanRepor
     if plan.status is not PlanStatus.COMPLETED:
         raise Conflict(f"plan {plan_id} is {plan.status}: you can override completed plans only")
     return plan, report
+
+
+async def _find_equal_refresh(tx: Tx, plan: Plan) -> PlanId | None:
+    """Return the refresh that decides the check now, if its comment still has this plan's id."""
+    state = await tx.get_pull_request_state(plan.request.webhook.pull_request_key)
+    current_plans = await list_current_plans(tx, state) if state else []
+    return next((current.id for current in current_plans if current.shown_as == plan.id), None)
 
 
 def _find_denials(report: PlanReport, request: OverrideRequest) -> list[_TargetVerdict]:

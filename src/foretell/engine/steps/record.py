@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from foretell.engine.agent.interface import Agents
+from foretell.engine.plans.outdated import mark_outdated
 from foretell.engine.store.interface import Store
 from foretell.engine.store.inventory import TargetIds
 from foretell.engine.targets.revisions import InventoryRevision
@@ -11,6 +12,7 @@ from foretell.engine.targets.snapshots import KeysByType, collect_snapshot_keys,
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import Deployed, InventorySnapshot, Version
 from foretell.model.inventory import Deployment, Inventory
+from foretell.model.plan import WorkspaceId
 from foretell.model.revision import choose_revision, is_same_commit
 from foretell.model.target import SelectorMatcher, Target
 from foretell.system.clock import Clock
@@ -25,6 +27,7 @@ class Recording:
         takes_new_snapshot: Take a snapshot even for a target that already has this version.
     """
 
+    workspace_id: WorkspaceId
     deployment: Deployment
     inventory: Inventory
     targets: Sequence[Target]
@@ -44,12 +47,20 @@ async def record(
 
     deployment_id = recording.deployment.id
     async with store.begin() as tx:
-        old_records = await tx.lock_records(deployment_id, snapshots)
+        await tx.lock_workspace(recording.workspace_id)
+        old_records = await tx.get_records(deployment_id, snapshots)
         records = {
             target: _make_record(recording, snapshot, old_records.get(target))
             for target, snapshot in snapshots.items()
         }
-        await tx.save_records(deployment_id, records, clock.now())
+        now = clock.now()
+        await tx.save_records(deployment_id, records, now)
+
+        changed = [target for target, new in records.items() if new != old_records.get(target)]
+        if changed:
+            await mark_outdated(
+                tx, recording.workspace_id, [deployment_id], now=now, targets=changed
+            )
 
 
 def _take_snapshots(

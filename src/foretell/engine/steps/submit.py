@@ -112,7 +112,8 @@ async def _save_plan(store: Store, limits: PlanLimits, submission: Submission, p
         await tx.insert_plan(
             plan, idempotency_key=submission.idempotency_key, body_digest=body_digest
         )
-        await tx.enqueue([Job(Step.FAN_OUT, plan.id), *make_first_report_job(plan)])
+        fan_out = Job(Step.FAN_OUT, plan.id, slack=plan.slack)
+        await tx.enqueue([fan_out, *make_first_report_job(plan)])
     return plan
 
 
@@ -146,7 +147,9 @@ def make_plan(submission: Submission, id: PlanId, now: datetime, limits: PlanLim
 
 def _digest_body(request: PlanRequest) -> str:
     """Return a digest of the caller's input, without `webhook`, which the server sets."""
-    return digest("body1", asdict(replace(request, webhook=WebhookContext())))
+    fields = asdict(replace(request, webhook=WebhookContext()))
+    del fields["webhook"]["refresh"]  # stored digests are older than this field
+    return digest("body1", fields)
 
 
 async def _find_by_idempotency_key(tx: Tx, submission: Submission, body_digest: str) -> Plan | None:
@@ -169,6 +172,8 @@ async def _find_by_idempotency_key(tx: Tx, submission: Submission, body_digest: 
 async def _check_plan_limits(tx: Tx, plan: Plan, limits: PlanLimits) -> None:
     since = plan.created_at - _RATE_LIMIT_WINDOW
     usage = await tx.count_plans(plan.workspace_id, plan.deployment_id, since)
+    if plan.request.webhook.refresh:  # `usage` omits these too, but they need its lock
+        return
     for used, limit, unit in (
         (usage.deployment_running, limits.deployment_running, "at a time in this deployment"),
         (usage.workspace_last_minute, limits.workspace_per_minute, "per minute in this workspace"),
@@ -192,6 +197,12 @@ async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> No
         if plan.request.retry_of != newest_id:
             raise Conflict("cannot plan again: the pull request has a newer plan, or is closed")
         return  # keep the original plan, so that it can be retried again if this retry fails
+
+    if plan.request.webhook.refresh:
+        # It replaces the others only when it completes, so that the check keeps its conclusion.
+        older_plans = [
+            older for older in older_plans if older.is_pending_refresh and not older.fanned_out_at
+        ]
 
     for older in older_plans:
         if older.status is PlanStatus.COMPUTING:

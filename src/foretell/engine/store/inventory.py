@@ -75,6 +75,12 @@ class InventoryTx(Protocol):
     async def put_workspace(self, workspace: Workspace) -> None:
         """Insert or update a workspace. Raises Conflict if another workspace has its slug."""
 
+    async def lock_workspace(self, workspace_id: WorkspaceId) -> None:
+        """Take the lock for changes of the inventory and of records, before any other lock.
+
+        `count_plans` takes it too. So a new plan either reads a change, or gets marked as outdated.
+        """
+
     async def get_inventory(self, workspace_id: WorkspaceId) -> Inventory:
         """Return the whole inventory, with each list sorted by slug, identifier or name."""
 
@@ -114,10 +120,10 @@ class InventoryTx(Protocol):
     async def count_recorded_versions(self, ids: Sequence[str]) -> Mapping[str, int]:
         """Count the recorded versions by deployment, environment or resource id. Omits zeros."""
 
-    async def lock_records(
+    async def get_records(
         self, deployment_id: DeploymentId, targets: Collection[TargetIds]
     ) -> Mapping[TargetIds, Deployed]:
-        """Return the existing records of these targets, and lock all records of the deployment."""
+        """Return the existing records of these targets."""
 
     async def save_records(
         self, deployment_id: DeploymentId, records: Mapping[TargetIds, Deployed], at: datetime

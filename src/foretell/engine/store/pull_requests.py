@@ -7,16 +7,17 @@ A `pr_key` is `HOST/OWNER/REPO#NUMBER`, followed by `@SHA` for a merge group. A 
 that, or `HOST/OWNER/REPO@SHA`.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Protocol
 
+from foretell.engine.store.inventory import TargetIds
 from foretell.engine.store.reports import CheckNotice, Head, ReportLocation
 from foretell.model.context import TargetBranch
-from foretell.model.plan import DeploymentId, Plan, WorkspaceId
-from foretell.model.pull_request import Event, PullRequest, QueueEntry
+from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
+from foretell.model.pull_request import Event, InputsChanged, PullRequest, QueueEntry
 
 NO_COMMIT = ""
 _NEVER = datetime.fromtimestamp(0, UTC)
@@ -80,7 +81,7 @@ class Delivery:
     id: str
     digest: str
     pr_or_commit: str
-    event: Event
+    event: Event | InputsChanged
     received_at: datetime
 
 
@@ -144,7 +145,7 @@ class PullRequestTx(Protocol):
         """Mark webhook events as handled. Keeps their ids and digests to detect duplicates."""
 
     async def prune_pull_requests(self, before: datetime) -> None:
-        """Delete webhook events and pull request states that are older than `before`."""
+        """Delete webhook events and closed pull requests that are older than `before`."""
 
     async def get_pull_request_state(self, pr_key: str) -> PullRequestState | None: ...
 
@@ -156,6 +157,32 @@ class PullRequestTx(Protocol):
         self, workspace_ids: Sequence[WorkspaceId]
     ) -> Sequence[PullRequestState]:
         """Return the open pull requests, most recently saved first. Omits merge queue groups."""
+
+    async def mark_outdated(
+        self,
+        workspace_id: WorkspaceId,
+        deployment_ids: Collection[DeploymentId],
+        targets: Collection[TargetIds] | None,
+        at: datetime,
+    ) -> Sequence[Plan]:
+        """Mark the deployments as changed, and their plans that have one of `targets` as outdated.
+
+        None stands for all targets. Returns the newly marked plans, except for superseded ones.
+        """
+
+    async def keep_outdated(self, plan_id: PlanId) -> None:
+        """Set `is_outdated` and `stays_outdated` of a plan."""
+
+    async def take_changed_deployments(
+        self, workspace_id: WorkspaceId, *, quiet_since: datetime, waiting_since: datetime
+    ) -> Sequence[DeploymentId]:
+        """Unmark and return the deployments whose last or first change is at least this old."""
+
+    async def has_changed_deployments(self, workspace_id: WorkspaceId) -> bool:
+        """Return whether any deployment is still marked as changed."""
+
+    async def list_pull_requests_to_refresh(self, workspace_id: WorkspaceId) -> Sequence[str]:
+        """Return the keys of the open pull requests, even of those whose first event is running."""
 
     async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
         """Return the ids of the inventory items whose JSON contains `word`, by workspace.
@@ -178,7 +205,8 @@ class PullRequestTx(Protocol):
     async def list_webhook_plans(self, state: PullRequestState) -> Sequence[Plan]:
         """Return the webhook's plans of a pull request's head, newest first.
 
-        Includes failed plans. Omits plans that `mark_superseded` has marked.
+        Includes failed plans. Omits plans that `mark_superseded` has marked, and those against
+        an earlier target branch.
         """
 
     async def list_requested_plans(

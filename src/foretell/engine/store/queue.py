@@ -18,11 +18,12 @@ class Step(StrEnum):
     CONCLUDE = "conclude"
     REPORT = "report"
     PULL_REQUEST = "pull_request"
+    REFRESH = "refresh"
 
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """One entry of the queue: a step, and the id of its plan, invocation or pull request.
+    """One entry of the queue: a step, and the id of its subject, such as a plan or invocation.
 
     For each step and id, the queue holds at most one waiting job, though another may be running.
     If a waiting job is enqueued again, the earlier start time applies.

@@ -44,8 +44,9 @@ from foretell.forges.github.plan_writer import (
     open_plan_writer,
     suppress_permanent_errors,
 )
+from foretell.model.conclusion import Conclusion
 from foretell.model.plan import Plan, PlanReason, PlanStatus, make_page_path
-from foretell.model.plan_report import PlanReport
+from foretell.model.plan_report import OUTDATED_NOTE, PlanReport
 from foretell.model.pull_request import PullRequest
 from foretell.report.markdown.check import CheckContent, make_commit_check
 from foretell.report.markdown.comment import describe_earlier_plans, format_comment
@@ -150,6 +151,8 @@ class GithubReporter:
         else:
             format_text = partial(format_comment, merged, next_steps=steps)
         notes = describe_earlier_plans(deciding[1:])
+        if any(report.is_outdated for report in deciding):
+            notes.insert(0, f"{OUTDATED_NOTE} Request a new plan.")
         await writer.write_comment(format_text, is_final=not commit.is_computing, notes=notes)
 
         checks: dict[str, NamedCheck] = {}
@@ -222,9 +225,16 @@ class GithubReporter:
                 steps = list_server_steps(commit)
                 await writer.write_comment(
                     partial(format_commit_comment, commit, footer=_FOOTER, next_steps=steps),
-                    is_final=not commit.is_computing,
+                    is_final=not (commit.is_computing or report.is_refresh),
                     may_create=report.needs_comment,
+                    notes=[f"{OUTDATED_NOTE} Comment `foretell plan` to update it."]
+                    if report.is_outdated
+                    else (),
                 )
+            elif report and report.notice and report.notice.conclusion is Conclusion.SUCCESS:
+                # The deployment that the comment is about has been deleted.
+                text = f"### Foretell: {report.notice.title}"
+                await writer.write_comment(lambda _: text, is_final=False, may_create=False)
         return report
 
     async def _load_head_report(self, head: Head, pull: PullRequest) -> HeadReport | None:

@@ -158,6 +158,7 @@ def _make_plan_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> P
         github=_make_github_document(report.github),
         environment_selector=report.environment_selector,
         resource_selector=report.resource_selector,
+        outdated=report.is_outdated or msgspec.UNSET,
         created_at=report.created_at,
         completed_at=report.completed_at,
         expires_at=report.expires_at,
@@ -211,6 +212,7 @@ def make_plan_entry_document(plan: Plan) -> PlanEntryDocument:
         created_at=plan.created_at,
         completed_at=plan.completed_at,
         expires_at=plan.expires_at,
+        outdated=plan.is_outdated or msgspec.UNSET,
     )
 
 

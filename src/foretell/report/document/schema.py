@@ -342,7 +342,8 @@ class PlanDocument(Document, kw_only=True):
     `changeGroups` groups the targets of a completed plan by their changes, the most dangerous
     first. `images` lists its image changes, such as `prometheus v3.8.0 → v3.14.0`. `terraformPlans`
     lists the unfinished TerraformPlans whose hash matches a result. It's null if the server can't
-    read the cluster.
+    read the cluster. `outdated` is set if a deployed version, the inventory or a policy has
+    changed since the plan was requested.
 
     In the API, a completed plan has the report's first line as `headline`, the check's
     `conclusion` and the `risk`. The plan of a whole repository also has `changedFiles`. The output
@@ -362,6 +363,7 @@ class PlanDocument(Document, kw_only=True):
     created_at: Time
     completed_at: Time | None = None
     expires_at: Time
+    outdated: bool | msgspec.UnsetType = msgspec.UNSET
     summary: SummaryDocument | None
     last_push: PushChangesDocument | None = None
     images: tuple[str, ...] = ()
@@ -413,6 +415,7 @@ class PlanEntryDocument(Document, kw_only=True):
     created_at: Time
     completed_at: Time | None = None
     expires_at: Time
+    outdated: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class PlanPageDocument(Document, kw_only=True):

@@ -14,6 +14,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from foretell.engine.plans.outdated import find_changed_deployments, mark_outdated
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.inventory import Workspace
 from foretell.errors import Conflict, InvalidRequest, NotFound, Problem, ToolUnusable
@@ -85,14 +86,32 @@ class SavedItem:
     warnings: list[Problem]
 
 
+@asynccontextmanager
+async def edit_inventory(
+    services: Services, workspace: Workspace
+) -> AsyncIterator[tuple[Tx, Inventory]]:
+    """Yield a transaction and the inventory. Afterwards, mark the plans that the edits outdate."""
+    async with _translate_conflict(), services.store.begin() as tx:
+        await tx.lock_workspace(workspace.id)
+        old = await tx.get_inventory(workspace.id)
+        yield tx, old
+
+        new = await tx.get_inventory(workspace.id)
+        changed_ids = await services.selectors.run(
+            find_changed_deployments, old, new, on_missing_key=True
+        )
+        if changed_ids:
+            await mark_outdated(tx, workspace.id, changed_ids, now=services.clock.now())
+
+
 async def save_item(
     services: Services, workspace: Workspace, lookup: ItemLookup, body: dict[str, Any]
 ) -> SavedItem:
     """Add or replace the item that `lookup` refers to. Raises InvalidRequest and Conflict."""
     item = await parse_item_body(services, workspace.slug, lookup.kind, lookup.ref, body=body)
     warnings = await _check_rules(services, [item]) if isinstance(item, Policy) else []
-    async with _translate_conflict(), services.store.begin() as tx:
-        old = lookup.find(await tx.get_inventory(workspace.id))
+    async with edit_inventory(services, workspace) as (tx, inventory):
+        old = lookup.find(inventory)
         if old is not None:
             item = copy_with_id(item, old.id)
         await tx.put_items(workspace.id, [item])
@@ -114,8 +133,7 @@ async def save_inventory(
         raise InvalidRequest(message, [Problem("body", "", message)])
     rule_warnings = await _check_rules(services, new.policies)
 
-    async with _translate_conflict(), services.store.begin() as tx:
-        old = await tx.get_inventory(workspace.id)
+    async with edit_inventory(services, workspace) as (tx, old):
         _reject_deleting_all_deployments(old, new)
         changes = compare_inventories(old, new)
         # Count the recorded versions first, because they are deleted with their items.

@@ -116,11 +116,12 @@ async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> 
     """Return the plan as JSON.
 
     A completed plan's JSON is stored in two forms: with full diffs, and without diffs. In all other
-    cases, or if an older version of Foretell stored it with other keys, it's encoded now.
+    cases it's encoded now, as it is if the plan has become outdated, or if an older version of
+    Foretell stored it with other keys.
     """
     is_stored = plan.status is PlanStatus.COMPLETED and mode is not DiffMode.RESOURCES
     async with services.store.begin() as tx:
-        if is_stored:
+        if is_stored and not plan.is_outdated:
             body = await tx.get_report_json(plan.id, is_brief=mode is DiffMode.NONE)
             if body and has_current_keys(body):
                 return add_etag(body)

@@ -66,6 +66,9 @@ class Inventories(Session):
         """Save the workspace. Raises Conflict if another workspace has its slug."""
         await self.execute("put_workspace", asdict(workspace))
 
+    async def lock_workspace(self, workspace_id: WorkspaceId) -> None:
+        await self.execute("lock_key", {"key": f"usage {workspace_id}"})
+
     async def get_inventory(self, workspace_id: WorkspaceId) -> Inventory:
         return _decode_inventory(await self.fetch_rows("inventory", {"workspace_id": workspace_id}))
 
@@ -142,10 +145,9 @@ class Inventories(Session):
         rows = await self.fetch_rows("count_recorded_versions", {"ids": list(ids)})
         return {row["id"]: row["count"] for row in rows}
 
-    async def lock_records(
+    async def get_records(
         self, deployment_id: DeploymentId, targets: Collection[TargetIds]
     ) -> Mapping[TargetIds, Deployed]:
-        await self.execute("lock_key", {"key": f"records {deployment_id}"})
         rows = await self.fetch_rows("records", _make_target_params(deployment_id, targets))
         return _decode_records(rows)
 

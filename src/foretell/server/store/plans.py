@@ -144,6 +144,7 @@ class Plans(Overrides, QueuedJobs):
                 "reason": plan.reason,
                 "completed_at": plan.completed_at,
                 "message": plan.message,
+                "shown_as": plan.shown_as,
                 "document": report_json,
                 "result": Json(dump_jsonb(summary)),
                 "push": Json(dump(push_changes)) if push_changes else None,

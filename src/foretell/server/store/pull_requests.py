@@ -9,16 +9,18 @@ statements are in `sql/pull_request.sql`.
 """
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+from foretell.engine.store.inventory import TargetIds
 from foretell.engine.store.pull_requests import Delivery, PullRequestState
 from foretell.engine.store.reports import Head, ReportLocation
-from foretell.model.plan import Plan, WorkspaceId
+from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.model.pull_request import (
     CheckRerequested,
     Event,
+    InputsChanged,
     MergeGroupEvent,
     PlanComment,
     PullRequestEvent,
@@ -83,6 +85,46 @@ class PullRequests(Session):
         rows = await self.fetch_rows("open_pull_requests", {"workspace_ids": list(workspace_ids)})
         return [decode(PullRequestState, row["body"]) for row in rows]
 
+    async def mark_outdated(
+        self,
+        workspace_id: WorkspaceId,
+        deployment_ids: Collection[DeploymentId],
+        targets: Collection[TargetIds] | None,
+        at: datetime,
+    ) -> Sequence[Plan]:
+        params = {
+            "workspace_id": workspace_id,
+            "deployment_ids": list(deployment_ids),
+            "environment_ids": [id for id, _ in targets] if targets else None,
+            "resource_ids": [id for _, id in targets] if targets else None,
+            "at": at,
+        }
+        await self.execute("save_changed_deployments", params)
+        return [decode_plan(row) for row in await self.fetch_rows("mark_outdated", params)]
+
+    async def keep_outdated(self, plan_id: PlanId) -> None:
+        await self.execute("keep_outdated", {"plan_id": plan_id})
+
+    async def take_changed_deployments(
+        self, workspace_id: WorkspaceId, *, quiet_since: datetime, waiting_since: datetime
+    ) -> Sequence[DeploymentId]:
+        params = {
+            "workspace_id": workspace_id,
+            "quiet_since": quiet_since,
+            "waiting_since": waiting_since,
+        }
+        rows = await self.fetch_rows("take_changed_deployments", params)
+        return [row["deployment_id"] for row in rows]
+
+    async def has_changed_deployments(self, workspace_id: WorkspaceId) -> bool:
+        return bool(
+            await self.fetch_value("has_changed_deployments", {"workspace_id": workspace_id})
+        )
+
+    async def list_pull_requests_to_refresh(self, workspace_id: WorkspaceId) -> Sequence[str]:
+        rows = await self.fetch_rows("pull_requests_to_refresh", {"workspace_id": workspace_id})
+        return [row["subject"] for row in rows]
+
     async def search_inventories(self, word: str) -> Mapping[WorkspaceId, frozenset[str]]:
         item_ids: dict[WorkspaceId, set[str]] = defaultdict(set)
         for row in await self.fetch_rows("items_with_word", {"word": word}):
@@ -104,7 +146,8 @@ class PullRequests(Session):
     async def list_webhook_plans(self, state: PullRequestState) -> Sequence[Plan]:
         pull = state.pull_request
         params = {"workspace_id": state.workspace_id, "key": pull.key, "sha": pull.sha}
-        return [decode_plan(row) for row in await self.fetch_rows("webhook_plans", params)]
+        plans = map(decode_plan, await self.fetch_rows("webhook_plans", params))
+        return [plan for plan in plans if plan.request.webhook.base_branch == pull.base]
 
     async def list_requested_plans(
         self, location: ReportLocation, requested_sha: str
@@ -132,9 +175,10 @@ class _StoredEvent:
     merge_group: MergeGroupEvent | None = None
     plan_comment: PlanComment | None = None
     check_rerequested: CheckRerequested | None = None
+    inputs_changed: InputsChanged | None = None
 
 
-def _make_stored_event(event: Event) -> _StoredEvent:
+def _make_stored_event(event: Event | InputsChanged) -> _StoredEvent:
     match event:
         case PullRequestEvent():
             return _StoredEvent(pull_request=event)
@@ -144,12 +188,18 @@ def _make_stored_event(event: Event) -> _StoredEvent:
             return _StoredEvent(plan_comment=event)
         case CheckRerequested():
             return _StoredEvent(check_rerequested=event)
+        case InputsChanged():
+            return _StoredEvent(inputs_changed=event)
 
 
 def _decode_delivery(row: Row) -> Delivery:
     stored = decode(_StoredEvent, row["event"])
     event = (
-        stored.pull_request or stored.merge_group or stored.plan_comment or stored.check_rerequested
+        stored.pull_request
+        or stored.merge_group
+        or stored.plan_comment
+        or stored.check_rerequested
+        or stored.inputs_changed
     )
     assert event is not None, f"the delivery {row['id']} has no event"
     return Delivery(

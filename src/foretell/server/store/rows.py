@@ -47,6 +47,9 @@ def decode_plan(row: Row) -> Plan:
         completed_at=row["completed_at"],
         message=row["message"],
         overrides=row["override_count"],
+        is_outdated=row["stays_outdated"] is not None,
+        stays_outdated=bool(row["stays_outdated"]),
+        shown_as=row["shown_as"],
     )
 
 

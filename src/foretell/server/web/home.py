@@ -4,13 +4,13 @@ A pull request has one plan for each deployment that it affects. Its row shows t
 with the *conclusion* that the plan gives the pull request's check on GitHub.
 """
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
 
 from fastapi import Request, Response
 
+from foretell.engine.plans.commit_report import list_current_plans
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.inventory import Workspace
 from foretell.engine.store.pull_requests import PullRequestState
@@ -105,7 +105,7 @@ async def _load_result(tx: Tx, state: PullRequestState, now: datetime) -> _Resul
         icon = DisplayStatus.UNCHANGED if has_passed else DisplayStatus.UNKNOWN
         return _Result(Headline(notice.title, icon), _STATUS_BY_CONCLUSION[notice.conclusion])
 
-    plans = await _list_plans_of_head(tx, state)
+    plans = await list_current_plans(tx, state)
     # If even one deployment's plan has expired, the others could make a blocked pull request look
     # fine, so show no result at all.
     unexpired_deployments = {plan.deployment_id for plan in plans if not plan.is_expired(now)}
@@ -118,16 +118,6 @@ async def _load_result(tx: Tx, state: PullRequestState, now: datetime) -> _Resul
     headlines = await tx.get_headlines(ids)
     results = [_make_result(plan, summaries.get(plan.id), headlines.get(plan.id)) for plan in plans]
     return min(results, key=_rank_result)
-
-
-async def _list_plans_of_head(tx: Tx, state: PullRequestState) -> Sequence[Plan]:
-    pull = state.pull_request
-    return [
-        plan
-        for plan in await tx.list_plans_of_commit(pull.owner, pull.repo, pull.sha)
-        if plan.request.webhook.pull_request_key == pull.key
-        and plan.workspace_id == state.workspace_id
-    ]
 
 
 def _make_result(plan: Plan, summary: Summary | None, headline: Headline | None) -> _Result:

@@ -6,7 +6,6 @@ id of one of its targets.
 """
 
 import asyncio
-from dataclasses import replace
 
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
@@ -17,6 +16,7 @@ from foretell.engine.steps.submit import Submission
 from foretell.errors import Conflict, InvalidRequest, NotFound
 from foretell.model.override import normalize_token_name
 from foretell.model.plan import Plan, PlanStatus, make_page_path
+from foretell.model.plan_report import OUTDATED_NOTE
 from foretell.model.roles import Role
 from foretell.model.target import explain_no_targets
 from foretell.operator.decisions.crd import StoredPlan
@@ -96,7 +96,7 @@ async def retry_plan(request: Request) -> Response:
     if plan.status is not PlanStatus.COMPLETED or not has_errors:
         raise Conflict("only the errored targets of a completed plan can be planned again")
 
-    retry = replace(plan.request, retry_of=plan.id, retry_target=target.id if target else None)
+    retry = plan.request.repeat(retry_of=plan.id, retry_target=target.id if target else None)
     async with services.store.begin() as tx:
         idempotency_key = await make_retry_key(tx, plan, retry.retry_target, services.clock.now())
     submission = Submission(plan.workspace_id, plan.deployment_id, retry, idempotency_key)
@@ -137,6 +137,7 @@ async def _render_plan(request: Request, template: str, *, shows_approvals: bool
             link=query.link,
             reviewed=reviewed & view.reviewable_digests,
             newer_plan=newer_plan,
+            outdated_note=OUTDATED_NOTE if plan.is_outdated else None,
             approvals=terraform_plans,
             empty_reason=empty_reason,
             retry_of=plan.request.retry_of,

@@ -18,6 +18,7 @@ from foretell.engine.steps.conclude import conclude
 from foretell.engine.steps.fan_out import fan_out
 from foretell.engine.steps.invoke import invoke
 from foretell.engine.steps.pull_request import PullRequestServices, pull_request
+from foretell.engine.steps.refresh import refresh
 from foretell.engine.steps.report import report
 from foretell.engine.steps.settle import settle
 from foretell.engine.steps.submit import Submission, submit
@@ -88,6 +89,7 @@ class Tasks:
             Step.CONCLUDE: self.conclude,
             Step.REPORT: self.report,
             Step.PULL_REQUEST: self.pull_request,
+            Step.REFRESH: self.refresh,
         }
 
     async def submit(self, submission: Submission) -> Plan:
@@ -125,6 +127,10 @@ class Tasks:
     async def report(self, id: str) -> None:
         """Send a plan's current state to the reporters, such as the pull request comment."""
         await report(self.store, self.reporters, id)
+
+    async def refresh(self, id: str) -> None:
+        """Pass the changes of a workspace's records and inventory on to its open pull requests."""
+        await refresh(self.store, self.clock, WorkspaceId(id))
 
     async def sweep(self) -> None:
         """Stop overdue plans, requeue lost jobs, and delete expired data and agents' leftovers.

@@ -3,6 +3,7 @@
 Start reading at `step.py`. It locks, batches and retries events, and passes them to a handler:
 
     head.py           pushes, labels and comments on a pull request, ordered by `state.py`
+    refresh.py        changes of records, the inventory and policies, passed on by `head.py`
     merge_group.py    commits of a merge queue
     rerun.py          clicks on a check's "Re-run" button
 

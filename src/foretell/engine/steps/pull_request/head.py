@@ -23,6 +23,7 @@ from foretell.engine.steps.pull_request.changed_files import (
 )
 from foretell.engine.steps.pull_request.filters import explain_why_not_planned, passes_fork_filter
 from foretell.engine.steps.pull_request.notices import save_state, start_check
+from foretell.engine.steps.pull_request.refresh import refresh_head
 from foretell.engine.steps.pull_request.services import (
     PullRequestServices,
     add_reaction,
@@ -44,7 +45,7 @@ from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import NO_COMMIT, Delivery, PullRequestState, Reaction
 from foretell.engine.store.reports import CheckNotice
 from foretell.model.plan import DeploymentId, PlanRequest
-from foretell.model.pull_request import PlanComment, PullRequest
+from foretell.model.pull_request import InputsChanged, PlanComment, PullRequest
 
 
 async def update_pull_request(
@@ -57,8 +58,15 @@ async def update_pull_request(
 
     pull_request = update.state.pull_request
     if pull_request.is_open:
-        # The id makes submitting idempotent. Use the oldest, as more events may precede a retry.
-        state = await _plan_head(services, tx, update, delivery_id=deliveries[0].id)
+        state = update.state
+        if not all(isinstance(delivery.event, InputsChanged) for delivery in deliveries):
+            # The id makes submitting idempotent. Use the oldest: more events may precede a retry.
+            state = await _plan_head(services, tx, update, delivery_id=deliveries[0].id)
+        if update.changed_ids:
+            # Use the newest id here: a later change can have outdated an earlier attempt's plans.
+            state = await refresh_head(
+                services, tx, state, update.changed_ids, delivery_id=deliveries[-1].id
+            )
         # This comes last because it locks the old plans until `tx` ends. Submitting updates them
         # in another transaction, which would wait for `tx` while `tx` waits for it.
         await supersede_outdated_plans(services, tx, pull_request)

@@ -64,6 +64,8 @@ async def save_state(services: PullRequestServices, tx: Tx, state: PullRequestSt
     """Save the state. If that affects a check, report on the old and the new head."""
     key = state.pull_request.key
     old = await tx.get_pull_request_state(key)
+    if state == old:  # a refresh must not reorder the list of pull requests
+        return
     await tx.save_pull_request_state(key, state, services.clock.now())
 
     if old is None or _list_check_inputs(old) != _list_check_inputs(state):

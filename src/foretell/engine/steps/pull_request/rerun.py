@@ -71,7 +71,7 @@ async def _list_plans_to_rerun(tx: Tx, event: CheckRerequested) -> Sequence[Plan
 
 def _make_rerun_request(request: PlanRequest, sha: str) -> PlanRequest:
     # A retry reuses the successful results of an earlier plan, but a rerun computes all of them.
-    request = replace(request, retry_of=None, retry_target=None)
+    request = request.repeat()
 
     ref = request.github
     if ref is None or sha.startswith(ref.sha.lower()):

@@ -25,17 +25,22 @@ from foretell.engine.steps.pull_request.services import (
     has_write_access,
 )
 from foretell.engine.store.pull_requests import NO_COMMIT, Delivery, PullRequestState, Reaction
-from foretell.model.pull_request import Forks, PlanComment, PullRequestEvent
+from foretell.model.plan import DeploymentId
+from foretell.model.pull_request import Forks, InputsChanged, PlanComment, PullRequestEvent
 
 _log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
 class PullRequestUpdate:
-    """The state after some events, and the authorized `foretell plan` comments among them."""
+    """The state after some events, and the authorized `foretell plan` comments among them.
+
+    `changed_ids` has the deployments of all `InputsChanged` events.
+    """
 
     state: PullRequestState
     comments: Sequence[PlanComment]
+    changed_ids: frozenset[DeploymentId]
 
 
 class EventOrder(Enum):
@@ -51,15 +56,18 @@ async def apply_events(
 ) -> PullRequestUpdate | None:
     """Apply events to the stored state, if any. Return None if the pull request stays unknown."""
     comments = []
+    changed_ids = frozenset[DeploymentId]()
     for delivery in deliveries:
         event = delivery.event
         if isinstance(event, PullRequestEvent):
             state = await _apply_pull_request_event(services, state, event)
+        elif isinstance(event, InputsChanged):
+            changed_ids |= set(event.deployment_ids)
         elif isinstance(event, PlanComment) and await _accept_comment(services, event):
             state = await _authorize_commented_commit(services, state, event)
             if state:
                 comments.append(event)
-    return PullRequestUpdate(state, comments) if state else None
+    return PullRequestUpdate(state, comments, changed_ids) if state else None
 
 
 async def _apply_pull_request_event(

@@ -25,6 +25,16 @@ async def supersede_outdated_plans(
             await _stop_plan(services, tx, plan, reason=PlanReason.SUPERSEDED, message=message)
 
 
+async def supersede_unlinked_plans(
+    services: PullRequestServices, tx: Tx, plans: Sequence[Plan]
+) -> None:
+    """Supersede the plans of deployments that no longer use the repository."""
+    message = "the deployment is no longer planned for this repository"
+    for plan in plans:
+        if locked := await tx.get_plan(plan.id, lock=True):
+            await _stop_plan(services, tx, locked, reason=PlanReason.SUPERSEDED, message=message)
+
+
 async def close_plans(services: PullRequestServices, tx: Tx, pull_request: PullRequest) -> None:
     """Stop all plans of a closed pull request, including those that a CI pipeline submitted."""
     if pull_request.is_merge_group:

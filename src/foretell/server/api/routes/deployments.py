@@ -11,6 +11,7 @@ from typing import Annotated
 
 from fastapi import APIRouter, HTTPException, Path, Request, Response
 
+from foretell.engine.plans.outdated import mark_outdated
 from foretell.engine.steps.record import Recording, record
 from foretell.engine.steps.submit import check_selectors
 from foretell.engine.store.inventory import ObservedTarget
@@ -230,8 +231,12 @@ async def delete_record(
     services = get_services(request)
     deployment, inventory = await _load_deployment(services, access)
     target = _find_target(inventory, environment, resource)
+    ids = (target.environment.id, target.resource.id)
     async with services.store.begin() as tx:
-        await tx.delete_record(deployment.id, (target.environment.id, target.resource.id))
+        await tx.lock_workspace(access.workspace.id)
+        if await tx.delete_record(deployment.id, ids):
+            now = services.clock.now()
+            await mark_outdated(tx, access.workspace.id, [deployment.id], now=now, targets=[ids])
     return Response(status_code=204)
 
 
@@ -261,6 +266,7 @@ async def _record(
     _check_deployed_version_size(body, len(inventory.environments) * len(inventory.resources))
 
     recording = Recording(
+        workspace_id=access.workspace.id,
         deployment=deployment,
         inventory=inventory,
         targets=targets,

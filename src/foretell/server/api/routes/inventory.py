@@ -17,7 +17,14 @@ from foretell.model.inventory import InventoryKind
 from foretell.report.document.encoding import encode
 from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
 from foretell.server.api.item_documents import make_item_document
-from foretell.server.api.items import MODELS, SINGULAR_NAMES, ItemLookup, save_inventory, save_item
+from foretell.server.api.items import (
+    MODELS,
+    SINGULAR_NAMES,
+    ItemLookup,
+    edit_inventory,
+    save_inventory,
+    save_item,
+)
 from foretell.server.api.openapi import (
     READ_ERRORS,
     WRITE_ERRORS,
@@ -95,8 +102,7 @@ async def put_inventory(
 )
 async def delete_inventory(request: Request, access: Admin) -> Response:
     """Deletes all items of the workspace and all plans. The workspace remains."""
-    async with get_services(request).store.begin() as tx:
-        inventory = await tx.get_inventory(access.workspace.id)
+    async with edit_inventory(get_services(request), access.workspace) as (tx, inventory):
         for kind in InventoryKind:
             ids = [item.id for item in index_items(inventory, kind).values()]
             if ids:
@@ -161,8 +167,8 @@ def _add_item_routes(kind: InventoryKind) -> None:
         tags=["inventory"],
     )
     async def delete_item(request: Request, ref: ItemRef, access: Admin) -> Response:
-        async with get_services(request).store.begin() as tx:
-            item = ItemLookup(kind, ref).get(await tx.get_inventory(access.workspace.id))
+        async with edit_inventory(get_services(request), access.workspace) as (tx, inventory):
+            item = ItemLookup(kind, ref).get(inventory)
             await tx.delete_items(access.workspace.id, kind, [item.id])
         return Response(status_code=204)
 

@@ -266,6 +266,8 @@ WITH expected (step, id) AS (
         )
     UNION ALL
     SELECT DISTINCT 'pull_request', subject FROM github_delivery WHERE event IS NOT NULL
+    UNION ALL
+    SELECT DISTINCT 'refresh', workspace_id::text FROM changed_deployment
 )
 SELECT step, id FROM expected
 EXCEPT

@@ -4,10 +4,10 @@
 -- columns: listed_plans
 (
     SELECT id, workspace_id, deployment_id, request, created_at, expires_at, status, supersedes_key,
-        deadline_at, reason, fanned_out_at, completed_at, message, override_count, headline
+        deadline_at, reason, fanned_out_at, completed_at, message, override_count, headline, shown_as
     FROM deployment_plan
     UNION ALL
-    SELECT *, expires_at, NULL, NULL, NULL, '', 0, NULL FROM expired_plan
+    SELECT *, expires_at, NULL, NULL, NULL, '', 0, NULL, NULL FROM expired_plan
 ) AS listed
 
 -- name: insert_session

@@ -2,7 +2,8 @@
 
 -- columns: plan_columns
 id, workspace_id, deployment_id, request, created_at, deadline_at, expires_at, status,
-reason, fanned_out_at, completed_at, message, override_count
+reason, fanned_out_at, completed_at, message, override_count, shown_as,
+(SELECT is_final FROM outdated_plan WHERE outdated_id = id) AS stays_outdated
 
 -- name: usage
 SELECT
@@ -11,6 +12,7 @@ SELECT
     count(*) FILTER (WHERE created_at >= %(since)s) AS workspace_last_minute
 FROM deployment_plan
 WHERE workspace_id = %(workspace_id)s AND (created_at >= %(since)s OR status = 'computing')
+    AND request #>> '{webhook,refresh}' IS NULL
 
 -- name: plan_by_key
 SELECT @plan_columns, body_digest
@@ -81,7 +83,8 @@ SELECT findings FROM deployment_plan WHERE id = %(plan_id)s
 -- name: complete_plan
 UPDATE deployment_plan
 SET status = %(status)s, reason = %(reason)s, completed_at = %(completed_at)s,
-    document = %(document)s, result = %(result)s, push = %(push)s, message = %(message)s
+    document = %(document)s, result = %(result)s, push = %(push)s, message = %(message)s,
+    shown_as = %(shown_as)s
 WHERE id = %(plan_id)s AND status = 'computing'
 RETURNING pg_notify('foretell_plan', id::text)::text,
     set_config('synchronous_commit', NULL, TRUE) -- `conclude` saves invocations, which turn it off

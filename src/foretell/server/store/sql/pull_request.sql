@@ -22,8 +22,9 @@ UPDATE github_delivery SET event = NULL WHERE id = ANY(%(ids)s)
 -- name: delete_old_deliveries
 DELETE FROM github_delivery WHERE received_at < %(before)s
 
+-- Keep open pull requests, however idle, or a new rule would never reach their checks.
 -- name: delete_old_pull_requests
-DELETE FROM pull_request WHERE saved_at < %(before)s
+DELETE FROM pull_request WHERE saved_at < %(before)s AND listed_in IS NULL
 
 -- name: pull_request_state
 SELECT body FROM pull_request WHERE subject = %(subject)s
@@ -111,3 +112,53 @@ WHERE deployment_id = %(deployment_id)s
     AND request #>> '{webhook,other_deployment_count}' IS NOT NULL
     AND reason IS DISTINCT FROM 'superseded'
 ORDER BY created_at DESC, id DESC
+
+-- Without `environment_ids`, the change concerns all targets.
+-- name: mark_outdated
+WITH marked AS (
+    INSERT INTO outdated_plan (outdated_id)
+    SELECT id FROM deployment_plan AS plan
+    WHERE deployment_id = ANY(%(deployment_ids)s::uuid[])
+        AND NOT EXISTS (SELECT FROM outdated_plan WHERE outdated_id = plan.id)
+        AND (
+            %(environment_ids)s::uuid[] IS NULL OR fanned_out_at IS NULL OR EXISTS (
+                SELECT FROM deployment_plan_target
+                WHERE plan_id = plan.id AND (environment_id, resource_id) IN (
+                    SELECT * FROM unnest(%(environment_ids)s::uuid[], %(resource_ids)s::uuid[])
+                )
+            )
+        )
+    FOR KEY SHARE SKIP LOCKED -- skips only the plans that the sweep is deleting
+    ON CONFLICT DO NOTHING
+    RETURNING outdated_id
+)
+SELECT @plan_columns FROM deployment_plan
+WHERE id IN (SELECT outdated_id FROM marked) AND NOT is_retired
+
+-- name: keep_outdated
+INSERT INTO outdated_plan (outdated_id, is_final) VALUES (%(plan_id)s, TRUE)
+ON CONFLICT (outdated_id) DO UPDATE SET is_final = TRUE
+
+-- name: save_changed_deployments
+INSERT INTO changed_deployment (workspace_id, deployment_id, first_changed_at, last_changed_at)
+SELECT %(workspace_id)s::uuid, unnest(%(deployment_ids)s::uuid[]), %(at)s, %(at)s
+ON CONFLICT (workspace_id, deployment_id) DO UPDATE SET last_changed_at = EXCLUDED.last_changed_at
+
+-- name: take_changed_deployments
+DELETE FROM changed_deployment
+WHERE workspace_id = %(workspace_id)s
+    AND (last_changed_at <= %(quiet_since)s OR first_changed_at <= %(waiting_since)s)
+RETURNING deployment_id
+
+-- name: has_changed_deployments
+SELECT EXISTS (SELECT FROM changed_deployment WHERE workspace_id = %(workspace_id)s)
+
+-- A pull request's first plans exist before its state does.
+-- name: pull_requests_to_refresh
+SELECT subject FROM pull_request WHERE listed_in = %(workspace_id)s
+UNION
+SELECT request #>> '{webhook,pull_request_key}' FROM deployment_plan
+WHERE workspace_id = %(workspace_id)s AND NOT is_retired AND supersedes_key IS NOT NULL
+    AND request #>> '{webhook,pull_request_key}'
+        IN (SELECT subject FROM github_delivery WHERE event IS NOT NULL)
+ORDER BY subject

@@ -1,0 +1,257 @@
+"""The checks of open pull requests follow changes of records, the inventory and policies."""
+
+import re
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from foretell.engine.store.queue import Step
+from foretell.model.limits import PlanLimits
+from foretell.model.pull_request import PullRequestFilters
+from foretell.model.result import Done
+from foretell.testing.scripted import ScriptedAgent, make_result
+from tests.support.forges.github_events import Pull, send_event
+from tests.support.server.stepped_server import (
+    ENVIRONMENTS,
+    REPOSITORY,
+    SteppedServer,
+    open_stepped_server,
+)
+
+SHA = Pull().sha
+PRODUCTION = ("web", "production")
+DENY_HEAD = [(SHA, PRODUCTION)]
+DENY_OTHER = [("other", PRODUCTION)]
+METADATA = {"github/owner": "acme", "github/repo": "shop"}
+
+
+@pytest.fixture
+async def server(database: str) -> AsyncIterator[SteppedServer]:
+    async with open_stepped_server(database, checks_limit=20) as server:
+        await server.put_policy([])
+        yield server
+
+
+async def open_pull(server: SteppedServer, **fields: Any) -> Pull:
+    """Open and plan a pull request that changes `web`."""
+    pull = Pull(labels=("plan",), **fields)
+    server.update_pull(pull, ("web/values.yaml",))
+    await send_event(server.client, pull.event("labeled", label={"name": "plan"}))
+    await server.drain()
+    return pull
+
+
+def get_agent(server: SteppedServer) -> ScriptedAgent:
+    agent = server.tasks.agents.find("scripted")
+    assert isinstance(agent, ScriptedAgent)
+    return agent
+
+
+def read_check(server: SteppedServer) -> str | None:
+    return server.read_checks(SHA)["foretell / plan"]
+
+
+def read_comment(server: SteppedServer) -> str:
+    return server.github.list_comments(REPOSITORY, Pull().number)[-1].body
+
+
+def count_writes(server: SteppedServer) -> int:
+    return sum(call.method != "GET" for call in server.github.calls)
+
+
+async def record(server: SteppedServer, tag: str, environment: str = "production") -> None:
+    await server.call("PUT", f"deployments/web/targets/{environment}/r00/current", {"tag": tag})
+
+
+async def override_as_in_comment(server: SteppedServer) -> None:
+    (plan_id,) = re.findall(r"policy override (\S+)", read_comment(server))
+    body = {"rule": "list", "reason": "intended"}
+    await server.call("POST", f"deployments/web/plan/{plan_id}/overrides", body)
+    await server.drain()
+
+
+async def test_a_check_follows_the_policy_and_is_never_pending(server: SteppedServer) -> None:
+    pull = await open_pull(server)
+
+    await server.put_policy(DENY_HEAD)
+    while await server.run_job():
+        assert read_check(server) is not None
+    assert (read_check(server), server.read_denials(pull)) == ("failure", {PRODUCTION})
+
+    await server.call("DELETE", "policies/gate")
+    await server.drain()
+    assert (read_check(server), server.read_denials(pull)) == ("neutral", set())
+
+
+async def test_a_burst_of_records_causes_one_plan(server: SteppedServer) -> None:
+    await open_pull(server)
+
+    for number in range(500):
+        await record(server, f"v{number}")
+        server.engine.clock.advance(timedelta(seconds=0.5))
+        if number % 10 == 0:
+            await server.run_job()
+    await server.drain()
+
+    assert len(await server.list_webhook_plans()) == 2
+    assert "v499" in read_comment(server)
+
+
+async def test_only_real_changes_of_its_inputs_repeat_a_plan(server: SteppedServer) -> None:
+    await record(server, "v1")
+    await open_pull(server)
+
+    await record(server, "v1")
+    await server.put_policy([])
+    await server.call("PUT", "deployments/db/current", {"tag": "v2"})
+    await server.call("PUT", "environments/empty", {"resourceSelector": "false"})
+    policy = await server.call("GET", "policies/gate")
+    await server.call(
+        "PUT", "policies/db", {"rules": policy["rules"], "selector": 'deployment.slug == "db"'}
+    )
+    await server.drain()
+
+    ((_, plan),) = await server.list_webhook_plans()
+    assert "outdated" not in plan
+
+
+async def test_an_equal_result_is_not_written_and_can_be_overridden(server: SteppedServer) -> None:
+    await server.put_policy(DENY_HEAD)
+    await open_pull(server)
+    writes = count_writes(server)
+
+    for owner in ("kim", "lee"):
+        await server.call("PUT", "environments/lab", {"metadata": {"owner": owner}})
+        await server.drain()
+
+    assert len(await server.list_webhook_plans()) == 3
+    assert count_writes(server) == writes
+    server.engine.clock.advance(timedelta(days=1))
+    await override_as_in_comment(server)
+    assert read_check(server) == "neutral"
+
+
+async def test_an_override_lasts_until_the_rule_changes(server: SteppedServer) -> None:
+    await server.put_policy(DENY_HEAD)
+    await open_pull(server)
+    await override_as_in_comment(server)
+
+    for tag in ("v1", "v2"):
+        get_agent(server).script = [Done((make_result(text=tag),))]
+        await record(server, tag)
+        await server.drain()
+        assert f"+{tag}" in read_comment(server)
+        assert read_check(server) == "neutral"
+
+    await server.put_policy(DENY_HEAD + DENY_OTHER)
+    await server.drain()
+    assert read_check(server) == "failure"
+
+
+async def test_a_refresh_is_due_later_and_ignores_the_limits(server: SteppedServer) -> None:
+    pull = await open_pull(server)
+    server.tasks = replace(server.tasks, limits=PlanLimits(deployment_running=0))
+    await record(server, "v1")
+    while Step.FAN_OUT not in await server.engine.list_queued_steps():
+        await server.run_job()
+
+    async with server.engine.store.begin() as tx:
+        usage = await tx.count_plans(
+            server.engine.workspace.id,
+            server.engine.deployment.id,
+            server.engine.clock.now() - timedelta(hours=1),
+        )
+    await server.request_plan(pull, "v2", ENVIRONMENTS)
+
+    assert usage.workspace_last_minute == 1
+    query = "SELECT priority FROM pgqueuer WHERE entrypoint = 'fan_out' ORDER BY id"
+    refresh_priority, request_priority = await server.engine.query(query)
+    assert refresh_priority < request_priority
+
+
+async def test_terraform_keeps_its_verdicts_without_a_run(server: SteppedServer) -> None:
+    agent = get_agent(server)
+    agent.detects_drift = True
+    await server.put_policy(DENY_HEAD)
+    pull = await open_pull(server)
+    agent.plan_calls.clear()
+
+    await server.put_policy([])
+    await server.drain()
+
+    assert not agent.plan_calls
+    assert (read_check(server), server.read_denials(pull)) == ("failure", {PRODUCTION})
+    assert "outdated" in read_comment(server)
+
+    await send_event(server.client, pull.comment("foretell plan -d web"), "issue_comment")
+    await server.drain()
+    assert read_check(server) == "neutral"
+    assert "outdated" not in read_comment(server)
+
+
+@pytest.mark.parametrize(("is_terraform", "expected"), [(False, "neutral"), (True, "failure")])
+async def test_an_expired_plan_is_repeated(
+    server: SteppedServer, is_terraform: bool, expected: str
+) -> None:
+    get_agent(server).detects_drift = is_terraform
+    await server.put_policy(DENY_HEAD)
+    await open_pull(server)
+    server.engine.clock.advance(timedelta(days=40))
+    await server.tasks.sweep()
+    await open_pull(server, number=99, sha="9" * 40)  # an event prunes old pull requests
+
+    await server.call("DELETE", "policies/gate")
+    await server.drain()
+
+    assert read_check(server) == expected
+
+
+async def test_a_fork_is_repeated_only_while_it_is_authorized(server: SteppedServer) -> None:
+    await open_pull(server, head_repo=2)
+    await server.put_policy(DENY_HEAD)
+    await server.drain()
+    assert read_check(server) == "failure"
+
+    server.tasks = replace(server.tasks, pull_request_filters=PullRequestFilters())
+    await server.put_policy([])
+    await server.drain()
+
+    assert len(await server.list_webhook_plans()) == 2
+    assert "outdated" in read_comment(server)
+
+
+async def test_a_check_follows_added_and_removed_deployments(server: SteppedServer) -> None:
+    await server.put_policy([(SHA, ("cache", "lab"))])
+    pull = await open_pull(server)
+
+    await server.call("PUT", "deployments/cache", {"name": "cache", "metadata": METADATA})
+    await server.drain()
+    assert read_check(server) == "failure"
+
+    await server.call("PUT", "deployments/cache", {"name": "cache"})
+    await server.drain()
+    assert (read_check(server), server.read_denials(pull)) == ("neutral", set())
+
+    await server.call("DELETE", "deployments/web")
+    await server.drain()
+    assert read_check(server) == "success"
+    assert "No deployment is affected" in read_comment(server)
+
+
+async def test_a_requested_plan_says_that_it_is_outdated(server: SteppedServer) -> None:
+    pull = Pull()
+    server.update_pull(pull, ())
+    await server.request_plan(pull, "v2", ["production"])
+    await server.drain()
+    (entry,) = (await server.call("GET", "deployments/web/plans"))["plans"]
+
+    for environment, is_outdated in (("staging", False), ("production", True)):
+        await record(server, "v1", environment)
+        await server.drain()
+
+        plan = await server.call("GET", f"deployments/web/plan/{entry['id']}")
+        assert plan.get("outdated", False) is is_outdated
+        assert ("outdated" in read_comment(server)) is is_outdated
