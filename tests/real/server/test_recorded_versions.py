@@ -281,6 +281,8 @@ async def test_a_denial_ends_when_production_catches_up(shop: HostedRepository) 
     pull = await shop.open({"web/templates/hours.yaml": make_config_map("hours")})
     denied = await shop.wait_for_check(pull.sha)
     assert denied.conclusion == "failure"
+    comment, _ = await shop.server.wait_for_report()
+    assert "deploy the target branch" in comment
 
     await record(shop)
 

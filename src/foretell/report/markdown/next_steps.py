@@ -15,11 +15,16 @@ from foretell.model.finding import Check
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
 from foretell.model.verdict import Verdict
+from foretell.reasons import Reason
 from foretell.report.markdown.escape import format_code, format_code_block
 from foretell.text.wording import format_count
 
 NEXT: Final = "**Next:** "
 
+_LAGGING_STEP: Final = (
+    "If the blocked change is already merged, deploy the target branch and record that deployment. "
+    "If it comes from this pull request:"
+)
 _MAX_COMMANDS: Final = 8
 _KEY_VARIABLE: Final = "FORETELL_PLAN_KEY"
 
@@ -75,6 +80,19 @@ def list_server_steps(report: CommitReport) -> list[str]:
     """Return the advice for a commit that a Foretell server planned, if its check failed."""
     if report.conclusion is not Conclusion.FAILURE:
         return []
+
+    steps = _list_fix_or_override(report)
+    if steps and any(map(_is_blocked_while_lagging, report.targets)):
+        steps.insert(0, _LAGGING_STEP)
+    return steps
+
+
+def _is_blocked_while_lagging(rollup: TargetRollup) -> bool:
+    is_lagging = any(diagnostic.reason is Reason.NOT_DEPLOYED for diagnostic in rollup.diagnostics)
+    return is_lagging and any(verdict.blocks for verdict in rollup.verdicts)
+
+
+def _list_fix_or_override(report: CommitReport) -> list[str]:
     if step := explain_why_no_override_helps(report, retry="run the check again"):
         return [step]
 
