@@ -353,8 +353,8 @@ class Reason(StrEnum):
 
     Merge the target branch into the pull request, or rebase it."""
     NOT_DEPLOYED = "not-deployed"
-    """A target isn't running the newest commit of the target branch. A Foretell server compares
-    with the deployed version, so the diff includes changes from other pull requests. If Foretell
+    """A target isn't running the newest commit of the target branch, or today's inventory. A server
+    compares with the deployed version, so the diff includes those changes too. If Foretell
     can prove that your pull request doesn't change the target, it labels the diff "merged, not yet
     deployed", and the diff doesn't block.
 

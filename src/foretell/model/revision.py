@@ -75,9 +75,8 @@ def make_merge_base_side(proposed: Side, branch: TargetBranch, head: CommitRef) 
         metadata.pop(key, None)
 
     version = Version(sha, config=replace_head(proposed.version.config), metadata=metadata)
-    # The request's other overrides, such as Helm values, are a part of the change.
-    request_config = {"revision": sha} if "revision" in proposed.request_config else {}
-    return replace(proposed, version=version, request_config=request_config, is_merge_base=True)
+    # The request's overrides, such as Helm values, are a part of the change.
+    return replace(proposed, version=version, request_config={}, is_merge_base=True)
 
 
 def require_commit(request: PlanRequest) -> str:

@@ -130,8 +130,10 @@ async def test_a_changed_variable_is_shown_until_a_new_snapshot(shop: HostedRepo
     await record(shop)
     await apply_color(shop, "blue")
 
+    await record(shop, tag=shop.branches.git("rev-parse", "--short", "main"))
     await record(shop, metadata={"run": "2"})
     plan = await plan_main(shop)
+    assert "inventory" in get_diagnostic(Reason.NOT_DEPLOYED, *plan["targets"]).detail
     assert "green → blue" in plan["headline"]
     assert plan["summary"]["suggestedTargetSelector"] == ALL_TARGETS
 
@@ -287,3 +289,63 @@ async def test_a_denial_ends_when_production_catches_up(shop: HostedRepository) 
     await record(shop)
 
     assert (await shop.wait_for_check(pull.sha, after=denied)).conclusion == "neutral"
+
+
+async def test_the_recorded_revision_is_never_replaced(
+    shop: HostedRepository, tmp_path: Path
+) -> None:
+    shop.branches.git("tag", "release-1", "main")
+    shop.branches.git("tag", "release-2", shop.commit_to_main({"web/templates/menu.yaml": None}))
+    revision = "release-{{ version.tag }}"  # `release` is also a template variable, with all others
+    await apply_color(shop, write_secret(tmp_path / "color", "canary"), revision=revision)
+    await record(shop, tag="1")
+    await apply_color(shop, "blue", revision=revision)
+
+    assert list_actions(await shop.server.plan(WEB, {"tag": "2"}))["menu"] == "delete"
+
+
+async def test_the_merge_base_replaces_any_revision_of_the_request(shop: HostedRepository) -> None:
+    await apply_color(shop, "green", revision="{{ version.config.branch }}")
+
+    plan = await request_for_pull(
+        shop, {"web/templates/menu.yaml": None}, config={"branch": "pr-1"}
+    )
+
+    assert list_actions(plan) == {"menu": "delete"}
+
+
+async def test_an_agent_that_is_newer_than_the_record_gets_the_merge_base(
+    shop: HostedRepository,
+) -> None:
+    await shop.apply_agent("github-actions", {})
+    await record(shop)
+    await apply_color(shop, "green")
+
+    plan = await request_for_pull(shop, {"web/templates/menu.yaml": None})
+
+    assert list_actions(plan) == {"menu": "delete"}
+
+
+async def test_a_recorded_url_that_is_gone_is_unknown(
+    shop: HostedRepository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("foretell.engine.agent.errors._MAX_SERVER_ATTEMPTS", 2)
+    await apply_color(shop, "green", repoURL="http://127.0.0.1:1/shop")
+    await record(shop)
+    await apply_color(shop, "green")
+
+    assert get_diagnostic(Reason.UNUSABLE_RECORD, *(await plan_main(shop))["targets"])
+
+
+async def test_a_recorded_variable_is_never_ignored(shop: HostedRepository) -> None:
+    shop.commit_to_main(
+        {"web/templates/menu.yaml": make_config_map("menu", "{{ .Capabilities.KubeVersion }} ")}
+    )
+    await apply_color(shop, "1.33", kubeVersion="{{ variables.color }}.0", values={})
+    await record(shop, variables={"color": "1.32"})
+    assert list_actions(await plan_main(shop)) == {"menu": "modify"}
+
+    await apply_color(shop, "web", chart="{{ variables.color }}", values={})
+    await record(shop, variables={"color": "other"}, newSnapshot=True)
+    (target,) = (await plan_main(shop))["targets"]
+    assert "recorded variables" in get_diagnostic(Reason.UNUSABLE_RECORD, target).detail

@@ -102,6 +102,7 @@ async def test_a_removed_submodule_is_evaluated(shop: HostedRepository) -> None:
 
 async def test_a_config_that_follows_main_proves_nothing(shop: HostedRepository) -> None:
     await shop.apply_agent("helm", {"chart": "chart", "revision": "main"}, policies=[NO_DELETES])
+    await shop.deploy()
 
     assert await conclude(shop, {"chart/templates/db.yaml": None}) == "failure"
     assert (await shop.read_newest_plan())["summary"]["unknown"] == 1

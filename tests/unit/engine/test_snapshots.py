@@ -13,10 +13,12 @@ from foretell.engine.targets.snapshots import (
     take_snapshot,
 )
 from foretell.model.context import Deployed, Version
+from foretell.model.diagnostic import is_unknown
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, ResourceId
 from foretell.model.side_builder import SideBuilder
 from foretell.model.target import Target
+from foretell.reasons import Reason
 
 KEYS = SnapshotKeys(unrecorded=frozenset({"allowed"}), connection=frozenset({"url"}))
 UNDECLARED = SnapshotKeys(unrecorded=None, connection=frozenset())
@@ -55,7 +57,7 @@ def test_access_comes_from_today(
 
     assert side is not None
     assert borrow_settings(side.agent_config, today, side.borrowed_keys) == expected
-    assert not diagnostics
+    assert {diagnostic.reason for diagnostic in diagnostics} <= {Reason.NOT_DEPLOYED}
 
 
 def test_a_template_does_not_send_a_credential_to_its_earlier_host() -> None:
@@ -68,7 +70,7 @@ def test_a_template_does_not_send_a_credential_to_its_earlier_host() -> None:
     assert side is not None
     assert (side.agent_config, side.borrowed_keys) == ({}, ("allowed", "url"))
     assert side.resource["config"] == {"host": "a", "token": {}}
-    assert diagnostics
+    assert is_unknown(diagnostics)
 
 
 @pytest.mark.parametrize(("token", "expected_host"), [(TOKEN, "b"), ("none", "a")])
@@ -81,4 +83,13 @@ def test_a_plug_in_gets_its_earlier_config_only_without_secrets(
 
     assert side is not None
     assert side.agent_config["host"] == expected_host
-    assert bool(diagnostics) == (expected_host == "b")
+    assert is_unknown(diagnostics) == (expected_host == "b")
+
+
+def test_a_withdrawn_password_in_plain_text_is_not_used() -> None:
+    old = define({"url": "https://ci:{{ resource.config.password }}@a"}, password="canary")
+
+    side, _ = restore(old, define({"url": "https://b"}))
+
+    assert side is not None
+    assert "url" not in side.agent_config

@@ -102,7 +102,12 @@ async def _render_keys(
     safe_version = None
     if version is not None:
         safe_version = {"tag": side.version.tag} if _SAFE_TAG.fullmatch(side.version.tag) else {}
-    safe_variables = _make_variables(side, safe_version, get_trusted_variables(side), placeholders)
+    variables = get_trusted_variables(side)
+    if side.borrowed_keys:
+        # Ignoring a recorded variable would hide its change. This agent has declared its
+        # credentials, and the probe rejects a variable that would change a URL or a path.
+        variables = {**variables, **side.variables}
+    safe_variables = _make_variables(side, safe_version, variables, placeholders)
     restricted_config = _pick(config, config.keys() - version_keys)
 
     unrestricted = await templates.render(_pick(config, version_keys), all_variables)

@@ -66,10 +66,8 @@ def add_baseline(done: Done, context: DispatchContext, agent: Agent) -> Done:
         compared = _fill_in_baseline(compared, context, agent)
 
     notes = [*context.record_diagnostics, *_explain_unrelated_changes(compared, context)]
-    if agent.renders_records and context.current and context.current.is_merge_base:
-        baseline = "the target branch" if compared.merged_into else "the pull request's merge base"
-        detail = f"no deployed version is recorded, so this plan compares with {baseline}"
-        notes.append(Diagnostic(Reason.NOT_RECORDED, detail))
+    if agent.renders_records:
+        notes += _explain_missing_record(done, compared, context)
 
     applications = {
         name: _add_to_outcome(application, compared, notes)
@@ -78,7 +76,23 @@ def add_baseline(done: Done, context: DispatchContext, agent: Agent) -> Done:
     return replace(_add_to_outcome(done, compared, notes), applications=applications)
 
 
+def _explain_missing_record(
+    done: Done, compared: ComparedRevisions, context: DispatchContext
+) -> list[Diagnostic]:
+    detail = "no deployed version is recorded"
+    if context.current and context.current.is_merge_base:
+        baseline = "the target branch" if compared.merged_into else "the pull request's merge base"
+        return [Diagnostic(Reason.NOT_RECORDED, f"{detail}, so this plan compares with {baseline}")]
+    if compared.baseline or _shows_all_as_new(done):
+        return []
+
+    # A plug-in may read the live state without declaring it, so go by its results.
+    is_all_new = all(result.has_changes and not result.current for result in done.results)
+    return [Diagnostic(Reason.NOT_RECORDED, detail)] if is_all_new else []
+
+
 def _shows_all_as_new(done: Done) -> bool:
+    """Return whether the agent itself has reported that it had no current side."""
     return any(
         diagnostic.reason is Reason.NOT_RECORDED
         for outcome in (done, *done.applications.values())

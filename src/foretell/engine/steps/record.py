@@ -13,7 +13,7 @@ from foretell.inventory.selectors import Selectors
 from foretell.model.context import Deployed, InventorySnapshot, Version
 from foretell.model.inventory import Deployment, Inventory
 from foretell.model.plan import WorkspaceId
-from foretell.model.revision import choose_revision, is_same_commit
+from foretell.model.revision import choose_revision, is_commit_id, is_pinned, is_same_commit
 from foretell.model.target import SelectorMatcher, Target
 from foretell.system.clock import Clock
 
@@ -94,10 +94,17 @@ def _make_record(
 
 def _is_same_version(old: Version, new: Version) -> bool:
     """Compare two versions, apart from metadata such as the id of a pipeline's run."""
-    old_commit, new_commit = (
-        choose_revision(version, None, is_deployed=True, is_tag_in_git=False)
-        for version in (old, new)
-    )
+    if old.config != new.config:
+        return False
+
+    old_commit, new_commit = _find_commit(old), _find_commit(new)
     if old_commit and new_commit and not is_same_commit(old_commit, new_commit):
         return False
-    return (old.tag, old.config) == (new.tag, new.config)
+    # Two named versions can share a commit, but a commit id is only another spelling.
+    is_named_by_commit = old.tag == old_commit or new.tag == new_commit
+    return old.tag == new.tag or (is_named_by_commit and is_same_commit(old_commit, new_commit))
+
+
+def _find_commit(version: Version) -> str:
+    is_commit = is_commit_id(version.tag) and is_pinned(version.tag)
+    return choose_revision(version, None, is_deployed=True, is_tag_in_git=is_commit)

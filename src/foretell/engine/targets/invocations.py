@@ -155,7 +155,9 @@ class InvocationBuilder:
         target = head.target
         record = self._inputs.deployed.get((target.environment.id, target.resource.id))
         if record:
-            return build_recorded_side(record, head, spec, self._snapshot_keys)
+            recorded = build_recorded_side(record, head, spec, self._snapshot_keys)
+            if recorded.side or recorded.diagnostics:  # else the agent is newer than the record
+                return recorded
 
         # No version is recorded. Unless the agent can query the target, assume that the pull
         # request's merge base is deployed.
@@ -167,7 +169,16 @@ class InvocationBuilder:
         if check.snapshot_keys is None and not request.is_from_webhook:
             return CurrentSide(None)
         proposed = self._build_proposed_side(head, spec)
-        return CurrentSide(make_merge_base_side(proposed, branch, request.github))
+        side = make_merge_base_side(proposed, branch, request.github)
+
+        # A request can select its commit with any field, as in `{{ version.metadata.branch }}`.
+        template = str(proposed.agent_config.get("revision"))
+        selects_revision = "revision" in proposed.request_config or (
+            "{" in template and "version" in template
+        )
+        if selects_revision and not request.is_from_webhook:
+            side = replace(side, request_config={"revision": branch.merge_base})
+        return CurrentSide(side)
 
     def _restrict(
         self, context: DispatchContext, spec: AgentSpec, check: AgentCheck

@@ -12,8 +12,11 @@ But a snapshot must not bring back access that an admin has withdrawn. Some keys
     repoURL          https://a.test/x   https://u:pw@a.test/x    today's: the same location
     repoURL          https://a.test/x   https://u:pw@b.test/x    the snapshot's, without credentials
     repoURL          {env: OLD_URL}     {env: NEW_URL}           today's, as a stated assumption
+
+If more than a secret reference differs in a setting with a credential, the result is Unknown.
 """
 
+import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
@@ -34,16 +37,25 @@ from foretell.model.secret_reference import (
 )
 from foretell.model.side_builder import resolve_variables
 from foretell.reasons import Reason
-from foretell.text.nested import map_strings
+from foretell.text.nested import find_strings, map_strings
 from foretell.text.urls import remove_credentials
 from foretell.text.wording import abbreviate_hashes, join_names
 
-REPLACE_RECORD_HINT = "To replace the record, run `foretell record` with `--new-snapshot`"
+REPLACE_RECORD_HINT = (
+    "Record the version that this target runs with `foretell record`, and add `--new-snapshot` if "
+    "it runs today's inventory"
+)
+_USERINFO = re.compile(r"(?i)(?:https?|oci)://[^/]*@")
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotKeys:
-    """An agent's `unrecorded_keys` and `connection_keys`, as plain data for the sandbox."""
+    """An agent's declarations, as plain data for the sandbox.
+
+    Attributes:
+        unrecorded: Its `unrecorded_keys`. None if it doesn't declare where its credentials go.
+        connection: Its `connection_keys` that can hold a URL, which a request's keys never do.
+    """
 
     unrecorded: frozenset[str] | None
     connection: frozenset[str]
@@ -63,7 +75,7 @@ class CurrentSide(NamedTuple):
 def collect_snapshot_keys(specs: Iterable[AgentSpec], agents: Agents) -> KeysByType:
     """Return the keys of those job agents that are installed and render records."""
     return {
-        spec.type: SnapshotKeys(agent.unrecorded_keys, agent.connection_keys)
+        spec.type: SnapshotKeys(agent.unrecorded_keys, agent.connection_keys - agent.request_keys)
         for spec in specs
         if (agent := agents.find(spec.type)) and agent.renders_records
     }
@@ -126,30 +138,48 @@ def build_recorded_side(
         detail = f"{tag} was deployed with a job agent that this target no longer has"
         diagnostics.append(Diagnostic(Reason.UNUSABLE_RECORD, f"{detail}. {REPLACE_RECORD_HINT}"))
 
-    (predecessor,) = [
-        pair.current for pair in pairs if pair.proposed and pair.proposed.name == spec.name
-    ]
-    if predecessor is None:
+    (pair,) = [pair for pair in pairs if pair.proposed and pair.proposed.name == spec.name]
+    if pair.current is None or pair.proposed is None:
         return CurrentSide(None, tuple(diagnostics))
 
     recorded_side = Side(
         version=record.version,
-        agent_config=predecessor.config,
+        agent_config=pair.current.config,
         variables=snapshot.variables,
         deployment=snapshot.deployment,
         environment=snapshot.environment,
         resource=snapshot.resource,
         clusters=snapshot.clusters,
     )
+    old_inputs = with_template_inputs(
+        pair.current.config, recorded_side.with_reported_variables(record.variables)
+    )
+    if old_inputs != with_template_inputs(pair.proposed.config, todays_side):
+        detail = f"the diff includes changes to the server's inventory since {tag} was deployed"
+        diagnostics.append(Diagnostic(Reason.NOT_DEPLOYED, detail))
+
     side, replaced_keys = _apply_todays_access(recorded_side, todays_side, keys_by_type[spec.type])
     if replaced_keys:
-        detail = (
-            f"{tag} is rendered with today's {join_names(sorted(replaced_keys))}, because the "
-            "recorded setting could use a credential that is no longer allowed"
-        )
-        diagnostics.append(_assume(detail))
+        diagnostics.append(_diagnose_replacement(recorded_side, todays_side, replaced_keys))
     side = _drop_unread_secrets(side).with_reported_variables(record.variables)
     return CurrentSide(side, tuple(diagnostics))
+
+
+def _diagnose_replacement(recorded: Side, today: Side, keys: Collection[str]) -> Diagnostic:
+    """Return an assumption if only secrets were rotated. Any other replacement can hide changes."""
+
+    def is_rotation(key: str) -> bool:
+        old, new = (_keep_references(_read_setting(side, key), ()) for side in (recorded, today))
+        value = recorded.agent_config.get(key)
+        return old == new or (isinstance(value, Mapping) and bool(read_secret_reference(value)))
+
+    detail = (
+        f"{abbreviate_hashes(recorded.version.tag)} is rendered with today's "
+        f"{join_names(sorted(keys))}, because credentials are only used with today's settings"
+    )
+    if all(map(is_rotation, keys)):
+        return _assume(detail)
+    return Diagnostic(Reason.UNUSABLE_RECORD, f"{detail}. {REPLACE_RECORD_HINT}")
 
 
 def _assume(detail: str) -> Diagnostic:
@@ -163,19 +193,29 @@ def _apply_todays_access(recorded: Side, today: Side, keys: SnapshotKeys) -> tup
         for key in {*recorded.agent_config, *today.agent_config}
         if _read_setting(recorded, key) != _read_setting(today, key)
     }
-    with_credentials = {key for key in recorded.agent_config if _has_credentials(recorded, key)}
-
     if keys.unrecorded is None:
         # Any changed key of this agent could be the URL to which it sends a credential.
-        return (today, changed) if changed and with_credentials else (recorded, set())
+        has_credentials = any(_has_credentials(recorded, key) for key in recorded.agent_config)
+        return (today, changed) if changed and has_credentials else (recorded, set())
 
-    replaced = changed & keys.connection & with_credentials
-    config = {key: value for key, value in recorded.agent_config.items() if key not in replaced}
-    renewed = {
-        key for key in changed & keys.connection & config.keys() if _has_credentials(today, key)
-    }
-    borrowed = tuple(sorted(keys.unrecorded | replaced | renewed))
-    return replace(recorded, agent_config=config, borrowed_keys=borrowed), replaced
+    config = dict(recorded.agent_config)
+    borrowed = set(keys.unrecorded)
+    for key in changed & keys.connection & config.keys():
+        if _is_path(config[key]):
+            continue
+        if _has_credentials(recorded, key):
+            del config[key]  # so `borrow_settings` takes today's value
+            borrowed.add(key)
+        elif _has_credentials(today, key):
+            borrowed.add(key)  # it takes today's value only for the same location
+
+    side = replace(recorded, agent_config=config, borrowed_keys=tuple(sorted(borrowed)))
+    return side, recorded.agent_config.keys() - config.keys()
+
+
+def _is_path(setting: object) -> bool:
+    """Return whether a setting such as `charts/{{ variables.name }}` can't render to a URL."""
+    return isinstance(setting, str) and re.match(r"[\w.-]*/", setting) is not None
 
 
 def _read_setting(side: Side, key: str) -> list[object]:
@@ -184,7 +224,7 @@ def _read_setting(side: Side, key: str) -> list[object]:
 
 def _has_credentials(side: Side, key: str) -> bool:
     setting = _read_setting(side, key)
-    has_password_in_url = map_strings(setting, remove_credentials) != map_strings(setting, str)
+    has_password_in_url = any(map(_USERINFO.match, find_strings(setting)))
     return has_password_in_url or any(find_secret_references(setting))
 
 

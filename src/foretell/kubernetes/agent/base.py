@@ -78,6 +78,8 @@ class KubernetesAgent(Agent, Generic[C]):
     def __init__(self, tools: AgentTools) -> None:
         self.tools = tools
         self.connection_keys = self.config_reader.connection_keys
+        if self.unrecorded_keys is None and not self.connection_keys:
+            self.unrecorded_keys = frozenset()  # it gets only placeholders, and no credential
         self.checkouts = CheckoutProvider(tools.settings)
         self._diffs = MemoryCache(max_bytes=_MAX_SHARED_DIFF_BYTES, cancels_unused=True)
 
@@ -110,11 +112,13 @@ class KubernetesAgent(Agent, Generic[C]):
 
     async def _plan_against_record(self, context: DispatchContext, recorded: Version) -> Done:
         """Plan against the deployed version. If only that one fails, the changes are unknown."""
-        try:
+        if context.proposed is None or self.tools.settings.is_local:
             return await self._plan(context)
+
+        try:
+            with limit_attempts(context.attempt, is_local=False):  # an old URL may be gone for good
+                return await self._plan(context)
         except AgentRejected as error:
-            if context.proposed is None or self.tools.settings.is_local:
-                raise
             cause = error.message.removeprefix(CURRENT_ERROR_PREFIX).rstrip(".")
 
         # This raises again if the proposed side has an error, and else gives the rules its objects.
@@ -149,7 +153,7 @@ class KubernetesAgent(Agent, Generic[C]):
         if context.current:
             with mask_errors(prefix=CURRENT_ERROR_PREFIX):
                 resolved = await self._resolve_config(context.current, context)
-                if context.current.borrowed_keys:
+                if context.mode is ComparisonMode.VERSIONS:
                     resolved = _borrow_from_today(resolved, today, context.current.borrowed_keys)
                 current = self._read_config(resolved, context.current, context)
         return ConfiguredSides(current, proposed, context, phases)

@@ -21,10 +21,13 @@ from foretell.text.wording import format_count
 
 NEXT: Final = "**Next:** "
 
-_LAGGING_STEP: Final = (
-    "If the blocked change is already merged, deploy the target branch and record that deployment. "
-    "If it comes from this pull request:"
-)
+_STEPS_BY_CAUSE: Final = {
+    Reason.UNUSABLE_RECORD: "First replace or delete the record that can't be rendered.",
+    Reason.NOT_DEPLOYED: (
+        "Check that this pull request causes the blocked change. If it doesn't, deploy the target "
+        "branch with today's inventory, and record that, instead of the following."
+    ),
+}
 _MAX_COMMANDS: Final = 8
 _KEY_VARIABLE: Final = "FORETELL_PLAN_KEY"
 
@@ -81,15 +84,12 @@ def list_server_steps(report: CommitReport) -> list[str]:
     if report.conclusion is not Conclusion.FAILURE:
         return []
 
-    steps = _list_fix_or_override(report)
-    if steps and any(map(_is_blocked_while_lagging, report.targets)):
-        steps.insert(0, _LAGGING_STEP)
-    return steps
-
-
-def _is_blocked_while_lagging(rollup: TargetRollup) -> bool:
-    is_lagging = any(diagnostic.reason is Reason.NOT_DEPLOYED for diagnostic in rollup.diagnostics)
-    return is_lagging and any(verdict.blocks for verdict in rollup.verdicts)
+    blocked = [
+        rollup for rollup in report.targets if any(verdict.blocks for verdict in rollup.verdicts)
+    ]
+    reasons = {diagnostic.reason for rollup in blocked for diagnostic in rollup.diagnostics}
+    causes = [step for reason, step in _STEPS_BY_CAUSE.items() if reason in reasons]
+    return [*causes[:1], *_list_fix_or_override(report)]
 
 
 def _list_fix_or_override(report: CommitReport) -> list[str]:

@@ -263,8 +263,9 @@ async def test_old_deliveries_are_ignored(webhook: WebhookHarness) -> None:
         assert (await webhook.deliver(event, name)).status_code == 204
 
 
-async def test_deliveries_are_deleted_after_thirty_days(webhook: WebhookHarness) -> None:
-    await webhook.process(webhook.pull.event("opened"))
+async def test_a_closed_pull_request_is_deleted_after_thirty_days(webhook: WebhookHarness) -> None:
+    webhook.pull.update(state="closed")
+    await webhook.process(webhook.pull.event("closed"))
     for days, is_known in ((29, True), (31, False)):
         webhook.api.clock.ahead = timedelta(days=days)
         other = Pull(number=days)
