@@ -9,10 +9,11 @@ from typing import Any
 import pytest
 
 from foretell.engine.store.queue import Step
+from foretell.errors import AgentRejected
 from foretell.model.limits import PlanLimits
 from foretell.model.pull_request import PullRequestFilters
 from foretell.model.result import Done
-from foretell.testing.scripted import ScriptedAgent, make_result
+from foretell.testing.scripted import CHANGED, ScriptedAgent, ScriptEntry, make_result
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.server.stepped_server import (
     ENVIRONMENTS,
@@ -255,3 +256,21 @@ async def test_a_requested_plan_says_that_it_is_outdated(server: SteppedServer) 
         plan = await server.call("GET", f"deployments/web/plan/{entry['id']}")
         assert plan.get("outdated", False) is is_outdated
         assert ("outdated" in read_comment(server)) is is_outdated
+
+
+@pytest.mark.parametrize(
+    ("entry", "expected"), [(CHANGED, "skipped"), (AgentRejected("invalid"), "failure")]
+)
+async def test_renaming_a_terraform_agent_does_not_lose_a_failure(
+    server: SteppedServer, entry: ScriptEntry, expected: str
+) -> None:
+    await server.call("DELETE", "policies/gate")
+    get_agent(server).detects_drift = True
+    get_agent(server).script = [entry]
+    await open_pull(server)
+
+    await server.call("DELETE", f"job-agents/{server.engine.specs[0].name}")
+    await server.call("PUT", "job-agents/renamed", {"type": "scripted"})
+    await server.drain()
+
+    assert read_check(server) == expected

@@ -99,6 +99,11 @@ class Agent(ABC):
         """Whether the old side of a diff is rendered from the record of a deployment."""
         return not (self.always_reads_live_state or self.detects_drift)
 
+    @property
+    def is_costly(self) -> bool:
+        """Whether a plan costs money or runs Terraform, so that the server never repeats it."""
+        return self.opt_in or self.detects_drift
+
     @abstractmethod
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Start or continue planning. `state` is from the last `Pending` outcome, or None."""

@@ -152,7 +152,7 @@ async def keep_costly_results(  # noqa: PLR0913 - the arguments of `reuse_result
         context.invocation_id: context
         for planned in targets
         for context in planned.list_contexts()
-        if (agent := agents.find(context.agent.type)) and (agent.opt_in or agent.detects_drift)
+        if (agent := agents.find(context.agent.type)) and agent.is_costly
     }
     if not costly:
         return ()
@@ -166,8 +166,10 @@ async def keep_costly_results(  # noqa: PLR0913 - the arguments of `reuse_result
         if id in costly and has_run and await _copy_outcome(tx, candidate, now):
             del missing[id]
 
-    # Skipping passes the check. That would be wrong if a rule applies, or a denial may be lost.
-    is_result_lost = not previous_targets and plan.request.webhook.refresh is Refresh.REPEAT
+    # Skipping passes the check. That would be wrong if a rule applies, or if a failure may be lost
+    # because the previous plan has expired, or had the target under another name.
+    has_expired = not previous_targets and plan.request.webhook.refresh is Refresh.REPEAT
+    is_result_lost = has_expired or any(map(_fails_check, previous_targets))
     policies = await tx.list_policies(plan.workspace_id)
     identities = [context.identity for context in missing.values()]
     for id, rules in zip(missing, await select_rules(selectors, policies, identities), strict=True):
@@ -176,6 +178,11 @@ async def keep_costly_results(  # noqa: PLR0913 - the arguments of `reuse_result
             status = FinalStatus(Status.ERRORED, AgentRejected.reason, _NOT_RUN_MESSAGE)
         await tx.save_final_status(id, status, now)
     return costly.keys()
+
+
+def _fails_check(target: TargetState) -> bool:
+    rollup = aggregate_target(target)
+    return rollup.status is Status.ERRORED or any(verdict.blocks for verdict in rollup.verdicts)
 
 
 def _select_reruns(

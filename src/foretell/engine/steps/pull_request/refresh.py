@@ -55,7 +55,12 @@ async def refresh_head(
             await tx.keep_outdated(plan.id)
             await tx.enqueue([head.make_report_job()])
         outdated = []
-    requests = {plan.deployment_id: plan.request.as_refresh(Refresh.REPEAT) for plan in outdated}
+    requests = {
+        plan.deployment_id: plan.request
+        if plan.is_pending_refresh
+        else plan.request.as_refresh(Refresh.REPEAT)
+        for plan in outdated
+    }
 
     unplanned = [linked for linked in deployments if linked.deployment.id not in newest_plans]
     missing = await _find_missing_plans(
