@@ -36,6 +36,8 @@ ResultId = NewType("ResultId", str)
 
 JsonObject = Mapping[str, Any]
 
+_REFRESH_SLACK = timedelta(minutes=15)
+
 WEBHOOK_KEY_PREFIX = "webhook:"
 """Marks the idempotency keys of plans that a GitHub webhook started, and of their retries."""
 
@@ -202,9 +204,7 @@ class Plan:
     @property
     def slack(self) -> timedelta:
         """How long its jobs let newer ones go first. Nobody waits for a refresh (ADR 52)."""
-        if self.request.webhook.refresh is None:
-            return timedelta(0)
-        return (self.deadline_at - self.created_at) / 8
+        return _REFRESH_SLACK if self.request.webhook.refresh else timedelta(0)
 
     def is_expired(self, now: datetime) -> bool:
         """Return whether the plan is no longer visible. It may be deleted later."""

@@ -10,9 +10,6 @@ GitHub's merge queue. The new plan inherits an override if two digests match:
   changed files, and the hashes of the unmasked results. A result whose diff contains the head's SHA
   has another hash after each push, so only the files cover it.
 
-A refresh plans the same commit, so the author can't have changed its diff. It keeps an override
-for as long as the rule and its messages stay the same.
-
 A merge group also has the files of other pull requests, so only its denial digest can match. In
 exchange, the override must be in effect on the exact head that was queued. A pipeline's
 overrides are in `approvals/overrides.py`.
@@ -28,7 +25,7 @@ from foretell.model.digest import digest
 from foretell.model.plan import Plan
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
-from foretell.model.verdict import Verdict, VerdictStatus
+from foretell.model.verdict import VerdictStatus
 
 _SHORT_SHA_LENGTH = 7
 
@@ -48,13 +45,8 @@ async def save_override_scope(
     await tx.insert_overridden_denials(plan, denials)
 
 
-async def inherit_overrides(
-    tx: Tx, plan: Plan, report: PlanReport, *, refreshed: PlanReport | None
-) -> bool:
-    """Apply the matching overrides of earlier plans. Return whether there are any.
-
-    `refreshed` is the report that `plan` replaces, if it's a refresh.
-    """
+async def inherit_overrides(tx: Tx, plan: Plan, report: PlanReport) -> bool:
+    """Apply the matching overrides of earlier plans. Return whether there are any."""
     webhook = plan.request.webhook
     is_blocked = report.summary and report.summary.blocking
     if not plan.request.is_from_webhook or not is_blocked:
@@ -67,41 +59,23 @@ async def inherit_overrides(
     if not earlier_by_digest:
         return False
 
-    refreshed_targets = refreshed.targets if refreshed else ()
-    old_rollups = {(old.target.deployment, old.target.ref): old for old in refreshed_targets}
-
     inherited = []
-    for rollup, verdict in _list_denials(report):
-        denial_digest = _digest_denial(plan, rollup, verdict.policy, verdict.rule)
-        content_digest = _digest_content(plan, rollup)
-        matching = [
-            earlier
-            for earlier in earlier_by_digest[denial_digest]
-            if earlier.content_digest == content_digest
-            or webhook.queued_heads.get(earlier.pull_request_key) == earlier.head
-        ]
-        if old := old_rollups.get((rollup.target.deployment, rollup.target.ref)):
-            old_digest = _digest_denial(plan, rollup, verdict.policy, verdict.rule, diffs_of=old)
-            matching += [
-                earlier
-                for earlier in earlier_by_digest[old_digest]
-                if earlier.target_id == old.target.id
-            ]
-
-        for earlier in matching:
-            inherited.append(
-                _make_overridden_denial(plan, rollup, earlier.override_id, denial_digest)
-            )
+    for rollup, denial_digest in _list_denials(plan, report):
+        for earlier in earlier_by_digest[denial_digest]:
+            denial = _make_overridden_denial(plan, rollup, earlier.override_id, denial_digest)
+            covers_queued_head = webhook.queued_heads.get(earlier.pull_request_key) == earlier.head
+            if covers_queued_head or earlier.content_digest == denial.content_digest:
+                inherited.append(denial)
     await tx.insert_overridden_denials(plan, inherited)
     return bool(inherited)
 
 
-def _list_denials(report: PlanReport) -> Iterator[tuple[TargetRollup, Verdict]]:
-    """Yield each blocking denial with its target."""
+def _list_denials(plan: Plan, report: PlanReport) -> Iterator[tuple[TargetRollup, str]]:
+    """Yield the target and the denial digest of each blocking denial."""
     for rollup in report.targets:
         for verdict in rollup.verdicts:
             if verdict.blocks and verdict.status is VerdictStatus.DENIED:
-                yield rollup, verdict
+                yield rollup, _digest_denial(plan, rollup, verdict.policy, verdict.rule)
 
 
 def _make_overridden_denial(
@@ -117,14 +91,7 @@ def _make_overridden_denial(
     )
 
 
-def _digest_denial(
-    plan: Plan,
-    rollup: TargetRollup,
-    policy: str,
-    rule: str,
-    *,
-    diffs_of: TargetRollup | None = None,
-) -> str:
+def _digest_denial(plan: Plan, rollup: TargetRollup, policy: str, rule: str) -> str:
     # An override applies to a whole target, so cover the rule's verdicts on all of its agents.
     verdicts = [
         sorted(verdict.list_digests())
@@ -134,7 +101,7 @@ def _digest_denial(
 
     # Cut out the head's SHA: a line such as `image: web:3f2a9c1` differs after every push.
     sha_pattern = _compile_head_pattern(plan)
-    diffs = [re.split(sha_pattern, result.diff or "") for result in (diffs_of or rollup).results]
+    diffs = [re.split(sha_pattern, result.diff or "") for result in rollup.results]
     target = rollup.target.deployment, rollup.target.ref
     return digest("denial1", plan.request.webhook.base_branch, target, diffs, verdicts)
 

@@ -13,6 +13,7 @@ from dataclasses import replace
 from datetime import datetime
 
 from foretell.engine.plans.completion import give_up_at_deadline, save_completed_plan
+from foretell.engine.plans.outdated import lock_refreshed_plans
 from foretell.engine.plans.repository_plan import (
     ConcludedCommit,
     FirstRound,
@@ -45,6 +46,9 @@ async def conclude(
             failure = error.message
 
         async with store.begin() as tx:
+            # Other steps lock the oldest plan first. The opposite order would deadlock with them.
+            await lock_refreshed_plans(tx, first_round.plan)
+
             # Check again under the lock: the plan may have been stopped in the meantime, or a
             # duplicate of this job may have saved its own targets.
             plan = await tx.get_plan(plan_id, lock=True)

@@ -8,7 +8,7 @@ from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.queue import Job, Step
 from foretell.engine.store.reports import Head, Reporter
 from foretell.errors import RateLimited
-from foretell.model.plan import PlanId, PlanStatus
+from foretell.model.plan import PlanId, PlanReason, PlanStatus
 
 _log = structlog.get_logger()
 
@@ -54,6 +54,8 @@ async def _prepare_report(
     if plan is None:
         return None
     request = plan.request
+    if request.webhook.refresh and plan.reason is PlanReason.SUPERSEDED:
+        return None  # it was never shown
     if request.github and not has_reporters and plan.status is not PlanStatus.COMPUTING:
         # Log why the pull request gets no comment.
         _log.warning(

@@ -40,6 +40,8 @@ from foretell.system.ids import new_id
 _RATE_LIMIT_WINDOW = timedelta(minutes=1)
 _RETRY_AFTER = timedelta(seconds=10)
 _SAVE_ATTEMPTS = 3
+_REFRESH_DEADLINE = timedelta(hours=24)
+"""One change can refresh hundreds of pull requests. Waiting for a turn must not fail a check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,13 +136,16 @@ def make_plan(submission: Submission, id: PlanId, now: datetime, limits: PlanLim
     """Return a new plan for the submission, with its deadline and expiry."""
     request = submission.request
     retention = limits.retention if request.github is None else limits.github_retention
+    deadline = (
+        max(limits.deadline, _REFRESH_DEADLINE) if request.webhook.refresh else limits.deadline
+    )
     return Plan(
         id=id,
         workspace_id=submission.workspace_id,
         deployment_id=submission.deployment_id,
         request=request,
         created_at=now,
-        deadline_at=now + limits.deadline,
+        deadline_at=now + deadline,
         expires_at=now + retention,
     )
 

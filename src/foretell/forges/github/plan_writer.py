@@ -26,6 +26,7 @@ from foretell.engine.store.reports import (
 )
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, RateLimited
 from foretell.forges.comment import CommentWriter, make_marker
+from foretell.forges.errors import CredentialsRejected
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.checks import REMOVED_TARGET_CHECK, SUPERSEDED_CHECK, make_check_writer
 from foretell.forges.github.client import Github
@@ -40,6 +41,7 @@ from foretell.system.ids import new_id
 _LEASE_TIMEOUT = timedelta(minutes=3)
 """A lease ends after this time unless it's renewed. Long enough for one request and its retries."""
 _LEASE_RETRY_DELAY = timedelta(seconds=5)
+_CREDENTIALS_RETRY_DELAY = timedelta(minutes=5)
 _PERMANENT_ERRORS = (InvalidRequest, NotFound, Forbidden, Conflict)
 """These are logged, and the rest of the report continues."""
 _log = structlog.get_logger()
@@ -209,4 +211,7 @@ async def suppress_permanent_errors(request: Awaitable[T], subject: str) -> T | 
         return await request
     except _PERMANENT_ERRORS as error:
         _log.warning("report.refused", what=subject, error=error.message)
+        if isinstance(error, CredentialsRejected):
+            # An admin will fix these. Dropping the report would leave a stale check for good.
+            raise RateLimited(error.message, _CREDENTIALS_RETRY_DELAY) from error
         return None

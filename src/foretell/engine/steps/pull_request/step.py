@@ -20,7 +20,12 @@ from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import Delivery
 from foretell.engine.store.queue import Job, Step
 from foretell.errors import RateLimited, Unavailable
-from foretell.model.pull_request import CheckRerequested, MergeGroupEvent, PullRequestEvent
+from foretell.model.pull_request import (
+    CheckRerequested,
+    InputsChanged,
+    MergeGroupEvent,
+    PullRequestEvent,
+)
 
 DELIVERY_RETENTION = timedelta(days=30)
 """How long webhook deliveries are stored, to detect duplicates. The API ignores older events."""
@@ -66,7 +71,11 @@ async def pull_request(services: PullRequestServices, pr_or_commit_key: str) -> 
             await run_again(max(error.retry_after, _RETRY_DELAY))
             return
         except Unavailable as error:
-            if now - deliveries[0].received_at < RETRY_TIMEOUT:
+            # Never drop a refresh: a missing check blocks the merge, but a stale one can pass.
+            deliveries = [
+                delivery for delivery in deliveries if not isinstance(delivery.event, InputsChanged)
+            ]
+            if not deliveries or now - deliveries[0].received_at < RETRY_TIMEOUT:
                 raise
             _log.error("webhook.given_up", pr_or_commit=pr_or_commit_key, error=error.message)
             # Drop only the oldest event. A later one, such as `closed`, may not need GitHub.
