@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from datetime import timedelta
 
 from foretell.engine.plans.inherited_overrides import inherit_overrides
 from foretell.engine.plans.observations import save_observed_versions
@@ -25,15 +26,16 @@ from foretell.report.document.encoding import encode_for_storage
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.clock import Clock
 
+_REPLACED_RETENTION = timedelta(hours=1)
+
 
 async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     """Save the completed plan with its report as JSON, and enqueue the job that publishes it."""
-    # Lock these first, so that none gets an override that this plan would miss.
+    # Lock these before inheriting, so that none gets an override that this plan would miss.
     replaced = await lock_refreshed_plans(tx, plan)
-    previous = await tx.get_report(replaced[-1].id) if replaced else None
 
     report = await tx.get_report(plan.id)
-    if report and await inherit_overrides(tx, plan, report, refreshed=previous):
+    if report and await inherit_overrides(tx, plan, report):
         # Policy overrides were carried over from an earlier push, which changes the report.
         report = await tx.get_report(plan.id)
     assert report is not None, "the plan was read in this transaction"
@@ -48,25 +50,27 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     )
     commit = await load_commit_report(tx, plan, report)
     report_json, headline, brief_json = await asyncio.to_thread(encode_for_storage, report, commit)
-    if previous:
-        plan = replace(plan, shown_as=await _find_equal_plan(tx, replaced[-1], previous, commit))
+    if replaced:
+        plan = replace(plan, shown_as=await _find_equal_plan(tx, replaced[-1], commit))
 
     # `settle` doesn't lock the plan's row, so the plan may have been canceled in the meantime.
     if await tx.complete_plan(plan, report_json, push_changes):
         await tx.save_overview(plan.id, headline, brief_json)
         await save_observed_versions(tx, plan, report)
         for older in replaced:
-            is_linked = older.id == plan.shown_as
-            await tx.mark_superseded(older.id, older.expires_at if is_linked else plan.deadline_at)
+            await tx.mark_superseded(
+                older.id, (plan.completed_at or plan.created_at) + _REPLACED_RETENTION
+            )
+        if plan.shown_as:
+            await tx.extend_expiry(plan.shown_as, plan.expires_at)
         await tx.enqueue([Job(Step.REPORT, plan.id)])
 
 
-async def _find_equal_plan(
-    tx: Tx, previous: Plan, previous_report: PlanReport, commit: CommitReport
-) -> PlanId | None:
+async def _find_equal_plan(tx: Tx, previous: Plan, commit: CommitReport) -> PlanId | None:
     """Return the plan that GitHub shows, if it still exists and a refresh has the same result."""
     shown_id = previous.shown_as or previous.id
-    if await tx.get_plan(shown_id) is None:
+    previous_report = await tx.get_report(previous.id)
+    if previous_report is None or await tx.get_plan(shown_id) is None:
         return None
 
     previous_commit = await load_commit_report(tx, previous, previous_report)

@@ -10,6 +10,9 @@ GitHub's merge queue. The new plan inherits an override if two digests match:
   changed files, and the hashes of the unmasked results. A result whose diff contains the head's SHA
   has another hash after each push, so only the files cover it.
 
+A refresh plans the same commit, so the author can't have changed its diff. It keeps an override
+for as long as the rule and its messages stay the same, for which each denial has a second digest.
+
 A merge group also has the files of other pull requests, so only its denial digest can match. In
 exchange, the override must be in effect on the exact head that was queued. A pipeline's
 overrides are in `approvals/overrides.py`.
@@ -18,6 +21,7 @@ overrides are in `approvals/overrides.py`.
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.overrides import OverriddenDenial, OverrideRecord
@@ -30,6 +34,11 @@ from foretell.model.verdict import VerdictStatus
 _SHORT_SHA_LENGTH = 7
 
 
+class _DenialDigests(NamedTuple):
+    with_diffs: str
+    with_commit: str
+
+
 async def save_override_scope(
     tx: Tx, plan: Plan, record: OverrideRecord, targets: Sequence[TargetRollup]
 ) -> None:
@@ -40,8 +49,8 @@ async def save_override_scope(
     override = record.plan_override
     denials = []
     for rollup in targets:
-        denial_digest = _digest_denial(plan, rollup, override.policy, override.rule)
-        denials.append(_make_overridden_denial(plan, rollup, record.id, denial_digest))
+        digests = _digest_denial(plan, rollup, override.policy, override.rule)
+        denials += _make_overridden_denials(plan, rollup, record.id, digests)
     await tx.insert_overridden_denials(plan, denials)
 
 
@@ -60,38 +69,50 @@ async def inherit_overrides(tx: Tx, plan: Plan, report: PlanReport) -> bool:
         return False
 
     inherited = []
-    for rollup, denial_digest in _list_denials(plan, report):
-        for earlier in earlier_by_digest[denial_digest]:
-            denial = _make_overridden_denial(plan, rollup, earlier.override_id, denial_digest)
-            covers_queued_head = webhook.queued_heads.get(earlier.pull_request_key) == earlier.head
-            if covers_queued_head or earlier.content_digest == denial.content_digest:
-                inherited.append(denial)
+    for rollup, digests in _list_denials(plan, report):
+        content_digest = _digest_content(plan, rollup)
+        override_ids = {
+            earlier.override_id
+            for earlier in earlier_by_digest[digests.with_diffs]
+            if earlier.content_digest == content_digest
+            or webhook.queued_heads.get(earlier.pull_request_key) == earlier.head
+        }
+        if webhook.refresh:
+            override_ids.update(
+                earlier.override_id for earlier in earlier_by_digest[digests.with_commit]
+            )
+        for override_id in override_ids:
+            inherited += _make_overridden_denials(plan, rollup, override_id, digests)
     await tx.insert_overridden_denials(plan, inherited)
     return bool(inherited)
 
 
-def _list_denials(plan: Plan, report: PlanReport) -> Iterator[tuple[TargetRollup, str]]:
-    """Yield the target and the denial digest of each blocking denial."""
+def _list_denials(plan: Plan, report: PlanReport) -> Iterator[tuple[TargetRollup, _DenialDigests]]:
+    """Yield the target and the digests of each blocking denial."""
     for rollup in report.targets:
         for verdict in rollup.verdicts:
             if verdict.blocks and verdict.status is VerdictStatus.DENIED:
                 yield rollup, _digest_denial(plan, rollup, verdict.policy, verdict.rule)
 
 
-def _make_overridden_denial(
-    plan: Plan, rollup: TargetRollup, override_id: str, denial_digest: str
-) -> OverriddenDenial:
-    return OverriddenDenial(
-        override_id=override_id,
-        target_id=rollup.target.id,
-        pull_request_key=plan.request.webhook.pull_request_key,
-        head=plan.request.tag,
-        denial_digest=denial_digest,
-        content_digest=_digest_content(plan, rollup),
-    )
+def _make_overridden_denials(
+    plan: Plan, rollup: TargetRollup, override_id: str, digests: _DenialDigests
+) -> list[OverriddenDenial]:
+    content_digest = _digest_content(plan, rollup)
+    return [
+        OverriddenDenial(
+            override_id=override_id,
+            target_id=rollup.target.id,
+            pull_request_key=plan.request.webhook.pull_request_key,
+            head=plan.request.tag,
+            denial_digest=denial_digest,
+            content_digest=content_digest,
+        )
+        for denial_digest in digests
+    ]
 
 
-def _digest_denial(plan: Plan, rollup: TargetRollup, policy: str, rule: str) -> str:
+def _digest_denial(plan: Plan, rollup: TargetRollup, policy: str, rule: str) -> _DenialDigests:
     # An override applies to a whole target, so cover the rule's verdicts on all of its agents.
     verdicts = [
         sorted(verdict.list_digests())
@@ -103,7 +124,11 @@ def _digest_denial(plan: Plan, rollup: TargetRollup, policy: str, rule: str) -> 
     sha_pattern = _compile_head_pattern(plan)
     diffs = [re.split(sha_pattern, result.diff or "") for result in rollup.results]
     target = rollup.target.deployment, rollup.target.ref
-    return digest("denial1", plan.request.webhook.base_branch, target, diffs, verdicts)
+    branch = plan.request.webhook.base_branch
+    return _DenialDigests(
+        with_diffs=digest("denial1", branch, target, diffs, verdicts),
+        with_commit=digest("refresh1", branch, target, plan.request.tag, verdicts),
+    )
 
 
 def _digest_content(plan: Plan, rollup: TargetRollup) -> str:

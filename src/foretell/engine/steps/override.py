@@ -17,7 +17,7 @@ from foretell.engine.store.overrides import OverrideRecord
 from foretell.engine.store.queue import Job, Step
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Problem
 from foretell.model.override import Override, PlanOverride, list_overriders
-from foretell.model.plan import Plan, PlanId, PlanStatus, TargetId
+from foretell.model.plan import Plan, PlanId, PlanStatus, TargetId, make_supersede_key
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
 from foretell.model.verdict import Verdict, VerdictStatus
@@ -85,6 +85,7 @@ async def override(
     nothing to override, and Forbidden if the person lacks the required role.
     """
     async with store.begin() as tx:
+        await _lock_pull_request_plans(tx, request.plan_id)
         plan, report = await _lock_completed_plan(tx, request.plan_id)
         if refresh_id := await _find_equal_refresh(tx, plan):
             if request.target:  # ids differ between plans
@@ -124,6 +125,13 @@ async def override(
     return _summarize_override(record, new_report, {denial.rollup.target.id for denial in denials})
 
 
+async def _lock_pull_request_plans(tx: Tx, plan_id: PlanId) -> None:
+    """Keep a refresh from completing meanwhile, which would miss the override."""
+    plan = await tx.get_plan(plan_id)
+    if plan and (key := make_supersede_key(plan.deployment_id, plan.request)):
+        await tx.list_plans_to_supersede(key)
+
+
 async def _lock_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanReport]:
     # Lock the plan, so that two simultaneous overrides both end up in the saved report.
     plan = await tx.get_plan(plan_id, lock=True)
@@ -136,10 +144,15 @@ async def _lock_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanRepor
 
 
 async def _find_equal_refresh(tx: Tx, plan: Plan) -> PlanId | None:
-    """Return the refresh that decides the check now, if its comment still has this plan's id."""
+    """Return the refresh that has replaced the plan, if any. Raises Conflict if it differs."""
     state = await tx.get_pull_request_state(plan.request.webhook.pull_request_key)
-    current_plans = await list_current_plans(tx, state) if state else []
-    return next((current.id for current in current_plans if current.shown_as == plan.id), None)
+    for current in await list_current_plans(tx, state) if state else []:
+        if current.shown_as == plan.id:  # the comment still has the earlier id
+            return current.id
+        is_successor = current.deployment_id == plan.deployment_id and current.id != plan.id
+        if is_successor and current.request.webhook.refresh:
+            raise Conflict(f"plan {plan.id} is outdated: review and override plan {current.id}")
+    return None
 
 
 def _find_denials(report: PlanReport, request: OverrideRequest) -> list[_TargetVerdict]:

@@ -77,6 +77,9 @@ class PlanTx(Protocol):
         submitted at once, the second one sees the first.
         """
 
+    async def extend_expiry(self, plan_id: PlanId, expires_at: datetime) -> None:
+        """Keep a plan at least until `expires_at`."""
+
     async def mark_superseded(self, plan_id: PlanId, expires_at: datetime) -> None:
         """Mark a plan as superseded, and make it expire no later than `expires_at`.
 

@@ -104,6 +104,9 @@ class Plans(Overrides, QueuedJobs):
         rows = await self.fetch_rows("plans_to_supersede", {"key": supersede_key})
         return [decode_plan(row) for row in rows]
 
+    async def extend_expiry(self, plan_id: PlanId, expires_at: datetime) -> None:
+        await self.execute("extend_expiry", {"plan_id": plan_id, "expires_at": expires_at})
+
     async def mark_superseded(self, plan_id: PlanId, expires_at: datetime) -> None:
         await self.execute("expire_plan_at", {"plan_id": plan_id, "expires_at": expires_at})
 

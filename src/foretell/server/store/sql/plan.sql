@@ -64,6 +64,9 @@ UPDATE deployment_plan
 SET is_retired = TRUE, expires_at = LEAST(expires_at, %(expires_at)s)
 WHERE id = %(plan_id)s AND status <> 'computing'
 
+-- name: extend_expiry
+UPDATE deployment_plan SET expires_at = GREATEST(expires_at, %(expires_at)s) WHERE id = %(plan_id)s
+
 -- name: set_fanned_out
 UPDATE deployment_plan
 SET fanned_out_at = %(at)s
@@ -150,7 +153,14 @@ WITH deleted AS (
         created_at, expires_at, status, supersedes_key
 ),
 listed AS (INSERT INTO expired_plan SELECT * FROM deleted),
-uncovered AS (DELETE FROM overridden_denial WHERE expires_at <= %(now)s),
+uncovered AS (
+    -- The head of an open pull request can be refreshed at any time, and then needs its overrides.
+    DELETE FROM overridden_denial
+    WHERE expires_at <= %(now)s AND NOT EXISTS (
+        SELECT FROM pull_request
+        WHERE subject = pull_request_key AND listed_in IS NOT NULL AND strpos(body::text, head) > 0
+    )
+),
 unlisted AS (DELETE FROM expired_plan WHERE expires_at < %(now)s - interval '30 days')
 SELECT count(*) FROM deleted
 
