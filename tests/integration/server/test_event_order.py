@@ -293,9 +293,11 @@ class PullRequests(RuleBasedStateMachine):
 
         # Two pull requests of one commit have separate comments, but write the same checks.
         requesters = [other for other in self.pulls.values() if pull.sha in other.api_commits]
+        checks = self.server.read_checks(pull.sha)
+        checks.pop(HEAD_CHECK, None)
+        if any(("web", environment) in shown for environment in pull.api_tags):
+            assert "failure" in checks.values(), "the checks hide a denial"
         if pull.api_tags and len(requesters) == 1:
-            checks = self.server.read_checks(pull.sha)
-            checks.pop(HEAD_CHECK, None)
             assert checks, "the request has no check"
             assert ("failure" in checks.values()) == bool(shown), "checks and comment disagree"
 

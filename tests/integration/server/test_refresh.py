@@ -21,6 +21,7 @@ from tests.support.server.stepped_server import (
     SteppedServer,
     open_stepped_server,
 )
+from tests.support.services.github import Fault
 
 SHA = Pull().sha
 PRODUCTION = ("web", "production")
@@ -60,7 +61,7 @@ def read_comment(server: SteppedServer) -> str:
 
 
 def count_writes(server: SteppedServer) -> int:
-    return sum(call.method != "GET" for call in server.github.calls)
+    return sum(call.method != "GET" and "/repos/" in call.path for call in server.github.calls)
 
 
 async def record(server: SteppedServer, tag: str, environment: str = "production") -> None:
@@ -123,6 +124,7 @@ async def test_an_equal_result_is_not_written_and_can_be_overridden(server: Step
     await server.put_policy(DENY_HEAD)
     await open_pull(server)
     writes = count_writes(server)
+    server.engine.clock.advance(timedelta(days=13))
 
     for owner in ("kim", "lee"):
         await server.call("PUT", "environments/lab", {"metadata": {"owner": owner}})
@@ -130,7 +132,7 @@ async def test_an_equal_result_is_not_written_and_can_be_overridden(server: Step
 
     assert len(await server.list_webhook_plans()) == 3
     assert count_writes(server) == writes
-    server.engine.clock.advance(timedelta(days=1))
+    server.engine.clock.advance(timedelta(days=2))
     await override_as_in_comment(server)
     assert read_check(server) == "neutral"
 
@@ -139,6 +141,12 @@ async def test_an_override_lasts_until_the_rule_changes(server: SteppedServer) -
     await server.put_policy(DENY_HEAD)
     await open_pull(server)
     await override_as_in_comment(server)
+
+    get_agent(server).script = [AgentRejected("no such tag")]
+    await record(server, "nope")
+    await server.drain()
+    server.engine.clock.advance(timedelta(days=15))
+    await server.tasks.sweep()
 
     for tag in ("v1", "v2"):
         get_agent(server).script = [Done((make_result(text=tag),))]
@@ -274,3 +282,53 @@ async def test_renaming_a_terraform_agent_does_not_lose_a_failure(
     await server.drain()
 
     assert read_check(server) == expected
+
+
+@pytest.mark.parametrize(
+    ("step", "status"), [(Step.PULL_REQUEST, 503), (Step.FAN_OUT, 503), (Step.REPORT, 401)]
+)
+async def test_a_refresh_outlasts_an_outage(server: SteppedServer, step: Step, status: int) -> None:
+    pull = await open_pull(server)
+    await server.put_policy(DENY_HEAD)
+    while step not in await server.engine.list_queued_steps():
+        await server.run_job()
+
+    server.github.faults.append(Fault(status=status, times=10_000))
+    for _ in range(8):
+        server.engine.clock.advance(timedelta(minutes=20))
+        await server.run_job()
+    server.github.faults.clear()
+    await server.drain()
+
+    assert (read_check(server), server.read_denials(pull)) == ("failure", {PRODUCTION})
+
+
+async def test_a_plan_with_a_different_refresh_cannot_be_overridden(server: SteppedServer) -> None:
+    await server.put_policy(DENY_HEAD)
+    await open_pull(server)
+    await record(server, "v1")
+    await server.drain()
+    (_, refresh), (_, replaced) = await server.list_webhook_plans()
+
+    path = f"/v1/workspaces/team/deployments/web/plan/{replaced['id']}/overrides"
+    response = await server.client.post(path, json={"rule": "list", "reason": "intended"})
+
+    assert response.status_code == 409
+    assert refresh["id"] in response.text
+
+
+@pytest.mark.parametrize(("state", "expected"), [("open", True), ("closed", False)])
+async def test_a_requested_denial_stands_while_its_pull_request_is_open(
+    server: SteppedServer, state: str, expected: bool
+) -> None:
+    await server.put_policy([("v1", PRODUCTION)])
+
+    for pull, tag in ((Pull(state=state), "v1"), (Pull(number=99), "v2")):
+        server.update_pull(pull, ())
+        await server.request_plan(pull, tag, ENVIRONMENTS)
+        await server.drain()
+    await record(server, "v0")
+    await server.drain()
+
+    assert ("failure" in server.read_checks(SHA).values()) is expected
+    assert ("outdated" in read_comment(server)) is expected

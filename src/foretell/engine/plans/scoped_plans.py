@@ -21,7 +21,18 @@ from foretell.model.summary import summarize
 _TargetKey = tuple[str, str, str]
 
 
-def select_visible_plans(newest_first: Sequence[Plan]) -> list[Plan]:
+def group_visible_plans(
+    newest_first: Sequence[Plan], *, default_number: int | None
+) -> dict[int | None, list[Plan]]:
+    """Return the plans that still decide something, by the number of their pull request."""
+    by_number = defaultdict(list)
+    for plan in newest_first:
+        ref = plan.request.github
+        by_number[(ref.pr_number if ref else None) or default_number].append(plan)
+    return {number: _select_visible_plans(plans) for number, plans in by_number.items()}
+
+
+def _select_visible_plans(newest_first: Sequence[Plan]) -> list[Plan]:
     """Omit each plan whose targets a newer one covers, by the same selectors or by having none."""
     if len(set(map(_get_scope, newest_first))) == 1:
         return [newest_first[0]]
@@ -45,7 +56,7 @@ def _get_scope(plan: Plan) -> tuple[str, str]:
 
 
 class ScopedReports:
-    """The reports of the plans from `select_visible_plans`, in the same order."""
+    """The reports of one pull request's visible plans, newest first."""
 
     def __init__(self, reports: Sequence[PlanReport]) -> None:
         self._reports = reports

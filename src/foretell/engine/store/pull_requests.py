@@ -212,7 +212,7 @@ class PullRequestTx(Protocol):
     async def list_requested_plans(
         self, location: ReportLocation, requested_sha: str
     ) -> Sequence[Plan]:
-        """Return the API's plans that are reported on a location's commit, newest first.
+        """Return the API's plans of a location's commit, for any pull request, newest first.
 
         `requested_sha` is another name for that commit, such as that of its merge commit. Omits
         plans that were superseded before they finished.

@@ -139,6 +139,7 @@ class HeadCommit:
     pr_number: int | None
     commit: str
     is_outdated: bool = False
+    is_closed: bool = False
 
 
 async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> HeadCommit:
@@ -162,7 +163,7 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
 
     is_head_or_merge = head_sha.startswith(planned_sha) or merge_sha.startswith(planned_sha)
     if is_head_or_merge or reported_sha == head_sha:
-        return HeadCommit(repository, ref.pr_number, head_sha)
+        return HeadCommit(repository, ref.pr_number, head_sha, is_closed=pull["state"] == "closed")
     return HeadCommit(repository, ref.pr_number, planned_sha, is_outdated=True)
 
 
@@ -178,7 +179,12 @@ async def _find_head_by_commit(
     candidates = [pull for pull in pulls if pull["head"]["sha"].startswith(sha.lower())]
     if candidates:
         newest = max(candidates, key=lambda pull: (pull["state"] == "open", pull["number"]))
-        return HeadCommit(repository, newest["number"], newest["head"]["sha"])
+        return HeadCommit(
+            repository,
+            newest["number"],
+            newest["head"]["sha"],
+            is_closed=newest["state"] == "closed",
+        )
 
     # If the commit is in an open pull request but isn't its head, mark it as outdated so that
     # nothing is reported on it. Such a commit may exist only in a fork.

@@ -16,7 +16,7 @@ The webhook's reports need only the lease, because they are derived from the sto
 """
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -25,7 +25,7 @@ import structlog
 
 from foretell.engine.plans.commit_report import HeadReport, choose_check, load_head_report
 from foretell.engine.plans.repository_plan import load_commit_report
-from foretell.engine.plans.scoped_plans import ScopedReports, select_visible_plans
+from foretell.engine.plans.scoped_plans import ScopedReports, group_visible_plans
 from foretell.engine.store.interface import Store
 from foretell.engine.store.reports import (
     CheckNotice,
@@ -52,6 +52,9 @@ from foretell.report.markdown.check import CheckContent, make_commit_check
 from foretell.report.markdown.comment import describe_earlier_plans, format_comment
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import list_server_steps
+
+_PlansWithReports = Sequence[tuple[Plan, PlanReport]]
+"""The visible plans of one pull request, newest first."""
 
 _FOOTER = "*See the plans in Foretell for more.*"
 _UNVERIFIED_REPOSITORY_MESSAGE = (
@@ -106,37 +109,44 @@ class GithubReporter:
                 commit=head.commit,
             )
             is_superseded = plan.reason is PlanReason.SUPERSEDED
-            plans = [plan]
+            requested: Sequence[Plan] = [plan]
             if not is_superseded:
                 async with self._store.begin() as tx:
                     requested = await tx.list_requested_plans(location, plan.request.github.sha)
-                plans = select_visible_plans(requested or plans)
 
+            plans_by_pull = group_visible_plans(requested or [plan], default_number=head.pr_number)
+            plans = plans_by_pull.pop(head.pr_number, [plan])
             channel = ReportChannel(self._store, self._github, location)
             async with open_plan_writer(channel, plans[0], self._options.signing_key) as writer:
-                is_outdated = is_superseded or head.is_outdated
-                await writer.cancel_checks(is_plan_outdated=is_outdated)
-                if not is_outdated:
-                    await self._write_plans(writer, await self._load_reports(plans, report))
+                is_replaced = is_superseded or head.is_outdated
+                await writer.cancel_checks(is_plan_outdated=is_replaced)
+                pairs = [] if is_replaced else await self._load_reports(plans, report)
+                if not pairs:
+                    return
+                await self._write_comment(writer, pairs, is_closed=head.is_closed)
+
+                # Pull requests share a commit's checks, so write them as the newest plan of all.
+                prevailing = await self._list_prevailing_checks(
+                    writer, plans_by_pull.values(), is_closed=head.is_closed
+                )
+                newest = requested[0] if requested else plan
+                await self._write_checks(replace(writer, plan=newest), pairs, prevailing)
 
     async def _load_reports(
-        self, plans: Sequence[Plan], loaded: PlanReport
-    ) -> list[tuple[Plan, PlanReport]]:
+        self, plans: Sequence[Plan], loaded: PlanReport | None = None
+    ) -> _PlansWithReports:
         """Return the plans with their reports, without reading a single plan's report again."""
         pairs = []
         async with self._store.begin() as tx:
             for plan in plans:
-                is_loaded = len(plans) == 1 and plan.id == loaded.id
+                is_loaded = loaded is not None and len(plans) == 1 and plan.id == loaded.id
                 if report := loaded if is_loaded else await tx.get_report(plan.id):
                     pairs.append((plan, replace(report, url=self._make_url(report))))
         return pairs
 
-    async def _write_plans(
-        self, writer: PlanWriter, pairs: Sequence[tuple[Plan, PlanReport]]
+    async def _write_comment(
+        self, writer: PlanWriter, pairs: _PlansWithReports, *, is_closed: bool
     ) -> None:
-        """Write one comment for the plans (newest first), and the checks of each."""
-        if not pairs:  # they have just expired
-            return
         reports = ScopedReports([report for _, report in pairs])
         oldest, _ = pairs[-1]  # if a plan has all targets and changed files, it's this one
         merged = reports.merge()
@@ -151,17 +161,37 @@ class GithubReporter:
         else:
             format_text = partial(format_comment, merged, next_steps=steps)
         notes = describe_earlier_plans(deciding[1:])
-        if any(report.is_outdated for report in deciding):
+        if not is_closed and any(report.is_outdated for report in deciding):
             notes.insert(0, f"{OUTDATED_NOTE} Request a new plan.")
-        await writer.write_comment(format_text, is_final=not commit.is_computing, notes=notes)
+        is_final = not (commit.is_computing or is_closed)
+        await writer.write_comment(format_text, is_final=is_final, notes=notes)
 
-        checks: dict[str, NamedCheck] = {}
-        for plan, report in pairs:
-            for check in await self._make_checks(writer, plan, reports.update(report)):
-                checks.setdefault(check.external_id, check)
+    async def _list_prevailing_checks(
+        self, writer: PlanWriter, other_pulls: Iterable[Sequence[Plan]], *, is_closed: bool
+    ) -> dict[str, NamedCheck]:
+        """Return the checks of other open pull requests that outrank this one's, by external id.
+
+        A failure always does, or an author could replace a denial by opening a second pull request.
+        """
+        prevailing = {}
+        for plans in other_pulls:
+            head = await self._find_head(plans[0])
+            if head is None or head.is_outdated or head.is_closed:
+                continue
+            checks = await self._collect_checks(writer, await self._load_reports(plans))
+            for external_id, check in checks.items():
+                if is_closed or check.content.conclusion is Conclusion.FAILURE:
+                    prevailing[external_id] = check
+        return prevailing
+
+    async def _write_checks(
+        self, writer: PlanWriter, pairs: _PlansWithReports, prevailing: dict[str, NamedCheck]
+    ) -> None:
+        checks = await self._collect_checks(writer, pairs) | prevailing
         for check in checks.values():
             await writer.write_check(check)
 
+        oldest, _ = pairs[-1]
         statuses = {report.status for _, report in pairs}
         if PlanStatus.COMPUTING not in statuses:
             # With selectors, a missing target may just be filtered out.
@@ -169,6 +199,16 @@ class GithubReporter:
                 statuses == {PlanStatus.COMPLETED} and not oldest.request.has_selectors
             )
             await writer.complete_other_checks(checks.keys(), has_all_targets=has_all_targets)
+
+    async def _collect_checks(
+        self, writer: PlanWriter, pairs: _PlansWithReports
+    ) -> dict[str, NamedCheck]:
+        reports = ScopedReports([report for _, report in pairs])
+        checks: dict[str, NamedCheck] = {}
+        for plan, report in pairs:
+            for check in await self._make_checks(writer, plan, reports.update(report)):
+                checks.setdefault(check.external_id, check)
+        return checks
 
     async def _make_checks(
         self, writer: PlanWriter, plan: Plan, report: PlanReport

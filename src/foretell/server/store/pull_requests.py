@@ -156,7 +156,6 @@ class PullRequests(Session):
             "deployment_id": location.scope_id,
             "owner": location.owner,
             "repo": location.repo,
-            "pr_number": location.pr_number or 0,
             "commit": location.commit,
             "requested_sha": requested_sha,
         }

@@ -103,7 +103,6 @@ FROM deployment_plan
 WHERE deployment_id = %(deployment_id)s
     AND lower(request #>> '{github,owner}') = lower(%(owner)s)
     AND lower(request #>> '{github,repo}') = lower(%(repo)s)
-    AND COALESCE((request #>> '{github,pr_number}')::bigint, %(pr_number)s) = %(pr_number)s
     AND (
         starts_with(%(commit)s, lower(request #>> '{github,sha}'))
         OR request #>> '{github,sha}' = %(requested_sha)s
