@@ -332,3 +332,17 @@ async def test_a_requested_denial_stands_while_its_pull_request_is_open(
 
     assert ("failure" in server.read_checks(SHA).values()) is expected
     assert ("outdated" in read_comment(server)) is expected
+
+
+async def test_a_push_ends_a_check_that_another_pull_request_owns(server: SteppedServer) -> None:
+    pushed, other = Pull(), Pull(number=99)
+    for pull, environments in ((pushed, ENVIRONMENTS), (other, ("staging",))):
+        server.update_pull(pull, ())
+        await server.request_plan(pull, "v1", environments)
+    await server.start_plans()
+
+    pushed.sha = "e" * 40
+    server.update_pull(pushed, ())
+    await server.drain()
+
+    assert None not in server.read_checks(SHA).values()

@@ -118,19 +118,20 @@ class GithubReporter:
             plans = plans_by_pull.pop(head.pr_number, [plan])
             channel = ReportChannel(self._store, self._github, location)
             async with open_plan_writer(channel, plans[0], self._options.signing_key) as writer:
+                # Pull requests share a commit's checks, so write those as the newest plan of all.
+                check_writer = replace(writer, plan=requested[0] if requested else plan)
                 is_replaced = is_superseded or head.is_outdated
                 await writer.cancel_checks(is_plan_outdated=is_replaced)
-                pairs = [] if is_replaced else await self._load_reports(plans, report)
-                if not pairs:
+                if head.is_outdated:
+                    await check_writer.complete_other_checks((), has_all_targets=False)
+                if is_replaced or not (pairs := await self._load_reports(plans, report)):
                     return
-                await self._write_comment(writer, pairs, is_closed=head.is_closed)
 
-                # Pull requests share a commit's checks, so write them as the newest plan of all.
+                await self._write_comment(writer, pairs, is_closed=head.is_closed)
                 prevailing = await self._list_prevailing_checks(
                     writer, plans_by_pull.values(), is_closed=head.is_closed
                 )
-                newest = requested[0] if requested else plan
-                await self._write_checks(replace(writer, plan=newest), pairs, prevailing)
+                await self._write_checks(check_writer, pairs, prevailing)
 
     async def _load_reports(
         self, plans: Sequence[Plan], loaded: PlanReport | None = None
