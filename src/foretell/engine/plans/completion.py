@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
 
-from foretell.engine.plans.inherited_overrides import inherit_overrides
+from foretell.engine.plans.inherited_overrides import add_missing_digests, inherit_overrides
 from foretell.engine.plans.observations import save_observed_versions
 from foretell.engine.plans.outdated import lock_refreshed_plans
 from foretell.engine.plans.repository_plan import load_commit_report
@@ -33,6 +33,9 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     """Save the completed plan with its report as JSON, and enqueue the job that publishes it."""
     # Lock these before inheriting, so that none gets an override that this plan would miss.
     replaced = await lock_refreshed_plans(tx, plan)
+    previous = await tx.get_report(replaced[-1].id) if replaced else None
+    if previous:
+        await add_missing_digests(tx, replaced[-1], previous)
 
     report = await tx.get_report(plan.id)
     if report and await inherit_overrides(tx, plan, report):
@@ -50,8 +53,8 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     )
     commit = await load_commit_report(tx, plan, report)
     report_json, headline, brief_json = await asyncio.to_thread(encode_for_storage, report, commit)
-    if replaced:
-        plan = replace(plan, shown_as=await _find_equal_plan(tx, replaced[-1], commit))
+    if previous:
+        plan = replace(plan, shown_as=await _find_equal_plan(tx, replaced[-1], previous, commit))
 
     # `settle` doesn't lock the plan's row, so the plan may have been canceled in the meantime.
     if await tx.complete_plan(plan, report_json, push_changes):
@@ -66,11 +69,12 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
         await tx.enqueue([Job(Step.REPORT, plan.id)])
 
 
-async def _find_equal_plan(tx: Tx, previous: Plan, commit: CommitReport) -> PlanId | None:
+async def _find_equal_plan(
+    tx: Tx, previous: Plan, previous_report: PlanReport, commit: CommitReport
+) -> PlanId | None:
     """Return the plan that GitHub shows, if it still exists and a refresh has the same result."""
     shown_id = previous.shown_as or previous.id
-    previous_report = await tx.get_report(previous.id)
-    if previous_report is None or await tx.get_plan(shown_id) is None:
+    if await tx.get_plan(shown_id) is None:
         return None
 
     previous_commit = await load_commit_report(tx, previous, previous_report)
