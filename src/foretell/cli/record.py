@@ -38,9 +38,7 @@ def record(  # noqa: PLR0913 - a command's options are its parameters
     ] = "",
     variables: Annotated[
         str,
-        typer.Option(
-            metavar="JSON", help="All deployed variables, if they aren't the inventory's."
-        ),
+        typer.Option(metavar="JSON", help="The deployed variables that differ from the inventory."),
     ] = "",
     new_snapshot: Annotated[
         bool,

@@ -147,7 +147,7 @@ class Deployed:
     """The *record* of a deployment: a version that a client has reported as running on a target.
 
     Attributes:
-        variables: The values that the client has reported, which replace the snapshot's.
+        variables: The values that the client has reported, which outrank the snapshot's.
         snapshot: None in a record from before Foretell took snapshots.
         recorded_by: The name of the client's token, or None in such an older record.
     """

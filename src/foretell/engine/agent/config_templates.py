@@ -106,7 +106,7 @@ async def _render_keys(
     if side.borrowed_keys:
         # Ignoring a recorded variable would hide its change. This agent has declared its
         # credentials, and the probe rejects a variable that would change a URL or a path.
-        variables = {**variables, **side.variables}
+        variables = side.variables
     safe_variables = _make_variables(side, safe_version, variables, placeholders)
     restricted_config = _pick(config, config.keys() - version_keys)
 

@@ -152,7 +152,7 @@ def build_recorded_side(
         clusters=snapshot.clusters,
     )
     old_inputs = with_template_inputs(
-        pair.current.config, recorded_side.with_reported_variables(record.variables)
+        pair.current.config, _add_reported_variables(recorded_side, record)
     )
     if old_inputs != with_template_inputs(pair.proposed.config, todays_side):
         detail = f"the diff includes changes to the server's inventory since {tag} was deployed"
@@ -161,8 +161,15 @@ def build_recorded_side(
     side, replaced_keys = _apply_todays_access(recorded_side, todays_side, keys_by_type[spec.type])
     if replaced_keys:
         diagnostics.append(_diagnose_replacement(recorded_side, todays_side, replaced_keys))
-    side = _drop_unread_secrets(side).with_reported_variables(record.variables)
+    # Add these last, so that a client's values can't make an old URL look like today's.
+    side = _add_reported_variables(_drop_unread_secrets(side), record)
     return CurrentSide(side, tuple(diagnostics))
+
+
+def _add_reported_variables(side: Side, record: Deployed) -> Side:
+    if record.variables is None:
+        return side
+    return side.with_reported_variables({**side.variables, **record.variables})
 
 
 def _diagnose_replacement(recorded: Side, today: Side, keys: Collection[str]) -> Diagnostic:

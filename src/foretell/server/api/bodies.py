@@ -155,7 +155,7 @@ def _read_github_ref(metadata: JsonObject) -> CommitRef | None:
 
 
 class DeployedVersionBody(StrictModel):
-    """The version deployed on a target. If `variables` is null, the inventory's are used."""
+    """The version deployed on a target. `variables` outrank those of the inventory."""
 
     tag: Name
     name: str = ""
