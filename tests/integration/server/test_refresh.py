@@ -354,3 +354,17 @@ async def test_a_push_ends_a_check_that_another_pull_request_owns(server: Steppe
     await server.drain()
 
     assert None not in server.read_checks(SHA).values()
+
+
+async def test_a_refresh_does_not_revive_a_voided_override(server: SteppedServer) -> None:
+    await server.put_policy(DENY_HEAD)
+    pull = await open_pull(server)
+    await override_as_in_comment(server)
+    get_agent(server).script = [Done((make_result(text="unapproved"),))]
+    await send_event(server.client, pull.comment("foretell plan -d web"), "issue_comment")
+    await server.drain()
+
+    await record(server, "v1", "lab")
+    await server.drain()
+
+    assert read_check(server) == "failure"

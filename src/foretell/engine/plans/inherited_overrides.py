@@ -84,8 +84,14 @@ async def inherit_overrides(tx: Tx, plan: Plan, report: PlanReport) -> bool:
     if not earlier_by_digest:
         return False
 
+    denials = list(_list_denials(plan, report))
+    if not webhook.refresh:
+        # If this plan voids an override of the same commit, its refresh must not bring that back.
+        voided = [digests.with_commit for _, digests in denials]
+        await tx.delete_overridden_denials(plan, voided)
+
     inherited = []
-    for rollup, digests in _list_denials(plan, report):
+    for rollup, digests in denials:
         content_digest = _digest_content(plan, rollup)
         override_ids = {
             earlier.override_id

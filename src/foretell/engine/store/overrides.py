@@ -65,6 +65,9 @@ class OverrideTx(Protocol):
     ) -> None:
         """Record that overrides cover these denials of the plan, until its current expiry time."""
 
+    async def delete_overridden_denials(self, plan: Plan, denial_digests: Sequence[str]) -> None:
+        """Delete the denials with these digests, for the plan's deployment and pull request."""
+
     async def list_overridden_denials(
         self, deployment_id: DeploymentId, pull_request_keys: Sequence[str]
     ) -> Sequence[OverriddenDenial]:

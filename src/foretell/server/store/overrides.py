@@ -50,6 +50,14 @@ class Overrides(Session):
         params = {"plan_id": plan.id, "expires_at": plan.expires_at, "denials": Json(dump(denials))}
         await self.execute("insert_overridden_denials", params)
 
+    async def delete_overridden_denials(self, plan: Plan, denial_digests: Sequence[str]) -> None:
+        params = {
+            "deployment_id": plan.deployment_id,
+            "key": plan.request.webhook.pull_request_key,
+            "digests": list(denial_digests),
+        }
+        await self.execute("delete_overridden_denials", params)
+
     async def list_overridden_denials(
         self, deployment_id: DeploymentId, pull_request_keys: Sequence[str]
     ) -> Sequence[OverriddenDenial]:

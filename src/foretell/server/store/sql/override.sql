@@ -34,6 +34,12 @@ SELECT %(plan_id)s, %(expires_at)s, target_id, override_id, pull_request_key, he
 FROM json_populate_recordset(NULL::overridden_denial, %(denials)s)
 ON CONFLICT DO NOTHING
 
+-- name: delete_overridden_denials
+DELETE FROM overridden_denial
+USING deployment_plan_override AS override
+WHERE override.id = override_id AND deployment_id = %(deployment_id)s
+    AND pull_request_key = %(key)s AND denial_digest = ANY(%(digests)s::text[])
+
 -- name: overridden_denials
 SELECT denial.target_id, override_id, pull_request_key, head, denial_digest, content_digest
 FROM overridden_denial AS denial
