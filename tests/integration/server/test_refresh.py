@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from foretell.engine.store.queue import Step
+from foretell.engine.store.reports import HeadOwner, ReportLocation
 from foretell.errors import AgentRejected
 from foretell.model.limits import PlanLimits
 from foretell.model.pull_request import PullRequestFilters
@@ -368,3 +369,36 @@ async def test_a_refresh_does_not_revive_a_voided_override(server: SteppedServer
     await server.drain()
 
     assert read_check(server) == "failure"
+
+
+async def test_a_shared_denial_follows_closing_and_reopening(server: SteppedServer) -> None:
+    await server.put_policy([("v1", PRODUCTION)])
+    denied = await open_pull(server)
+    await server.request_plan(denied, "v1", ENVIRONMENTS)
+    await server.request_plan(await open_pull(server, number=99), "v2", ENVIRONMENTS)
+    await server.drain()
+
+    for state, action in (("closed", "closed"), ("open", "reopened")):
+        denied.state = state
+        server.update_pull(denied, ("web/values.yaml",))
+        await send_event(server.client, denied.event(action))
+        await server.drain()
+        assert ("failure" in server.read_checks(SHA).values()) == (state == "open")
+
+
+async def test_checks_wait_for_another_writer_of_the_commit(server: SteppedServer) -> None:
+    pull = Pull()
+    server.update_pull(pull, ())
+    deployment = await server.call("GET", "deployments/web")
+    commit = ReportLocation(deployment["id"], "acme", "shop", pr_number=None, commit=SHA)
+    async with server.engine.store.begin() as tx:
+        await tx.acquire_lease(commit, HeadOwner(), "other", timedelta(hours=1))
+
+    await server.request_plan(pull, "v1", ENVIRONMENTS)
+    await server.start_plans()
+    assert not server.read_checks(SHA)
+
+    async with server.engine.store.begin() as tx:
+        await tx.release_lease(commit, "other")
+    await server.drain()
+    assert set(server.read_checks(SHA).values()) == {"neutral"}

@@ -17,7 +17,7 @@ The webhook's reports need only the lease, because they are derived from the sto
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -128,10 +128,18 @@ class GithubReporter:
                     return
 
                 await self._write_comment(writer, pairs, is_closed=head.is_closed)
-                prevailing = await self._list_prevailing_checks(
-                    writer, plans_by_pull.values(), is_closed=head.is_closed
-                )
-                await self._write_checks(check_writer, pairs, prevailing)
+                async with self._lock_commit(channel):
+                    prevailing = await self._list_prevailing_checks(
+                        writer, plans_by_pull.values(), is_closed=head.is_closed
+                    )
+                    await self._write_checks(check_writer, pairs, prevailing)
+
+    def _lock_commit(self, channel: ReportChannel) -> AbstractAsyncContextManager[object]:
+        """Hold the commit's lease, so that another pull request's result can't be overwritten."""
+        if channel.location.pr_number is None:
+            return nullcontext()  # the caller's lease is that of the commit
+        commit = replace(channel, location=replace(channel.location, pr_number=None))
+        return open_plan_writer(commit, HeadOwner(), self._options.signing_key)
 
     async def _load_reports(
         self, plans: Sequence[Plan], loaded: PlanReport | None = None

@@ -11,7 +11,8 @@ from foretell.engine.plans.repository_deployments import Deployments
 from foretell.engine.steps.pull_request.services import PullRequestServices
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import PullRequestState
-from foretell.engine.store.reports import CheckNotice
+from foretell.engine.store.queue import Job, Step
+from foretell.engine.store.reports import CheckNotice, Head
 from foretell.model.conclusion import Conclusion
 from foretell.model.plan import Plan
 
@@ -68,9 +69,21 @@ async def save_state(services: PullRequestServices, tx: Tx, state: PullRequestSt
         return
     await tx.save_pull_request_state(key, state, services.clock.now())
 
+    old_head = old.head if old else None
+    heads = [head for head in (old_head, state.head) if head]
     if old is None or _list_check_inputs(old) != _list_check_inputs(state):
-        heads = (old.head if old else None, state.head)
-        await tx.enqueue([head.make_report_job() for head in heads if head])
+        await tx.enqueue([head.make_report_job() for head in heads])
+    if old_head != state.head:
+        for head in heads:
+            await _report_requested_plans(tx, head, except_number=state.pull_request.number)
+
+
+async def _report_requested_plans(tx: Tx, head: Head, *, except_number: int) -> None:
+    """Update the checks that a pull request shares with the API's plans for other ones."""
+    for plan in await tx.list_plans_of_commit(head.owner, head.repo, head.sha):
+        ref = plan.request.github
+        if ref and ref.pr_number not in (None, except_number) and not plan.request.is_from_webhook:
+            await tx.enqueue([Job(Step.REPORT, plan.id)])
 
 
 def _list_check_inputs(state: PullRequestState) -> list[object]:
