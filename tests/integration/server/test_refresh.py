@@ -402,3 +402,15 @@ async def test_checks_wait_for_another_writer_of_the_commit(server: SteppedServe
         await tx.release_lease(commit, "other")
     await server.drain()
     assert set(server.read_checks(SHA).values()) == {"neutral"}
+
+
+async def test_a_recorded_value_of_another_type_is_a_change(server: SteppedServer) -> None:
+    await open_pull(server)
+
+    for value in (1, True):
+        await server.call(
+            "PUT", "deployments/web/current", {"tag": "v1", "variables": {"a": value}}
+        )
+        await server.drain()
+
+    assert len(await server.list_webhook_plans()) == 3

@@ -159,7 +159,7 @@ async def test_a_changed_config_is_shown(shop: HostedRepository) -> None:
 
 async def test_an_older_record_is_an_assumption_that_passes_rules(shop: HostedRepository) -> None:
     await apply_color(shop, "green")
-    await record(shop)
+    await record(shop, variables={"size": "large"})
     with psycopg.connect(shop.database) as connection:
         connection.execute("UPDATE deployed SET body = body::jsonb - 'snapshot' - 'recorded_by'")
 
@@ -352,3 +352,10 @@ async def test_a_recorded_variable_is_never_ignored(shop: HostedRepository) -> N
     await record(shop, variables={"color": "other"}, newSnapshot=True)
     (target,) = (await plan_main(shop))["targets"]
     assert "recorded variables" in get_diagnostic(Reason.UNUSABLE_RECORD, target).detail
+
+
+async def test_a_recorded_variable_cannot_supply_a_path(shop: HostedRepository) -> None:
+    await apply_color(shop, "v1", apiVersions=["{{ variables.color }}"], values={})
+    await record(shop, variables={"color": "a/../b"})
+
+    assert get_diagnostic(Reason.UNUSABLE_RECORD, *(await plan_main(shop))["targets"])

@@ -98,16 +98,11 @@ async def _render_keys(
 
     # API callers control the version, and the variables that they record for a deployed version.
     # Keys outside `version_keys` may hold URLs, paths and credentials, so they get only a safe tag
-    # and the inventory's variables.
+    # and safe variables.
     safe_version = None
     if version is not None:
         safe_version = {"tag": side.version.tag} if _SAFE_TAG.fullmatch(side.version.tag) else {}
-    variables = get_trusted_variables(side)
-    if side.borrowed_keys:
-        # Ignoring a recorded variable would hide its change. This agent has declared its
-        # credentials, and the probe rejects a variable that would change a URL or a path.
-        variables = side.variables
-    safe_variables = _make_variables(side, safe_version, variables, placeholders)
+    safe_variables = _make_variables(side, safe_version, _select_safe_variables(side), placeholders)
     restricted_config = _pick(config, config.keys() - version_keys)
 
     unrestricted = await templates.render(_pick(config, version_keys), all_variables)
@@ -121,6 +116,20 @@ async def _render_keys(
             "and a `version.tag` without slashes or spaces: write the value into the inventory"
         ) from error
     return {**unrestricted, **restricted}
+
+
+def _select_safe_variables(side: Side) -> JsonObject:
+    trusted = get_trusted_variables(side)
+    if not side.borrowed_keys:
+        return trusted
+
+    # In a snapshot, ignoring a recorded value would hide its change. So it's treated like the tag:
+    # used if it can't leave a directory, and otherwise undefined, which fails the render.
+    return {
+        name: value
+        for name, value in side.variables.items()
+        if value == trusted.get(name) or _SAFE_TAG.fullmatch(str(value))
+    }
 
 
 def _make_variables(

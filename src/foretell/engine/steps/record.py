@@ -1,7 +1,7 @@
 """Record that a version is deployed, with a snapshot of the inventory for each target."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.plans.outdated import mark_outdated
@@ -11,6 +11,7 @@ from foretell.engine.targets.revisions import InventoryRevision
 from foretell.engine.targets.snapshots import KeysByType, collect_snapshot_keys, take_snapshot
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import Deployed, InventorySnapshot, Version
+from foretell.model.digest import digest
 from foretell.model.inventory import Deployment, Inventory
 from foretell.model.plan import WorkspaceId
 from foretell.model.revision import choose_revision, is_commit_id, is_pinned, is_same_commit
@@ -56,11 +57,24 @@ async def record(
         now = clock.now()
         await tx.save_records(deployment_id, records, now)
 
-        changed = [target for target, new in records.items() if new != old_records.get(target)]
+        changed = [
+            target for target, new in records.items() if _differs(old_records.get(target), new)
+        ]
         if changed:
             await mark_outdated(
                 tx, recording.workspace_id, [deployment_id], now=now, targets=changed
             )
+
+
+def _differs(old: Deployed | None, new: Deployed) -> bool:
+    if old is None or old != new:
+        return True
+
+    # `1 == True` in Python, but a chart renders them differently.
+    def digest_values(record: Deployed) -> str:
+        return digest("record", asdict(replace(record, recorded_by=None)))
+
+    return digest_values(old) != digest_values(new)
 
 
 def _take_snapshots(

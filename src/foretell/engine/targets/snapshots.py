@@ -28,6 +28,7 @@ from foretell.model.agent_pairs import pair_agents
 from foretell.model.config_merge import merge_config
 from foretell.model.context import Deployed, InventorySnapshot, Side
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.digest import digest
 from foretell.model.inventory import AgentSpec
 from foretell.model.plan import JsonObject
 from foretell.model.secret_reference import (
@@ -119,7 +120,7 @@ def build_recorded_side(
     """Return the side from which one of today's agents renders a recorded deployment."""
     todays_side = today.side_builder.build_side(today.target, spec, record.version)
     if spec.type not in keys_by_type:
-        return CurrentSide(todays_side.with_reported_variables(record.variables))
+        return CurrentSide(_add_reported_variables(todays_side, record))
 
     tag = abbreviate_hashes(record.version.tag)
     snapshot = record.snapshot
@@ -128,9 +129,7 @@ def build_recorded_side(
             f"the record of {tag} has no snapshot, so it's rendered with today's variables and "
             "config"
         )
-        return CurrentSide(
-            todays_side.with_reported_variables(record.variables), (_assume(detail),)
-        )
+        return CurrentSide(_add_reported_variables(todays_side, record), (_assume(detail),))
 
     pairs = pair_agents(_list_recorded_agents(today, keys_by_type), snapshot.agents)
     diagnostics = []
@@ -154,7 +153,8 @@ def build_recorded_side(
     old_inputs = with_template_inputs(
         pair.current.config, _add_reported_variables(recorded_side, record)
     )
-    if old_inputs != with_template_inputs(pair.proposed.config, todays_side):
+    new_inputs = with_template_inputs(pair.proposed.config, todays_side)
+    if digest("inputs", old_inputs) != digest("inputs", new_inputs):
         detail = f"the diff includes changes to the server's inventory since {tag} was deployed"
         diagnostics.append(Diagnostic(Reason.NOT_DEPLOYED, detail))
 
