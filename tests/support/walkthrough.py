@@ -126,10 +126,14 @@ def follow_steps(page: Path, terminal: Terminal) -> None:
 
 
 def matches_output(shown: str, output: str) -> bool:
-    """Return whether a page's block shows this output. Commit ids and hashes may differ."""
-    parts = re.split(r"(?m)^…\n", _HASH.sub("HASH", shown))
+    """Return whether a page's block shows this output, apart from hashes and OpenTofu's timings."""
+    parts = re.split(r"(?m)^…\n", _replace_varying_text(shown))
     pattern = r"(?:.*\n)*".join(map(re.escape, parts))
-    return re.fullmatch(pattern, _HASH.sub("HASH", output)) is not None
+    return re.fullmatch(pattern, _replace_varying_text(output)) is not None
+
+
+def _replace_varying_text(text: str) -> str:
+    return re.sub(r"complete after \d+s", "complete after 0s", _HASH.sub("HASH", text))
 
 
 def _find_blocks(text: str) -> Iterator[_Block]:
