@@ -141,6 +141,7 @@ async def test_a_changed_variable_is_shown_until_a_new_snapshot(shop: HostedRepo
     assert "green → blue" in (await plan_main(shop))["headline"]
 
     await record(shop, variables={"color": "pink"})
+    await record(shop, variables={"size": "small"})
     await record(shop)
     assert "pink → blue" in (await plan_main(shop))["headline"]
 

@@ -102,7 +102,9 @@ def _make_record(
 
     # A retried job or a periodic sync reports the version again, without having deployed today's
     # variables. A new snapshot would hide their changes.
-    variables = old.variables if new.variables is None else new.variables
+    variables = old.variables
+    if new.variables is not None:
+        variables = {**(old.variables or {}), **new.variables}
     return replace(new, variables=variables, snapshot=old.snapshot or snapshot)
 
 
