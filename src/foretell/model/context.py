@@ -192,10 +192,9 @@ class Side:
     guesses: Guesses = NO_GUESSES
     borrowed_keys: tuple[str, ...] = ()
 
-    def with_reported_variables(self, variables: JsonObject | None) -> "Side":
-        """Return the side with a client's variables, if there are any."""
-        if variables is None:
-            return self
+    def with_reported_variables(self, reported: JsonObject) -> "Side":
+        """Return the side with a client's variables, which outrank the inventory's."""
+        variables = {**self.variables, **reported}
         return replace(self, variables=variables, inventory_variables=self.variables)
 
     def build_template_variables(self) -> dict[str, Any]:

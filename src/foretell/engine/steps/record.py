@@ -70,11 +70,9 @@ def _differs(old: Deployed | None, new: Deployed) -> bool:
     if old is None or old != new:
         return True
 
-    # `1 == True` in Python, but a chart renders them differently.
-    def digest_values(record: Deployed) -> str:
-        return digest("record", asdict(replace(record, recorded_by=None)))
-
-    return digest_values(old) != digest_values(new)
+    # Equal records can still render differently, because `1 == True` in Python.
+    old = replace(old, recorded_by=new.recorded_by)
+    return digest("record", asdict(old)) != digest("record", asdict(new))
 
 
 def _take_snapshots(

@@ -167,9 +167,7 @@ def build_recorded_side(
 
 
 def _add_reported_variables(side: Side, record: Deployed) -> Side:
-    if record.variables is None:
-        return side
-    return side.with_reported_variables({**side.variables, **record.variables})
+    return side if record.variables is None else side.with_reported_variables(record.variables)
 
 
 def _diagnose_replacement(recorded: Side, today: Side, keys: Collection[str]) -> Diagnostic:

@@ -23,7 +23,7 @@ from foretell.engine.steps.pull_request.submission import (
 )
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.pull_requests import NO_COMMIT, PullRequestState
-from foretell.model.plan import DeploymentId, Refresh
+from foretell.model.plan import DeploymentId, Plan, PlanRequest, Refresh
 
 
 async def refresh_head(
@@ -55,12 +55,7 @@ async def refresh_head(
             await tx.keep_outdated(plan.id)
             await tx.enqueue([head.make_report_job()])
         outdated = []
-    requests = {
-        plan.deployment_id: plan.request
-        if plan.is_pending_refresh
-        else plan.request.as_refresh(Refresh.REPEAT)
-        for plan in outdated
-    }
+    requests = {plan.deployment_id: _repeat_request(plan) for plan in outdated}
 
     unplanned = [linked for linked in deployments if linked.deployment.id not in newest_plans]
     missing = await _find_missing_plans(
@@ -81,6 +76,12 @@ async def refresh_head(
         services, tx, [plan for plan in stored_plans if plan.deployment_id not in linked_ids]
     )
     return state
+
+
+def _repeat_request(plan: Plan) -> PlanRequest:
+    if plan.is_pending_refresh:
+        return plan.request  # it has no result yet, so its replacement has the same task
+    return plan.request.as_refresh(Refresh.REPEAT)
 
 
 def _forget_removed_deployments(
