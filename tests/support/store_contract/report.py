@@ -177,11 +177,11 @@ class ReportTests(StoreTests):
                 )
             await tx.claim_check(second, newer, "a")
             await tx.save_check(second, PublishedCheck("a", "c2", "a", 2, "d", is_open=True))
-            outdated = await tx.list_outdated_checks(second, newer, is_plan_outdated=False)
-            assert [(check.name, check.commit) for check in outdated] == [("a", "c1"), ("b", "c1")]
-            assert await tx.list_outdated_checks(first, older, is_plan_outdated=False) == []
-            own_checks = await tx.list_outdated_checks(first, older, is_plan_outdated=True)
+            abandoned = await tx.list_abandoned_checks(second, newer, is_plan_superseded=False)
+            assert [(check.name, check.commit) for check in abandoned] == [("a", "c1"), ("b", "c1")]
+            assert await tx.list_abandoned_checks(first, older, is_plan_superseded=False) == []
+            own_checks = await tx.list_abandoned_checks(first, older, is_plan_superseded=True)
             assert [check.name for check in own_checks] == ["a", "b"]
             for check in own_checks:
                 await tx.save_check(first, replace(check, is_open=False))
-            assert await tx.list_outdated_checks(second, newer, is_plan_outdated=False) == []
+            assert await tx.list_abandoned_checks(second, newer, is_plan_superseded=False) == []

@@ -187,14 +187,14 @@ class ReportTx(Protocol):
     async def save_check(self, location: ReportLocation, check: PublishedCheck) -> None:
         """Update a check that `claim_check` has returned."""
 
-    async def list_outdated_checks(
-        self, location: ReportLocation, plan: Plan | HeadOwner, *, is_plan_outdated: bool
+    async def list_abandoned_checks(
+        self, location: ReportLocation, plan: Plan | HeadOwner, *, is_plan_superseded: bool
     ) -> Sequence[PublishedCheck]:
         """Return the unfinished checks that no plan will complete, sorted by name.
 
         Args:
-            is_plan_outdated: If False, return the checks of older plans on the pull request's other
-                commits. If True, return those of `plan` itself.
+            is_plan_superseded: If False, return the checks of older plans on the pull request's
+                other commits. If True, return those of `plan` itself.
         """
 
     async def list_open_checks(self, location: ReportLocation) -> Sequence[PublishedCheck]:

@@ -131,14 +131,14 @@ def _digest_changed_files(comparison: Mapping[str, Any]) -> str | None:
 class HeadCommit:
     """The commit and pull request that a plan is shown on.
 
-    `pr_number` is None for a commit without a pull request. `is_outdated` is true if the pull
+    `pr_number` is None for a commit without a pull request. `is_superseded` is true if the pull
     request has a newer head than `commit`.
     """
 
     repository: GithubRepository
     pr_number: int | None
     commit: str
-    is_outdated: bool = False
+    is_superseded: bool = False
     is_closed: bool = False
 
 
@@ -146,7 +146,7 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
     """Return the commit and pull request to report a plan on.
 
     `ref.sha` may be abbreviated. It may also be the pull request's merge commit, which GitHub
-    replaces whenever the base branch moves. That alone must not make the plan outdated.
+    replaces whenever the base branch moves. That alone must not make the plan superseded.
 
     Args:
         reported_sha: The head that the plan was reported on before, or "". As long as that is still
@@ -164,7 +164,7 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
     is_head_or_merge = head_sha.startswith(planned_sha) or merge_sha.startswith(planned_sha)
     if is_head_or_merge or reported_sha == head_sha:
         return HeadCommit(repository, ref.pr_number, head_sha, is_closed=pull["state"] == "closed")
-    return HeadCommit(repository, ref.pr_number, planned_sha, is_outdated=True)
+    return HeadCommit(repository, ref.pr_number, planned_sha, is_superseded=True)
 
 
 async def _find_head_by_commit(
@@ -186,7 +186,7 @@ async def _find_head_by_commit(
             is_closed=newest["state"] == "closed",
         )
 
-    # If the commit is in an open pull request but isn't its head, mark it as outdated so that
+    # If the commit is in an open pull request but isn't its head, mark it as superseded so that
     # nothing is reported on it. Such a commit may exist only in a fork.
     is_in_open_pull = any(pull["state"] == "open" for pull in pulls)
-    return HeadCommit(repository, None, sha.lower(), is_outdated=is_in_open_pull)
+    return HeadCommit(repository, None, sha.lower(), is_superseded=is_in_open_pull)

@@ -117,14 +117,14 @@ class PlanWriter:
         self,
         format_text: Callable[[int], str],
         *,
-        is_final: bool,
+        force: bool,
         may_create: bool = True,
         notes: Sequence[str] = (),
     ) -> None:
         """Write `format_text(max_length)` as the comment, unless a newer plan has claimed it.
 
         Args:
-            is_final: Write even an unchanged text, because the comment may have been deleted.
+            force: Write even an unchanged text, because the comment may have been deleted.
             may_create: If false, only update an existing comment.
             notes: Lines of Markdown to highlight above the text.
         """
@@ -142,7 +142,7 @@ class PlanWriter:
             return f"{marker}\n{preface}{format_text(limit - MARKER_LENGTH - len(preface))}"
 
         body_digest = digest("comment1", format_body(COMMENT_LIMIT))
-        if body_digest == self.lease.comment_digest and not is_final:
+        if body_digest == self.lease.comment_digest and not force:
             return
         is_still_newest = await self._renew_lease()
         if not is_still_newest:
@@ -190,13 +190,13 @@ class PlanWriter:
             elif previous.is_open or previous.digest == UNCONFIRMED:
                 await self.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
 
-    async def cancel_checks(self, *, is_plan_outdated: bool) -> None:
-        """Cancel the unfinished checks of this plan if it's outdated, otherwise of older plans."""
+    async def cancel_checks(self, *, is_plan_superseded: bool) -> None:
+        """Cancel the unfinished checks of this plan if it's superseded, or else of older plans."""
         async with self.store.begin() as tx:
-            outdated = await tx.list_outdated_checks(
-                self.location, self.plan, is_plan_outdated=is_plan_outdated
+            abandoned = await tx.list_abandoned_checks(
+                self.location, self.plan, is_plan_superseded=is_plan_superseded
             )
-        for previous in outdated:
+        for previous in abandoned:
             await self.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
 
     async def _renew_lease(self) -> bool:

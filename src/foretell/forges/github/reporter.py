@@ -6,7 +6,7 @@ report of a requested plan takes these steps:
 
 1. Find the pull request and its head commit.
 2. Acquire the *lease*, a database lock that expires, so that one worker writes at a time.
-3. Cancel the unfinished checks of older plans. If this plan is itself outdated, cancel its own
+3. Cancel the unfinished checks of older plans. If this plan is itself superseded, cancel its own
    checks instead, and stop.
 4. Write the comment and each check, unless a newer plan has claimed it in the database.
 
@@ -120,9 +120,9 @@ class GithubReporter:
             async with open_plan_writer(channel, plans[0], self._options.signing_key) as writer:
                 # Pull requests share a commit's checks, so write those as the newest plan of all.
                 check_writer = replace(writer, plan=requested[0] if requested else plan)
-                is_replaced = is_superseded or head.is_outdated
-                await writer.cancel_checks(is_plan_outdated=is_replaced)
-                if head.is_outdated:
+                is_replaced = is_superseded or head.is_superseded
+                await writer.cancel_checks(is_plan_superseded=is_replaced)
+                if head.is_superseded:
                     await check_writer.complete_other_checks((), has_all_targets=False)
                 if is_replaced or not (pairs := await self._load_reports(plans, report)):
                     return
@@ -173,7 +173,7 @@ class GithubReporter:
         if not is_closed and any(report.is_outdated for report in deciding):
             notes.insert(0, f"{OUTDATED_NOTE} Request a new plan.")
         is_final = not (commit.is_computing or is_closed)
-        await writer.write_comment(format_text, is_final=is_final, notes=notes)
+        await writer.write_comment(format_text, force=is_final, notes=notes)
 
     async def _list_prevailing_checks(
         self, writer: PlanWriter, other_pulls: Iterable[Sequence[Plan]], *, is_closed: bool
@@ -185,7 +185,7 @@ class GithubReporter:
         prevailing = {}
         for plans in other_pulls:
             head = await self._find_head(plans[0])
-            if head is None or head.is_outdated or head.is_closed:
+            if head is None or head.is_superseded or head.is_closed:
                 continue
             checks = await self._collect_checks(writer, await self._load_reports(plans))
             for external_id, check in checks.items():
@@ -274,7 +274,7 @@ class GithubReporter:
                 steps = list_server_steps(commit)
                 await writer.write_comment(
                     partial(format_commit_comment, commit, footer=_FOOTER, next_steps=steps),
-                    is_final=not (commit.is_computing or report.is_refresh),
+                    force=not (commit.is_computing or report.is_refresh),
                     may_create=report.needs_comment,
                     notes=[f"{OUTDATED_NOTE} Comment `foretell plan` to update it."]
                     if report.is_outdated
@@ -283,7 +283,7 @@ class GithubReporter:
             elif report and report.notice and report.notice.conclusion is Conclusion.SUCCESS:
                 # The deployment that the comment is about has been deleted.
                 text = f"### Foretell: {report.notice.title}"
-                await writer.write_comment(lambda _: text, is_final=False, may_create=False)
+                await writer.write_comment(lambda _: text, force=False, may_create=False)
         return report
 
     async def _load_head_report(self, head: Head, pull: PullRequest) -> HeadReport | None:

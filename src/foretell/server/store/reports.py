@@ -88,11 +88,11 @@ class Reports(Session):
     async def save_check(self, location: ReportLocation, check: PublishedCheck) -> None:
         await self.execute("save_check", {**_make_location_params(location), **asdict(check)})
 
-    async def list_outdated_checks(
-        self, location: ReportLocation, plan: Plan | HeadOwner, *, is_plan_outdated: bool
+    async def list_abandoned_checks(
+        self, location: ReportLocation, plan: Plan | HeadOwner, *, is_plan_superseded: bool
     ) -> Sequence[PublishedCheck]:
-        params = {**_make_plan_params(location, plan), "is_superseded": is_plan_outdated}
-        return [PublishedCheck(**row) for row in await self.fetch_rows("outdated_checks", params)]
+        params = {**_make_plan_params(location, plan), "is_superseded": is_plan_superseded}
+        return [PublishedCheck(**row) for row in await self.fetch_rows("abandoned_checks", params)]
 
     async def list_open_checks(self, location: ReportLocation) -> Sequence[PublishedCheck]:
         params = {**_make_location_params(location), "commit": location.commit}

@@ -33,7 +33,7 @@ from foretell.engine.steps.pull_request.state import PullRequestUpdate, apply_ev
 from foretell.engine.steps.pull_request.stopping import (
     close_plans,
     lock_webhook_plans,
-    supersede_outdated_plans,
+    supersede_plans_of_earlier_commits,
 )
 from foretell.engine.steps.pull_request.submission import (
     PlanToSubmit,
@@ -69,7 +69,7 @@ async def update_pull_request(
             )
         # This comes last because it locks the old plans until `tx` ends. Submitting updates them
         # in another transaction, which would wait for `tx` while `tx` waits for it.
-        await supersede_outdated_plans(services, tx, pull_request)
+        await supersede_plans_of_earlier_commits(services, tx, pull_request)
     else:
         # If it's reopened, the head needs a new plan, and a fork a new authorization.
         state = replace(update.state, planned_sha=NO_COMMIT, requested_sha=NO_COMMIT)

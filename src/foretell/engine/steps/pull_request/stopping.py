@@ -12,7 +12,7 @@ from foretell.model.plan import WEBHOOK_KEY_PREFIX, Plan, PlanReason, PlanStatus
 from foretell.model.pull_request import PullRequest
 
 
-async def supersede_outdated_plans(
+async def supersede_plans_of_earlier_commits(
     services: PullRequestServices, tx: Tx, pull_request: PullRequest
 ) -> None:
     """Supersede the plans that the webhook started for earlier commits of the pull request.

@@ -85,7 +85,7 @@ SET name = %(name)s, check_id = %(check_id)s, digest = %(digest)s, is_open = %(i
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
     AND commit = %(commit)s AND external_id = %(external_id)s
 
--- name: outdated_checks
+-- name: abandoned_checks
 SELECT external_id, commit, name, check_id, digest, is_open
 FROM github_check
 WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
