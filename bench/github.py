@@ -24,7 +24,8 @@ from bench import Line
 from foretell.engine.plans.progress import make_first_report_job, make_progress_job
 from foretell.forges.github.auth import AppAuth
 from foretell.forges.github.client import Github
-from foretell.forges.github.reporter import GithubReporter, ReporterOptions
+from foretell.forges.github.plan_writer import ReporterOptions
+from foretell.forges.github.reporter import GithubReporter
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.invocation import Status

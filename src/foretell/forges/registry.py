@@ -10,7 +10,8 @@ from foretell.engine.store.interface import Store
 from foretell.engine.store.reports import Reporter
 from foretell.errors import InvalidRequest
 from foretell.forges.github.client import Github
-from foretell.forges.github.reporter import GithubReporter, ReporterOptions
+from foretell.forges.github.plan_writer import ReporterOptions
+from foretell.forges.github.reporter import GithubReporter
 from foretell.forges.pipeline import CiJob, CiSystem, PullRequestClient, RepositoryClient
 from foretell.model.digest import derive_key
 from foretell.system.settings import Settings

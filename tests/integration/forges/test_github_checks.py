@@ -8,7 +8,7 @@ import pytest
 
 from foretell.errors import Unavailable
 from foretell.forges.github.auth import INSTALLATION_PERMISSIONS
-from foretell.forges.github.reporter import ReporterOptions
+from foretell.forges.github.plan_writer import ReporterOptions
 from foretell.model.invocation import Status
 from foretell.model.plan import EnvironmentId, PlanReason, WebhookContext
 from foretell.model.verdict import Denial

@@ -9,7 +9,7 @@ import pytest
 from foretell.engine.store.reports import ReportLocation
 from foretell.errors import RateLimited, Unavailable
 from foretell.forges.comment import make_marker
-from foretell.forges.github.reporter import ReporterOptions
+from foretell.forges.github.plan_writer import ReporterOptions
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanReason, PlanRequest
 from tests.support.forges.github_clients import SHA

@@ -12,7 +12,8 @@ from foretell.engine.store.queue import Job, Step
 from foretell.errors import Unavailable
 from foretell.forges.github.events import parse_event
 from foretell.forges.github.forge import GithubForge
-from foretell.forges.github.reporter import GithubReporter, ReporterOptions
+from foretell.forges.github.plan_writer import ReporterOptions
+from foretell.forges.github.reporter import GithubReporter
 from foretell.model.context import Deployed, DispatchContext, Version
 from foretell.model.inventory import Deployment, Environment
 from foretell.model.limits import PlanLimits

@@ -10,7 +10,8 @@ from foretell.engine.store.interface import Store
 from foretell.errors import RateLimited
 from foretell.forges.github.auth import Auth, TokenAuth
 from foretell.forges.github.client import Github
-from foretell.forges.github.reporter import GithubReporter, ReporterOptions
+from foretell.forges.github.plan_writer import ReporterOptions
+from foretell.forges.github.reporter import GithubReporter
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Evidence

@@ -19,7 +19,8 @@ import pytest
 from foretell.engine.store.queue import Job, Step
 from foretell.errors import RateLimited, Unavailable
 from foretell.forges.github.forge import GithubForge
-from foretell.forges.github.reporter import GithubReporter, ReporterOptions
+from foretell.forges.github.plan_writer import ReporterOptions
+from foretell.forges.github.reporter import GithubReporter
 from foretell.model.inventory import Deployment, Environment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import DeploymentId, EnvironmentId, JsonObject

@@ -33,11 +33,13 @@ from foretell.forges.github.client import Github
 from foretell.forges.github.comment import GithubComments
 from foretell.forges.github.plan_checks import NamedCheck
 from foretell.model.digest import digest
-from foretell.model.plan import Plan
+from foretell.model.plan import Plan, make_page_path
+from foretell.model.plan_report import PlanReport
 from foretell.report.markdown.check import CheckContent
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
 from foretell.system.ids import new_id
 
+FOOTER = "*See the plans in Foretell for more.*"
 _LEASE_TIMEOUT = timedelta(minutes=3)
 """A lease ends after this time unless it's renewed. Long enough for one request and its retries."""
 _LEASE_RETRY_DELAY = timedelta(seconds=5)
@@ -46,6 +48,29 @@ _PERMANENT_ERRORS = (InvalidRequest, NotFound, Forbidden, Conflict)
 """These are logged, and the rest of the report continues."""
 _log = structlog.get_logger()
 T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class ReporterOptions:
+    """Settings of comments and checks.
+
+    Attributes:
+        prefix: The first word of each check's name.
+        checks_limit: All targets of a plan share one check if the plan has more targets than this,
+            or if more deployments than this use the repository.
+        signing_key: Signs the hidden marker that identifies Foretell's comment.
+        public_url: The server's URL, for links to the plan's page. "" omits the links.
+    """
+
+    prefix: str = "foretell"
+    checks_limit: int = 20
+    signing_key: bytes = field(default=b"", repr=False)
+    public_url: str = ""
+
+    def make_url(self, report: PlanReport) -> str:
+        """Return the URL of a plan's page, or "" if the server has no public URL."""
+        path = make_page_path(report.workspace, report.deployment_slug, report.id)
+        return self.public_url + path if self.public_url else ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,45 +10,41 @@ report of a requested plan takes these steps:
    checks instead, and stop.
 4. Write the comment and each check, unless a newer plan has claimed it in the database.
 
-The webhook's reports need only the lease, because they are derived from the stored state alone.
-
 `plan_checks.py` chooses the checks, and `plan_writer.py` does the writing under the lease.
+`head_reporter.py` shows the webhook's plans.
 """
 
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 
 import structlog
 
-from foretell.engine.plans.commit_report import HeadReport, choose_check, load_head_report
 from foretell.engine.plans.repository_plan import load_commit_report
 from foretell.engine.plans.scoped_plans import ScopedReports, group_visible_plans
 from foretell.engine.store.interface import Store
 from foretell.engine.store.reports import (
-    CheckNotice,
     Head,
     HeadOwner,
     ReportLocation,
 )
-from foretell.forges.check_names import identify_head_check
-from foretell.forges.github.checks import SUPERSEDED_CHECK
 from foretell.forges.github.client import Github
 from foretell.forges.github.forge import HeadCommit, find_head
+from foretell.forges.github.head_reporter import HeadReporter
 from foretell.forges.github.plan_checks import NamedCheck, PlanChecks
 from foretell.forges.github.plan_writer import (
+    FOOTER,
     PlanWriter,
     ReportChannel,
+    ReporterOptions,
     open_plan_writer,
     suppress_permanent_errors,
 )
 from foretell.model.conclusion import Conclusion
-from foretell.model.plan import Plan, PlanReason, PlanStatus, make_page_path
+from foretell.model.plan import Plan, PlanReason, PlanStatus
 from foretell.model.plan_report import OUTDATED_NOTE, PlanReport
-from foretell.model.pull_request import PullRequest
-from foretell.report.markdown.check import CheckContent, make_commit_check
+from foretell.report.markdown.check import make_commit_check
 from foretell.report.markdown.comment import describe_earlier_plans, format_comment
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import list_server_steps
@@ -56,30 +52,11 @@ from foretell.report.markdown.next_steps import list_server_steps
 _PlansWithReports = Sequence[tuple[Plan, PlanReport]]
 """The visible plans of one pull request, newest first."""
 
-_FOOTER = "*See the plans in Foretell for more.*"
 _UNVERIFIED_REPOSITORY_MESSAGE = (
     "the server that received the plan request didn't verify that the repository belongs to the "
     "workspace: set the GitHub credentials on all servers"
 )
 _log = structlog.get_logger()
-
-
-@dataclass(frozen=True, slots=True)
-class ReporterOptions:
-    """Settings of comments and checks.
-
-    Attributes:
-        prefix: The first word of each check's name.
-        checks_limit: All targets of a plan share one check if the plan has more targets than this,
-            or if more deployments than this use the repository.
-        signing_key: Signs the hidden marker that identifies Foretell's comment.
-        public_url: The server's URL, for links to the plan's page. "" omits the links.
-    """
-
-    prefix: str = "foretell"
-    checks_limit: int = 20
-    signing_key: bytes = field(default=b"", repr=False)
-    public_url: str = ""
 
 
 class GithubReporter:
@@ -150,7 +127,7 @@ class GithubReporter:
             for plan in plans:
                 is_loaded = loaded is not None and len(plans) == 1 and plan.id == loaded.id
                 if report := loaded if is_loaded else await tx.get_report(plan.id):
-                    pairs.append((plan, replace(report, url=self._make_url(report))))
+                    pairs.append((plan, replace(report, url=self._options.make_url(report))))
         return pairs
 
     async def _write_comment(
@@ -166,7 +143,7 @@ class GithubReporter:
         deciding = reports.list_deciding()
         steps = list_server_steps(replace(commit, plans=tuple(deciding)))
         if is_repository_plan:  # one plan for all deployments of a repository
-            format_text = partial(format_commit_comment, commit, footer=_FOOTER, next_steps=steps)
+            format_text = partial(format_commit_comment, commit, footer=FOOTER, next_steps=steps)
         else:
             format_text = partial(format_comment, merged, next_steps=steps)
         notes = describe_earlier_plans(deciding[1:])
@@ -237,75 +214,8 @@ class GithubReporter:
         return [checks.make_combined(make_commit_check(commit))]
 
     async def report_head(self, head: Head) -> None:
-        """Write the webhook's check of a commit, and a comment on each of its pull requests.
-
-        Raises the same errors as `report`.
-        """
-        async with self._open_head_writer(head, pr_number=None) as writer:
-            async with self._store.begin() as tx:
-                states = await tx.list_pull_requests_of_head(head)
-                open_checks = await tx.list_open_checks(writer.location)
-
-            reports_by_check = defaultdict(list)
-            for pull in (state.pull_request for state in states):
-                if report := await self._report_pull_request(head, pull):
-                    check = identify_head_check(
-                        self._options.prefix, head.workspace_id, pull.base, pull.default_branch
-                    )
-                    reports_by_check[check].append(report)
-
-            for (external_id, name), reports in reports_by_check.items():
-                await writer.write_check(NamedCheck(external_id, name, _make_head_check(reports)))
-
-            written_ids = {external_id for external_id, _ in reports_by_check}
-            for previous in open_checks:
-                if previous.external_id not in written_ids:  # no open pull request needs it
-                    await writer.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
-
-    async def _report_pull_request(self, head: Head, pull: PullRequest) -> HeadReport | None:
-        """Write a pull request's comment, and return its report. None if it has just moved on."""
-        if pull.is_merge_group:
-            return await self._load_head_report(head, pull)
-
-        # Read under the comment's lease, so that an earlier head never replaces a newer one.
-        async with self._open_head_writer(head, pull.number) as writer:
-            report = await self._load_head_report(head, pull)
-            if report and (commit := report.report):
-                steps = list_server_steps(commit)
-                await writer.write_comment(
-                    partial(format_commit_comment, commit, footer=_FOOTER, next_steps=steps),
-                    force=not (commit.is_computing or report.is_refresh),
-                    may_create=report.needs_comment,
-                    notes=[f"{OUTDATED_NOTE} Comment `foretell plan` to update it."]
-                    if report.is_outdated
-                    else (),
-                )
-            elif report and report.notice and report.notice.conclusion is Conclusion.SUCCESS:
-                # The deployment that the comment is about has been deleted.
-                text = f"### Foretell: {report.notice.title}"
-                await writer.write_comment(lambda _: text, force=False, may_create=False)
-        return report
-
-    async def _load_head_report(self, head: Head, pull: PullRequest) -> HeadReport | None:
-        async with self._store.begin() as tx:
-            state = await tx.get_pull_request_state(pull.key)
-            if state is None or (state.head, state.pull_request.base) != (head, pull.base):
-                return None
-            return await load_head_report(tx, state, self._make_url)
-
-    def _open_head_writer(
-        self, head: Head, pr_number: int | None
-    ) -> AbstractAsyncContextManager[PlanWriter]:
-        location = ReportLocation(
-            head.workspace_id, head.owner, head.repo, pr_number, commit=head.sha
-        )
-        channel = ReportChannel(self._store, self._github, location)
-        return open_plan_writer(channel, HeadOwner(), self._options.signing_key)
-
-    def _make_url(self, report: PlanReport) -> str:
-        """Return the URL of a plan's page, or "" if the server has no public URL."""
-        path = make_page_path(report.workspace, report.deployment_slug, report.id)
-        return self._options.public_url + path if self._options.public_url else ""
+        """Write the webhook's check and comments. Raises the same errors as `report`."""
+        await HeadReporter(self._store, self._github, self._options, head).report()
 
     async def _find_head(self, plan: Plan) -> HeadCommit | None:
         """Return the commit to report on, or None if the plan can't be reported on GitHub."""
@@ -319,10 +229,3 @@ class GithubReporter:
         async with self._store.begin() as tx:
             reported_sha = await tx.get_reported_commit(plan)
         return await suppress_permanent_errors(find_head(self._github, ref, reported_sha), "head")
-
-
-def _make_head_check(reports: Sequence[HeadReport]) -> CheckContent:
-    chosen = choose_check(reports)
-    if isinstance(chosen, CheckNotice):
-        return CheckContent(chosen.title, chosen.summary, text="", conclusion=chosen.conclusion)
-    return make_commit_check(chosen)
