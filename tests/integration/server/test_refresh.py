@@ -1,4 +1,4 @@
-"""The checks of open pull requests follow changes of records, the inventory and policies."""
+"""Checks follow changes of records, the inventory, policies, and a commit's other pull requests."""
 
 import re
 from collections.abc import AsyncIterator
@@ -11,6 +11,7 @@ import pytest
 from foretell.engine.store.queue import Step
 from foretell.engine.store.reports import HeadOwner, ReportLocation
 from foretell.errors import AgentRejected
+from foretell.forges.github.plan_writer import PlanWriter
 from foretell.model.limits import PlanLimits
 from foretell.model.pull_request import PullRequestFilters
 from foretell.model.result import Done
@@ -414,3 +415,19 @@ async def test_a_recorded_value_of_another_type_is_a_change(server: SteppedServe
         await server.drain()
 
     assert len(await server.list_webhook_plans()) == 3
+
+
+async def test_a_writer_that_lost_the_commit_during_a_comment_writes_no_check(
+    server: SteppedServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def lose_lease(*_: object, **__: object) -> None:
+        await server.engine.connection.execute("UPDATE github_thread SET held_by = 'other'")
+
+    monkeypatch.setattr(PlanWriter, "write_comment", lose_lease)
+    pull = Pull(labels=("plan",))
+    server.update_pull(pull, ("web/values.yaml",))
+    await send_event(server.client, pull.event("labeled", label={"name": "plan"}))
+
+    await server.start_plans()
+
+    assert not server.read_checks(SHA)

@@ -224,6 +224,11 @@ class PlanWriter:
         for previous in abandoned:
             await self.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
 
+    async def keep_lease(self) -> None:
+        """Renew a `HeadOwner`'s lease. Raises RateLimited if another worker has taken it."""
+        if not await self._renew_lease():
+            raise RateLimited("another worker is updating this commit", _LEASE_RETRY_DELAY)
+
     async def _renew_lease(self) -> bool:
         """Renew the lease, and return whether this plan is still the newest one to report."""
         async with self.store.begin() as tx:
