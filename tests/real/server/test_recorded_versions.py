@@ -360,3 +360,12 @@ async def test_a_recorded_variable_cannot_supply_a_path(shop: HostedRepository) 
     await record(shop, variables={"color": "a/../b"})
 
     assert get_diagnostic(Reason.UNUSABLE_RECORD, *(await plan_main(shop))["targets"])
+
+
+async def test_a_default_does_not_replace_a_recorded_value(shop: HostedRepository) -> None:
+    await apply_color(shop, "x.io/v2", apiVersions=["{{ variables.color | default('x.io/v2') }}"])
+    await record(shop, variables={"color": "x.io/v1"})
+
+    plan = await plan_main(shop)
+
+    assert "apiVersions" in get_diagnostic(Reason.UNUSABLE_RECORD, *plan["targets"]).detail

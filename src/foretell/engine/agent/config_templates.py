@@ -102,7 +102,8 @@ async def _render_keys(
     safe_version = None
     if version is not None:
         safe_version = {"tag": side.version.tag} if _SAFE_TAG.fullmatch(side.version.tag) else {}
-    safe_variables = _make_variables(side, safe_version, _select_safe_variables(side), placeholders)
+    safe_values = _select_safe_variables(side)
+    safe_variables = _make_variables(side, safe_version, safe_values, placeholders)
     restricted_config = _pick(config, config.keys() - version_keys)
 
     unrestricted = await templates.render(_pick(config, version_keys), all_variables)
@@ -115,6 +116,16 @@ async def _render_keys(
             f"{error.message}. On a server, this template can use only the inventory's values "
             "and a `version.tag` without slashes or spaces: write the value into the inventory"
         ) from error
+
+    # An omitted value doesn't fail a template that has a `default`, which would hide its change.
+    if side.borrowed_keys and safe_values != side.variables:
+        recorded_variables = _make_variables(side, safe_version, side.variables, placeholders)
+        recorded = await templates.render(restricted_config, recorded_variables)
+        if changed := [key for key in restricted if restricted[key] != recorded.get(key)]:
+            raise AgentRejected(
+                f"{changed[0]}: on a server, this template can't use a recorded variable with "
+                "slashes or spaces: write the value into the inventory"
+            )
     return {**unrestricted, **restricted}
 
 
