@@ -431,3 +431,20 @@ async def test_a_writer_that_lost_the_commit_during_a_comment_writes_no_check(
     await server.start_plans()
 
     assert not server.read_checks(SHA)
+
+
+async def test_a_denial_returns_with_the_only_open_pull_request(server: SteppedServer) -> None:
+    await server.put_policy([("v1", PRODUCTION)])
+    denied = await open_pull(server)
+    passing = await open_pull(server, number=99)
+    await server.request_plan(denied, "v1", ENVIRONMENTS)
+    await server.request_plan(passing, "v2", ENVIRONMENTS)
+    await server.drain()
+
+    for pull, action in ((denied, "closed"), (passing, "closed"), (denied, "reopened")):
+        pull.state = "open" if action == "reopened" else "closed"
+        server.update_pull(pull, ("web/values.yaml",))
+        await send_event(server.client, pull.event(action))
+        await server.drain()
+
+    assert "failure" in server.read_checks(SHA).values()

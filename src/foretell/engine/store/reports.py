@@ -168,6 +168,9 @@ class ReportTx(Protocol):
         request, hasn't been reported, or no longer owns its deployment's comment.
         """
 
+    async def list_reported_plans(self, head: Head, pr_number: int) -> Sequence[PlanId]:
+        """Return each deployment's newest requested plan of a pull request's head."""
+
     async def renew_lease(
         self, location: ReportLocation, plan_id: PlanId, writer_id: str, ttl: timedelta
     ) -> bool:

@@ -13,7 +13,7 @@ from dataclasses import asdict
 from datetime import timedelta
 from typing import Any
 
-from foretell.engine.store.reports import HeadOwner, Lease, PublishedCheck, ReportLocation
+from foretell.engine.store.reports import Head, HeadOwner, Lease, PublishedCheck, ReportLocation
 from foretell.model.plan import Plan, PlanId
 from foretell.server.store.session import Session
 
@@ -57,6 +57,10 @@ class Reports(Session):
             "retry_of": plan.request.retry_of,
         }
         return str(await self.fetch_value("reported_commit", params) or "")
+
+    async def list_reported_plans(self, head: Head, pr_number: int) -> Sequence[PlanId]:
+        params = {**asdict(head), "pr_number": pr_number}
+        return [PlanId(row["id"]) for row in await self.fetch_rows("reported_plans", params)]
 
     async def renew_lease(
         self, location: ReportLocation, plan_id: PlanId, writer_id: str, ttl: timedelta

@@ -44,6 +44,22 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
         )
     )
 
+-- A plan of the merge commit has another SHA, so only its comment ties it to the head.
+-- name: reported_plans
+SELECT DISTINCT ON (plan.deployment_id) plan.id
+FROM github_thread AS thread
+JOIN deployment_plan AS plan USING (deployment_id)
+WHERE thread.owner = lower(%(owner)s) AND thread.repo = lower(%(repo)s)
+    AND thread.pr_number = %(pr_number)s
+    AND COALESCE((request #>> '{github,pr_number}')::bigint, thread.pr_number) = thread.pr_number
+    AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
+    AND reason IS DISTINCT FROM 'superseded'
+    AND (
+        starts_with(%(sha)s, lower(request #>> '{github,sha}'))
+        OR (plan.id = thread.plan_id AND thread.head = %(sha)s)
+    )
+ORDER BY plan.deployment_id, plan.created_at DESC, plan.id DESC
+
 -- name: acquire_lease
 UPDATE github_thread
 SET held_by = %(writer_id)s, held_until = clock_timestamp() + %(ttl)s::interval
