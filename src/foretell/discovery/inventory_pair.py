@@ -18,7 +18,7 @@ from foretell.discovery.proposals import PathProposal
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.standalone import describe_missing_deployer
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.inventory.load import LoadedInventory, matches_any_target, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles

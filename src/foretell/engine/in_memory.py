@@ -2,7 +2,7 @@
 
 A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
 `prod-eu`. An *invocation* is one agent, such as Helm, planning one target. It's an asyncio task
-here and a queued job on a server. Both use `steps/`, so they produce the same report.
+here and a queued job on a server. Both call the same functions, so they produce the same report.
 
 `PlanRunner.run` shows the three stages for one deployment. `planning/planner.py` calls them
 separately, to plan several deployments that can depend on each other.
@@ -16,6 +16,13 @@ from datetime import timedelta
 from functools import partial
 
 from foretell.engine.agent.interface import Agents
+from foretell.engine.attempts import (
+    DEFAULT_PLAN_TTL,
+    Requeue,
+    abandon_invocation,
+    run_attempt,
+    sweep_agents,
+)
 from foretell.engine.in_memory_results import (
     FinishedInvocation,
     InMemoryResults,
@@ -24,11 +31,14 @@ from foretell.engine.in_memory_results import (
 from foretell.engine.outcomes.evaluation import evaluate_response
 from foretell.engine.outcomes.rule_selection import apply_policies
 from foretell.engine.outcomes.rules import PolicyGate
-from foretell.engine.steps.fan_out import build_targets
-from foretell.engine.steps.invoke import Requeue, abandon_invocation, run_attempt
-from foretell.engine.steps.submit import Submission, make_plan
-from foretell.engine.steps.sweep import DEFAULT_PLAN_TTL, sweep_agents
-from foretell.engine.store.planned import FinalStatus, PlanInputs, PlannedInvocation, PlannedTarget
+from foretell.engine.planned import (
+    FinalStatus,
+    PlanInputs,
+    PlannedInvocation,
+    PlannedTarget,
+    make_plan,
+)
+from foretell.engine.targets.builder import build_targets
 from foretell.errors import InvalidRequest
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.secrets import SecretResolver
@@ -40,7 +50,6 @@ from foretell.model.limits import PlanLimits
 from foretell.model.plan import (
     InvocationId,
     Plan,
-    PlanId,
     PlanReason,
     PlanRequest,
     PlanStatus,
@@ -53,7 +62,6 @@ from foretell.model.rollup import aggregate_targets
 from foretell.model.state import TargetState
 from foretell.policy.validator import Validator
 from foretell.system.clock import Clock
-from foretell.system.ids import new_id
 from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
 
 ProgressCallback = Callable[[int, int, str], None]
@@ -129,8 +137,10 @@ class PlanRunner:
         self, workspace_slug: str, request: PlanRequest, inputs: PlanInputs
     ) -> PreparedPlan:
         """Create a plan and build its targets. An invalid selector gives a failed plan."""
-        submission = Submission(make_workspace_id(workspace_slug), inputs.deployment.id, request)
-        plan = make_plan(submission, PlanId(new_id()), self.clock.now(), self.limits)
+        workspace_id = make_workspace_id(workspace_slug)
+        plan = make_plan(
+            workspace_id, inputs.deployment.id, request, now=self.clock.now(), limits=self.limits
+        )
         return await self.prepare_within(plan, workspace_slug, inputs)
 
     async def prepare_within(

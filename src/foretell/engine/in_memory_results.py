@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from foretell.engine.outcomes.evaluation import EvaluatedResponse
-from foretell.engine.store.planned import FinalStatus, PlannedApplication, PlannedTarget
+from foretell.engine.planned import FinalStatus, PlannedApplication, PlannedTarget
 from foretell.model.context import AgentRef
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, ResultId, TargetId

@@ -13,7 +13,7 @@ from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.proposals import PathProposal
 from foretell.discovery.repository import RepositoryOrigin
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.read import PackedDiscovery
 from foretell.inventory.load.schema import AppPathModel, DiscoveryModel

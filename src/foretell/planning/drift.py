@@ -8,7 +8,7 @@ falsely report that nothing differs, so they are left out.
 from dataclasses import replace
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.planning.change import PlannedChange
 
 

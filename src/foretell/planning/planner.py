@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Self
 
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.model.context import Checkout
 from foretell.model.inventory import Policy
 from foretell.model.invocation import Invocation

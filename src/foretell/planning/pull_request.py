@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, list_load_warnings, load_revision
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.context import Checkout

@@ -23,8 +23,8 @@ from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.repository import fetch_checkout
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
+from foretell.engine.planned import PlanInputs
 from foretell.engine.plans.repository_plan import ConcludedCommit, FirstRound
-from foretell.engine.store.planned import PlanInputs
 from foretell.engine.store.plans import RepositoryRecord
 from foretell.errors import AgentUnavailable
 from foretell.inventory.load.schema import DEFAULT_FILE

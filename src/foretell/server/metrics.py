@@ -14,8 +14,8 @@ import structlog
 from prometheus_client import Counter, Gauge, Histogram, generate_latest
 
 from foretell.engine.agent.registry import GROUP
+from foretell.engine.planned import FinalStatus
 from foretell.engine.store.interface import Store
-from foretell.engine.store.planned import FinalStatus
 from foretell.errors import Forbidden, ForetellError, NotFound, RateLimited, Unavailable
 from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject, Plan, PlanId, PlanReason, PlanStatus

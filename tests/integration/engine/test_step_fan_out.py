@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.engine.store.queue import Step
 from foretell.errors import ForetellError
 from foretell.model.conclusion import Conclusion, choose_conclusion

@@ -2,7 +2,8 @@
 
 from dataclasses import replace
 
-from foretell.engine.steps.sweep import DEFAULT_PLAN_TTL, sweep
+from foretell.engine.attempts import DEFAULT_PLAN_TTL
+from foretell.engine.steps.sweep import sweep
 from foretell.engine.store.queue import Step
 from foretell.errors import AgentUnavailable
 from foretell.inventory.secrets import SecretResolver

@@ -11,10 +11,10 @@ import psycopg
 
 from foretell.engine.agent.interface import Agent
 from foretell.engine.in_memory import PlanRunner
+from foretell.engine.planned import PlanInputs
 from foretell.engine.steps.submit import Submission, cancel, submit
 from foretell.engine.store.interface import Store
 from foretell.engine.store.inventory import Workspace
-from foretell.engine.store.planned import PlanInputs
 from foretell.engine.store.queue import Step
 from foretell.engine.store.reports import Reporter
 from foretell.errors import ForetellError

@@ -6,9 +6,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from foretell.engine.planned import PlannedInvocation, PlannedTarget
 from foretell.engine.store.interface import Store
 from foretell.engine.store.inventory import Workspace
-from foretell.engine.store.planned import PlannedInvocation, PlannedTarget
 from foretell.engine.store.queue import Job, Step
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef, Checkout, DispatchContext, Version

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.engine.store.planned import FinalStatus
+from foretell.engine.planned import FinalStatus
 from foretell.errors import IllegalTransition
 from foretell.model.invocation import Status
 from foretell.model.override import OverrideRequirement

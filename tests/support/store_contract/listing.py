@@ -3,7 +3,7 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from foretell.engine.store.planned import FinalStatus, PlannedInvocation, PlannedTarget
+from foretell.engine.planned import FinalStatus, PlannedInvocation, PlannedTarget
 from foretell.model.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, PlanId, ResultId, TargetId

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.errors import Conflict, IllegalTransition, NotFound
 from foretell.model.context import Deployed, Version
 from foretell.model.limits import PlanUsage

@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
+from foretell.engine.planned import FinalStatus
 from foretell.engine.store.interface import Store
-from foretell.engine.store.planned import FinalStatus
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanId, PlanReason
 from tests.support.store_contract.harness import NOW, UNCHANGED, StoreHarness, StoreTests

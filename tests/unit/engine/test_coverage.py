@@ -11,7 +11,7 @@ import pytest
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.inputs import InputType, classify_file, classify_opaque_file
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.inventory.load import parse_inventory
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.context import AgentRef

@@ -8,7 +8,7 @@ import pytest
 
 from foretell.engine.in_memory import FinishedPlan, PlanRunner, ProgressCallback
 from foretell.engine.outcomes.rules import PolicyGate
-from foretell.engine.store.planned import FinalStatus, PlanInputs
+from foretell.engine.planned import FinalStatus, PlanInputs
 from foretell.errors import AgentUnavailable, Unavailable
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors

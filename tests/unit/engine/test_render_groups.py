@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.store.planned import PlannedInvocation, PlannedTarget
+from foretell.engine.planned import PlannedInvocation, PlannedTarget
 from foretell.engine.targets.render_groups import MAX_GROUP_SIZE, make_invoke_jobs
 from foretell.model.context import AgentRef, DispatchContext, Side, Version
 from tests.support.server.api_harness import PausableAgent, SingleAgentRegistry

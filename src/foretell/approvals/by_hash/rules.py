@@ -21,8 +21,8 @@ from foretell.discovery.revisions import RepositoryRevision, read_inventories
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.local import open_runner
 from foretell.engine.outcomes.rules import PolicyGate
-from foretell.engine.steps.fan_out import build_targets
-from foretell.engine.steps.submit import Submission, make_plan
+from foretell.engine.planned import make_plan
+from foretell.engine.targets.builder import build_targets
 from foretell.errors import AgentError, InvalidRequest
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.locator import InventoryLocator
@@ -32,7 +32,6 @@ from foretell.model.plan import AgentId, InvocationId, PlanId, PlanRequest, Work
 from foretell.model.result import Done, KindResult
 from foretell.model.verdict import Verdict
 from foretell.planning.local import read_origin
-from foretell.system.ids import new_id
 from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, safe_join
 from foretell.terraform.local.agent import TerraformAgent
@@ -155,8 +154,13 @@ async def _list_terraform_contexts(
     checkout = Checkout(str(tree), "")
     workspace_id = make_workspace_id(inventories.head.workspace)
     for inputs in inventories.make_plan_inputs(checkout, checkout):
-        submission = Submission(workspace_id, inputs.deployment.id, PlanRequest(WORKTREE))
-        plan = make_plan(submission, PlanId(new_id()), runner.clock.now(), runner.limits)
+        plan = make_plan(
+            workspace_id,
+            inputs.deployment.id,
+            PlanRequest(WORKTREE),
+            now=runner.clock.now(),
+            limits=runner.limits,
+        )
         targets = await build_targets(plan, inputs, runner.agents, runner.selectors)
 
         contexts = [invocation.context for target in targets for invocation in target.invocations]

@@ -29,7 +29,7 @@ from foretell.engine.coverage.inputs import (
     may_have_objects,
 )
 from foretell.engine.coverage.readers import ReaderIndex, TargetReader
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.invocation import Status

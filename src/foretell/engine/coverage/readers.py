@@ -21,7 +21,7 @@ from foretell.engine.coverage.inputs import (
     FileType,
     InputType,
 )
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.model.inventory import Deployment, Inventory, Resource
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import AgentRollup

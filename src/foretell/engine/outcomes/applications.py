@@ -4,7 +4,7 @@ An agent plans a whole cluster at once, and returns an outcome for each applicat
 an Argo CD Application or a Flux Kustomization.
 """
 
-from foretell.engine.store.planned import PlannedApplication
+from foretell.engine.planned import PlannedApplication
 from foretell.model.context import ApplicationResource, DispatchContext
 from foretell.model.plan import ResourceId
 from foretell.model.result import Done

@@ -21,7 +21,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
-from foretell.engine.store.planned import FinalStatus
+from foretell.engine.planned import FinalStatus
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import (
     Assumption,

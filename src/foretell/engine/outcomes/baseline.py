@@ -13,47 +13,13 @@ that the pull request doesn't make:
 from dataclasses import replace
 
 from foretell.engine.agent.interface import Agent
-from foretell.engine.store.pull_requests import Forge
-from foretell.errors import ForetellError
 from foretell.model.baseline import Baseline, ComparedRevisions
-from foretell.model.context import DispatchContext, TargetBranch
+from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.plan import CommitRef, PlanRequest
 from foretell.model.result import VALUES, Done
 from foretell.model.revision import is_same_commit
 from foretell.reasons import Reason
-from foretell.system.quiet import get_log
 from foretell.text.wording import abbreviate_hashes
-
-
-async def find_target_branch(forge: Forge | None, request: PlanRequest) -> TargetBranch | None:
-    """Return the target branch of the request's pull request as it is now, or None if unknown.
-
-    An error from the forge (GitHub) is only logged, because a plan is useful without the branch.
-    """
-    webhook = request.webhook
-    branch = None
-    if forge and request.github:
-        try:
-            branch = await _fetch_branch(forge, request.github, webhook.base_branch)
-        except ForetellError as error:
-            get_log().warning("target_branch.unknown", error=error.message)
-    if branch is None and webhook.merge_base:
-        branch = TargetBranch(webhook.base_branch, webhook.merge_base)
-    if branch is None:
-        return None
-
-    # Only a webhook plans the result of the merge. An API request gets the commit that it names.
-    return replace(branch, plans_merge=request.is_from_webhook)
-
-
-async def _fetch_branch(forge: Forge, head: CommitRef, name: str) -> TargetBranch | None:
-    if not name and head.pr_number:
-        pull_request = await forge.get_pull_request(head.owner, head.repo, head.pr_number)
-        name = pull_request.base if pull_request else ""
-    if not name:
-        return None
-    return await forge.compare_with_branch(head.owner, head.repo, name, head.sha)
 
 
 def add_baseline(done: Done, context: DispatchContext, agent: Agent) -> Done:

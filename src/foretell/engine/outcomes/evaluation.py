@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from foretell.engine.outcomes.applications import list_applications
 from foretell.engine.outcomes.assumptions import apply_assumption
 from foretell.engine.outcomes.rules import PolicyGate
-from foretell.engine.store.planned import FinalStatus, PlannedApplication
+from foretell.engine.planned import FinalStatus, PlannedApplication
 from foretell.model.context import DispatchContext
 from foretell.model.finding import Amendment, sort_findings
 from foretell.model.inventory import Policy

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import replace
 
-from foretell.engine.store.planned import PlannedInvocation, PlannedTarget
+from foretell.engine.planned import PlannedInvocation, PlannedTarget
 from foretell.inventory.selectors import Selectors, make_matcher
 from foretell.model.context import ComparisonMode, TargetIdentity
 from foretell.model.inventory import Policy

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from foretell.engine.outcomes.rule_selection import make_skipped_verdicts, select_rules
-from foretell.engine.store.planned import FinalStatus, PlannedApplication
+from foretell.engine.planned import FinalStatus, PlannedApplication
 from foretell.errors import ForetellError
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import ComparisonMode, DispatchContext, Side, TargetIdentity

@@ -16,7 +16,7 @@ from dataclasses import replace
 
 from foretell.bugs import format_stack
 from foretell.engine.agent.interface import EQUAL_INPUTS, Agents
-from foretell.engine.store.planned import FinalStatus
+from foretell.engine.planned import FinalStatus
 from foretell.errors import ForetellError
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Consequence, Diagnostic, assess_completeness, is_unknown

@@ -7,9 +7,9 @@ files. The saved copies are for display: each plan reads the originals again.
 
 from collections.abc import Iterator, Sequence
 
+from foretell.engine.planned import PlannedTarget
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.inventory import ObservedTarget
-from foretell.engine.store.planned import PlannedTarget
 from foretell.model.plan import Plan
 from foretell.model.plan_report import PlanReport
 

@@ -14,8 +14,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
+from foretell.engine.planned import PlanInputs
 from foretell.engine.store.interface import Tx
-from foretell.engine.store.planned import PlanInputs
 from foretell.engine.store.plans import RepositoryRecord
 from foretell.model.commit import CommitReport
 from foretell.model.invocation import Invocation

@@ -19,8 +19,8 @@ from typing import NamedTuple
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.rule_selection import select_rules
+from foretell.engine.planned import FinalStatus, PlannedApplication, PlannedTarget
 from foretell.engine.store.interface import Tx
-from foretell.engine.store.planned import FinalStatus, PlannedApplication, PlannedTarget
 from foretell.errors import AgentRejected
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import AgentRef, ApplicationResource, DispatchContext

@@ -9,12 +9,11 @@ from the pull request, so it's untrusted and its size is limited.
 """
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import timedelta
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.outcomes.baseline import find_target_branch
 from foretell.engine.outcomes.rule_selection import apply_policies
 from foretell.engine.plans.observations import save_repository_targets
 from foretell.engine.plans.outdated import lock_refreshed_plans
@@ -22,28 +21,21 @@ from foretell.engine.plans.progress import make_progress_job
 from foretell.engine.plans.repository_plan import RepositorySteps
 from foretell.engine.plans.retry import keep_costly_results, reuse_results
 from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.planned import PlanInputs, PlannedTarget
 from foretell.engine.store.pull_requests import Forge
 from foretell.engine.store.queue import Job, Step
-from foretell.engine.targets.agent_checks import AgentChecks, check_agents
-from foretell.engine.targets.base_config import add_base_config_targets
-from foretell.engine.targets.builder import TargetBuilder
+from foretell.engine.targets.builder import build_repository_targets, build_targets
 from foretell.engine.targets.render_groups import make_invoke_jobs
-from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
+from foretell.errors import AgentRejected, ForetellError, InvalidRequest, MachineFailure
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import make_version
-from foretell.model.plan import Plan, PlanId, PlanReason, PlanRequest, PlanStatus
-from foretell.model.target import SelectorMatcher
+from foretell.model.context import TargetBranch, make_version
+from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanRequest, PlanStatus
 from foretell.system.clock import Clock
+from foretell.system.quiet import get_log
 
 _SLACK_PER_JOB = timedelta(seconds=10)
 _REFRESH_POLL_INTERVAL = timedelta(seconds=5)
 MAX_COPIED_BYTES = 256 * 1024**2
 """Every invocation stores a copy of the request's values. This limits their total per plan."""
-MAX_REPOSITORY_TARGETS = 10_000
-"""The limit for a repository's own inventory. Applications within a cluster don't count."""
-MAX_REPOSITORY_AGENT_CHECKS = 100_000
-"""The limit for a repository's deployments times agents. These checks run outside the sandbox."""
 
 
 async def fan_out(  # noqa: PLR0913 - a step gets each of its services
@@ -73,10 +65,10 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
 
     # Hold no lock or connection here: the sandbox may be busy, and selectors may be slow.
     try:
-        inputs = replace(inputs, target_branch=await find_target_branch(forge, plan.request))
+        inputs = replace(inputs, target_branch=await _find_target_branch(forge, plan.request))
         if inputs.deployment.repository and repository:
             all_inputs, record = await repository.read_deployments(plan, inputs)
-            targets = await _build_repository_targets(plan, all_inputs, agents, selectors)
+            targets = await build_repository_targets(plan, all_inputs, agents, selectors)
         else:
             record = None
             targets = await build_targets(plan, inputs, agents, selectors)
@@ -149,71 +141,31 @@ def _check_request_size(request: PlanRequest, invocation_count: int) -> None:
         )
 
 
-async def build_targets(
-    plan: Plan, inputs: PlanInputs, agents: Agents, selectors: Selectors
-) -> tuple[PlannedTarget, ...]:
-    """Return the plan's targets with their invocations and contexts.
+async def _find_target_branch(forge: Forge | None, request: PlanRequest) -> TargetBranch | None:
+    """Return the target branch of the request's pull request as it is now, or None if unknown.
 
-    An invocation that can't run already has its final status, for example if no agent matches or
-    a variable has no value. Raises InvalidRequest for a selector that can't be evaluated.
+    An error from the forge (GitHub) is only logged, because a plan is useful without the branch.
     """
-    agent_checks = check_agents(plan, inputs, agents)
-    if inputs.is_trusted:
-        return await selectors.run(_expand_deployment, plan, inputs, agent_checks)
+    webhook = request.webhook
+    branch = None
+    if forge and request.github:
+        try:
+            branch = await _fetch_branch(forge, request.github, webhook.base_branch)
+        except ForetellError as error:
+            get_log().warning("target_branch.unknown", error=error.message)
+    if branch is None and webhook.merge_base:
+        branch = TargetBranch(webhook.base_branch, webhook.merge_base)
+    if branch is None:
+        return None
 
-    targets = await selectors.run_untrusted(_expand_deployment, plan, inputs, agent_checks)
-    _check_target_count(len(targets))
-    return targets
-
-
-async def _build_repository_targets(
-    plan: Plan, all_inputs: Sequence[PlanInputs], agents: Agents, selectors: Selectors
-) -> Sequence[PlannedTarget]:
-    """Return the targets of all deployments of a repository. Raises InvalidRequest."""
-    if sum(len(inputs.inventory.agents) for inputs in all_inputs) > MAX_REPOSITORY_AGENT_CHECKS:
-        raise InvalidRequest(
-            "the repository has too many deployments and job agents for a server: remove job "
-            "agents from its inventory"
-        )
-
-    checked = [(inputs, check_agents(plan, inputs, agents)) for inputs in all_inputs]
-    return await selectors.run_untrusted(_expand_repository, plan, checked)
+    # Only a webhook plans the result of the merge. An API request gets the commit that it names.
+    return replace(branch, plans_merge=request.is_from_webhook)
 
 
-def _expand_deployment(
-    plan: Plan, inputs: PlanInputs, agent_checks: AgentChecks, matches: SelectorMatcher
-) -> tuple[PlannedTarget, ...]:
-    """Build one deployment's targets in the sandbox of `Selectors`, which supplies `matches`."""
-    targets = TargetBuilder(plan, inputs, agent_checks, matches).build()
-    if not (inputs.base_configs and inputs.changes):
-        return targets
-
-    # A pull request could hide a change by also editing the inventory. So add the targets as the
-    # base branch configures them, where they differ (ADR 30).
-    def build_base_targets() -> Iterator[PlannedTarget]:
-        for config in inputs.base_configs:
-            base_inputs = replace(config, owner=inputs.owner)
-            yield from TargetBuilder(plan, base_inputs, agent_checks, matches).build()
-
-    return add_base_config_targets(targets, build_base_targets(), inputs.changes)
-
-
-def _expand_repository(
-    plan: Plan, checked: Sequence[tuple[PlanInputs, AgentChecks]], matches: SelectorMatcher
-) -> list[PlannedTarget]:
-    """Build the targets of all deployments in a single call to the sandbox."""
-    targets = [
-        replace(target, deployment=inputs.deployment.slug)
-        for inputs, agent_checks in checked
-        for target in _expand_deployment(plan, inputs, agent_checks, matches)
-    ]
-    _check_target_count(len(targets))
-    return targets
-
-
-def _check_target_count(count: int) -> None:
-    if count > MAX_REPOSITORY_TARGETS:
-        raise InvalidRequest(
-            f"the repository has {count:,} targets, and the limit for a pull request is "
-            f"{MAX_REPOSITORY_TARGETS:,}: exclude some in its inventory"
-        )
+async def _fetch_branch(forge: Forge, head: CommitRef, name: str) -> TargetBranch | None:
+    if not name and head.pr_number:
+        pull_request = await forge.get_pull_request(head.owner, head.repo, head.pr_number)
+        name = pull_request.base if pull_request else ""
+    if not name:
+        return None
+    return await forge.compare_with_branch(head.owner, head.repo, name, head.sha)

@@ -6,8 +6,9 @@ deployment, pull request and selectors.
 """
 
 from dataclasses import asdict, dataclass, replace
-from datetime import datetime, timedelta
+from datetime import timedelta
 
+from foretell.engine.planned import make_plan
 from foretell.engine.plans.progress import make_first_report_job
 from foretell.engine.store.interface import Store, Tx
 from foretell.engine.store.queue import Job, Step
@@ -35,13 +36,10 @@ from foretell.model.plan import (
 )
 from foretell.model.secret_reference import reject_secret_references
 from foretell.system.clock import Clock
-from foretell.system.ids import new_id
 
 _RATE_LIMIT_WINDOW = timedelta(minutes=1)
 _RETRY_AFTER = timedelta(seconds=10)
 _SAVE_ATTEMPTS = 3
-_REFRESH_DEADLINE = timedelta(hours=24)
-"""One change can refresh hundreds of pull requests. Waiting for a turn must not fail a check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +75,9 @@ async def submit(
     reject_secret_references({"jobAgentConfig": request.job_agent_config, "config": request.config})
 
     # All attempts use the same id, so each can find a plan that an earlier one has committed.
-    plan = make_plan(submission, PlanId(new_id()), clock.now(), limits)
+    plan = make_plan(
+        submission.workspace_id, submission.deployment_id, request, now=clock.now(), limits=limits
+    )
     commit_error: OutcomeUnknown | None = None
     for attempt in range(_SAVE_ATTEMPTS):
         try:
@@ -130,24 +130,6 @@ async def check_selectors(selectors: Selectors, request: PlanRequest) -> None:
         except InvalidRequest as error:
             problem = Problem("body", name, error.message)
             raise InvalidRequest(f"{name}: {error.message}", [problem]) from error
-
-
-def make_plan(submission: Submission, id: PlanId, now: datetime, limits: PlanLimits) -> Plan:
-    """Return a new plan for the submission, with its deadline and expiry."""
-    request = submission.request
-    retention = limits.retention if request.github is None else limits.github_retention
-    deadline = (
-        max(limits.deadline, _REFRESH_DEADLINE) if request.webhook.refresh else limits.deadline
-    )
-    return Plan(
-        id=id,
-        workspace_id=submission.workspace_id,
-        deployment_id=submission.deployment_id,
-        request=request,
-        created_at=now,
-        deadline_at=now + deadline,
-        expires_at=now + retention,
-    )
 
 
 def _digest_body(request: PlanRequest) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from typing import Protocol
 
-from foretell.engine.store.planned import FinalStatus, PlannedApplication, PlannedTarget
+from foretell.engine.planned import FinalStatus, PlannedApplication, PlannedTarget
 from foretell.model.context import DispatchContext
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, Plan, PlanId, ResultId, TargetId

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
 
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.model.changed_file import ChangedFile
 from foretell.model.commit import InventorySuggestions
 from foretell.model.context import Revisions

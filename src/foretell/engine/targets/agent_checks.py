@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.engine.targets.authority import AgentKeys
 from foretell.engine.targets.request_config import check_request_config
 from foretell.engine.targets.snapshots import SnapshotKeys, collect_snapshot_keys

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from foretell.engine.coverage.config_paths import list_required_paths
-from foretell.engine.store.planned import PlannedTarget
+from foretell.engine.planned import PlannedTarget
 from foretell.engine.targets.template_inputs import digest_config
 from foretell.system.reads import Changes
 

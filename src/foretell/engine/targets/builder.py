@@ -15,18 +15,96 @@ application. The invocations of `eu` return its results too (ADR 26).
 """
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from foretell.engine.store.planned import PlanInputs, PlannedTarget
-from foretell.engine.targets.agent_checks import AgentChecks
+from foretell.engine.agent.interface import Agents
+from foretell.engine.planned import PlanInputs, PlannedTarget
+from foretell.engine.targets.agent_checks import AgentChecks, check_agents
+from foretell.engine.targets.base_config import add_base_config_targets
 from foretell.engine.targets.invocations import InvocationBuilder
 from foretell.engine.targets.revisions import InventoryRevision, TargetKey, TargetPair
 from foretell.errors import InvalidRequest
+from foretell.inventory.selectors import Selectors
 from foretell.model.context import ApplicationResource
 from foretell.model.plan import Plan, PlanRequest, TargetId
 from foretell.model.target import PART_OF, SelectorMatcher, Target
 from foretell.system.ids import new_id
+
+MAX_REPOSITORY_TARGETS = 10_000
+"""The limit for a repository's own inventory. Applications within a cluster don't count."""
+MAX_REPOSITORY_AGENT_CHECKS = 100_000
+"""The limit for a repository's deployments times agents. These checks run outside the sandbox."""
+
+
+async def build_targets(
+    plan: Plan, inputs: PlanInputs, agents: Agents, selectors: Selectors
+) -> tuple[PlannedTarget, ...]:
+    """Return the plan's targets with their invocations and contexts.
+
+    An invocation that can't run already has its final status, for example if no agent matches or
+    a variable has no value. Raises InvalidRequest for a selector that can't be evaluated.
+    """
+    agent_checks = check_agents(plan, inputs, agents)
+    if inputs.is_trusted:
+        return await selectors.run(_expand_deployment, plan, inputs, agent_checks)
+
+    targets = await selectors.run_untrusted(_expand_deployment, plan, inputs, agent_checks)
+    _check_target_count(len(targets))
+    return targets
+
+
+async def build_repository_targets(
+    plan: Plan, all_inputs: Sequence[PlanInputs], agents: Agents, selectors: Selectors
+) -> Sequence[PlannedTarget]:
+    """Return the targets of all deployments of a repository. Raises InvalidRequest."""
+    if sum(len(inputs.inventory.agents) for inputs in all_inputs) > MAX_REPOSITORY_AGENT_CHECKS:
+        raise InvalidRequest(
+            "the repository has too many deployments and job agents for a server: remove job "
+            "agents from its inventory"
+        )
+
+    checked = [(inputs, check_agents(plan, inputs, agents)) for inputs in all_inputs]
+    return await selectors.run_untrusted(_expand_repository, plan, checked)
+
+
+def _expand_deployment(
+    plan: Plan, inputs: PlanInputs, agent_checks: AgentChecks, matches: SelectorMatcher
+) -> tuple[PlannedTarget, ...]:
+    """Build one deployment's targets in the sandbox of `Selectors`, which supplies `matches`."""
+    targets = TargetBuilder(plan, inputs, agent_checks, matches).build()
+    if not (inputs.base_configs and inputs.changes):
+        return targets
+
+    # A pull request could hide a change by also editing the inventory. So add the targets as the
+    # base branch configures them, where they differ (ADR 30).
+    def build_base_targets() -> Iterator[PlannedTarget]:
+        for config in inputs.base_configs:
+            base_inputs = replace(config, owner=inputs.owner)
+            yield from TargetBuilder(plan, base_inputs, agent_checks, matches).build()
+
+    return add_base_config_targets(targets, build_base_targets(), inputs.changes)
+
+
+def _expand_repository(
+    plan: Plan, checked: Sequence[tuple[PlanInputs, AgentChecks]], matches: SelectorMatcher
+) -> list[PlannedTarget]:
+    """Build the targets of all deployments in a single call to the sandbox."""
+    targets = [
+        replace(target, deployment=inputs.deployment.slug)
+        for inputs, agent_checks in checked
+        for target in _expand_deployment(plan, inputs, agent_checks, matches)
+    ]
+    _check_target_count(len(targets))
+    return targets
+
+
+def _check_target_count(count: int) -> None:
+    if count > MAX_REPOSITORY_TARGETS:
+        raise InvalidRequest(
+            f"the repository has {count:,} targets, and the limit for a pull request is "
+            f"{MAX_REPOSITORY_TARGETS:,}: exclude some in its inventory"
+        )
 
 
 class TargetBuilder:

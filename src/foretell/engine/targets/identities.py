@@ -9,7 +9,7 @@ identities that the target has in the base revision.
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.model.context import AgentRef, TargetIdentity
 from foretell.model.inventory import Deployment, Environment, Inventory, Resource
 from foretell.model.plan import PlanRequest

@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.store.planned import PlannedInvocation, PlannedTarget
+from foretell.engine.planned import PlannedInvocation, PlannedTarget
 from foretell.engine.store.queue import Job, Step
 from foretell.model.context import Side
 from foretell.model.invocation import Status

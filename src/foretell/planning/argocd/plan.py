@@ -8,7 +8,7 @@ the Applications that render it.
 from collections.abc import Sequence
 
 from foretell.engine.local import open_runner
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.kubernetes.argocd.application import ApplicationSummary

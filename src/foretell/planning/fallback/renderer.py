@@ -23,7 +23,7 @@ from dataclasses import replace
 from foretell.discovery.standalone import find_standalone_deployers, find_standalone_sources
 from foretell.discovery.unplanned import find_unplanned_sources
 from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.model.changed_file import Coverage
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.evidence import SourceUse

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.standalone_sources import StandaloneSources
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.inventory.load.read import LoadedInventory, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts

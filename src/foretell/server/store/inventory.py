@@ -13,8 +13,8 @@ from dataclasses import asdict, dataclass, replace
 from datetime import datetime
 from typing import Any
 
+from foretell.engine.planned import PlanInputs
 from foretell.engine.store.inventory import ObservedTarget, RecordedVersion, TargetIds, Workspace
-from foretell.engine.store.planned import PlanInputs
 from foretell.errors import Conflict, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.model.context import Deployed

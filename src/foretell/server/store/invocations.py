@@ -25,7 +25,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
 
-from foretell.engine.store.planned import (
+from foretell.engine.planned import (
     FinalStatus,
     PlannedApplication,
     PlannedInvocation,

@@ -17,7 +17,7 @@ from functools import partial
 
 import msgspec
 
-from foretell.engine.store.planned import PlanInputs
+from foretell.engine.planned import PlanInputs
 from foretell.engine.store.plans import RepositoryRecord
 from foretell.engine.store.queue import Job, Step
 from foretell.errors import IllegalTransition

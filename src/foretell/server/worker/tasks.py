@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 
 from foretell.engine.agent.interface import Agents
+from foretell.engine.attempts import DEFAULT_PLAN_TTL
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.plans.repository_deployments import RepositoryDeployments
 from foretell.engine.plans.repository_plan import RepositorySteps
@@ -22,7 +23,7 @@ from foretell.engine.steps.refresh import refresh
 from foretell.engine.steps.report import report
 from foretell.engine.steps.settle import settle
 from foretell.engine.steps.submit import Submission, submit
-from foretell.engine.steps.sweep import DEFAULT_PLAN_TTL, sweep
+from foretell.engine.steps.sweep import sweep
 from foretell.engine.store.interface import Store
 from foretell.engine.store.pull_requests import Forge
 from foretell.engine.store.queue import Step

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from foretell.engine.store.planned import FinalStatus
+from foretell.engine.planned import FinalStatus
 from foretell.engine.store.queue import Job, Step
 from foretell.errors import OutcomeUnknown, Unavailable
 from foretell.model.invocation import Status

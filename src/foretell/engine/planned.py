@@ -7,7 +7,7 @@ resource, such as `web` on `prod-eu`. An *invocation* is one agent planning one 
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from foretell.errors import AgentRejected
 from foretell.model.context import (
@@ -23,12 +23,26 @@ from foretell.model.diagnostic import Assumption
 from foretell.model.finding import Amendment
 from foretell.model.inventory import Deployment, Inventory
 from foretell.model.invocation import Status
-from foretell.model.plan import EnvironmentId, InvocationId, ResourceId, TargetId
+from foretell.model.limits import PlanLimits
+from foretell.model.plan import (
+    DeploymentId,
+    EnvironmentId,
+    InvocationId,
+    Plan,
+    PlanId,
+    PlanRequest,
+    ResourceId,
+    TargetId,
+    WorkspaceId,
+)
 from foretell.model.result import Done
 from foretell.model.target import Target
 from foretell.model.verdict import Verdict
-from foretell.system.ids import derive_id
+from foretell.system.ids import derive_id, new_id
 from foretell.system.reads import Changes
+
+_REFRESH_DEADLINE = timedelta(hours=24)
+"""One change can refresh hundreds of pull requests. Waiting for a turn must not fail a check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,3 +177,27 @@ class FinalStatus:
             message = "; ".join((done.failure, *done.message.splitlines()))
             return cls(Status.ERRORED, AgentRejected.reason, message)
         return cls(Status.COMPLETED, "", done.message)
+
+
+def make_plan(
+    workspace_id: WorkspaceId,
+    deployment_id: DeploymentId,
+    request: PlanRequest,
+    *,
+    now: datetime,
+    limits: PlanLimits,
+) -> Plan:
+    """Return a new plan for the request, with its deadline and expiry."""
+    retention = limits.retention if request.github is None else limits.github_retention
+    deadline = (
+        max(limits.deadline, _REFRESH_DEADLINE) if request.webhook.refresh else limits.deadline
+    )
+    return Plan(
+        id=PlanId(new_id()),
+        workspace_id=workspace_id,
+        deployment_id=deployment_id,
+        request=request,
+        created_at=now,
+        deadline_at=now + deadline,
+        expires_at=now + retention,
+    )
