@@ -21,11 +21,8 @@ from pathlib import Path
 import httpx
 
 from bench import Line
-from foretell.engine.plans.progress import make_first_report_job, make_progress_job
 from foretell.forges.github.auth import AppAuth
 from foretell.forges.github.client import Github
-from foretell.forges.github.plan_writer import ReporterOptions
-from foretell.forges.github.reporter import GithubReporter
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.invocation import Status
@@ -49,6 +46,9 @@ from foretell.model.summary import summarize
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.diffs.diff_groups import group_diffs
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
+from foretell.server.plans.progress import make_first_report_job, make_progress_job
+from foretell.server.reporting.plan_writer import ReporterOptions
+from foretell.server.reporting.reporter import GithubReporter
 from foretell.server.store.postgres import open_database
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.system.settings import Settings

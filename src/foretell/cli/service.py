@@ -192,7 +192,8 @@ def _confirm_new_key(settings: Settings) -> None:
 
 async def _replace_secret_key(settings: Settings) -> None:
     """Record this machine's secret key as the installation's. Only the key's id is saved."""
-    from foretell.engine.installation_key import make_installation_key_id, read_installation_key
+    from foretell.engine.installation_key import read_installation_key
+    from foretell.server.setup import make_installation_key_id
     from foretell.server.store.postgres import open_database
 
     key = read_installation_key(settings)

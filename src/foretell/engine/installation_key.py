@@ -8,9 +8,8 @@ import os
 import secrets
 from pathlib import Path
 
-from foretell.engine.store.interface import Store
-from foretell.errors import Conflict, InvalidRequest
-from foretell.model.digest import MIN_KEY_BYTES, digest_with_key
+from foretell.errors import InvalidRequest
+from foretell.model.digest import MIN_KEY_BYTES
 from foretell.system.settings import Settings
 
 FILE_NAME = "secret.key"
@@ -32,29 +31,6 @@ def read_installation_key(settings: Settings) -> bytes:
             f"cannot read or write the secret key {path}: {error.strerror}. Set"
             " FORETELL_SECRET_KEY, or set FORETELL_DATA_DIR to a writable directory"
         ) from error
-
-
-async def verify_installation_key(settings: Settings, store: Store) -> bytes:
-    """Return the installation key. Raises Conflict if the other workers use a different one.
-
-    The first worker saves its key's id in the database, and the others compare theirs with it.
-    """
-    key = read_installation_key(settings)
-    key_id = make_installation_key_id(key)
-    async with store.begin() as tx:
-        saved_id = await tx.get_or_set_installation_key_id(key_id)
-    if saved_id != key_id:
-        raise Conflict(
-            "this process has a different secret key than the other workers. Set"
-            f" FORETELL_SECRET_KEY to their key, or copy their {FILE_NAME}. If that key is lost,"
-            " `foretell migrate --new-secret-key` replaces it with the key of this machine"
-        )
-    return key
-
-
-def make_installation_key_id(key: bytes) -> str:
-    """Return a digest that identifies the key in the database without revealing it."""
-    return digest_with_key("key-id", key)
 
 
 def _read_or_create(path: Path) -> bytes:

@@ -1,4 +1,4 @@
-"""Connect to forges: with the settings of a server, or with the variables of a CI job."""
+"""Connect to the forge of a CI job, with the job's variables."""
 
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager
@@ -6,33 +6,12 @@ from importlib import import_module
 from pkgutil import iter_modules
 
 from foretell import forges
-from foretell.engine.store.interface import Store
-from foretell.engine.store.reports import Reporter
 from foretell.errors import InvalidRequest
-from foretell.forges.github.client import Github
-from foretell.forges.github.plan_writer import ReporterOptions
-from foretell.forges.github.reporter import GithubReporter
 from foretell.forges.pipeline import CiJob, CiSystem, PullRequestClient, RepositoryClient
-from foretell.model.digest import derive_key
 from foretell.system.settings import Settings
 
 _COMMENT_NEEDS_CI = "--comment works only in {systems}. To print the comment, use --output markdown"
 _FORGE_NEEDS_CI = "Foretell can reach the forge only in a job of {systems}"
-
-
-def make_reporters(
-    settings: Settings, store: Store, github: Github | None, installation_key: bytes
-) -> list[Reporter]:
-    """Return the configured reporters."""
-    if github is None:
-        return []
-    options = ReporterOptions(
-        prefix=settings.github_check_prefix,
-        checks_limit=settings.github_checks_limit,
-        public_url=settings.public_url,
-        signing_key=derive_key(installation_key, "github marker"),
-    )
-    return [GithubReporter(store, github, options)]
 
 
 def open_pull_request(

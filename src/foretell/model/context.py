@@ -13,7 +13,7 @@ secrets, never their values.
 
 Fields are hard to change: third-party agents read these classes through `foretell.agents`, a
 server stores them as JSON (see `server/store/stored_names.py` for renames), and
-`engine/plans/retry.py` hashes all fields but the ids to detect that an input has changed.
+`server/plans/retry.py` hashes all fields but the ids to detect that an input has changed.
 """
 
 from dataclasses import asdict, dataclass, field, replace

@@ -1,4 +1,4 @@
-"""Quotas and lifetimes of plans. `engine/steps/submit.py` applies them to each new plan."""
+"""Quotas and lifetimes of plans. `server/steps/submit.py` applies them to each new plan."""
 
 from dataclasses import dataclass
 from datetime import timedelta

@@ -3,7 +3,7 @@
 An overridden denial no longer blocks, but stays visible, with the people and reasons. A rule that
 failed to evaluate can't be overridden, because its result is unknown.
 
-`engine/steps/override.py` (on a server) and `approvals/overrides.py` (in CI) authorize each person
+`server/steps/override.py` (on a server) and `approvals/overrides.py` (in CI) authorize each person
 and create the overrides. This module only counts them. `Override` and `OverrideRequirement` are
 part of the API's schema, and are stored as JSON (see `server/store/stored_names.py` for renames).
 """

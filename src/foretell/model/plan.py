@@ -1,6 +1,6 @@
 """A plan: a request to preview one version of a deployment, and the state of that request.
 
-The steps in `engine/steps/` move a plan through its life cycle:
+The steps in `server/steps/` move a plan through its life cycle:
 
     submit     creates it as `computing`
     fan_out    saves its targets, and an invocation for each agent of each
@@ -82,7 +82,7 @@ class CommitRef:
 class WebhookContext:
     """Details for reporting a plan on GitHub. The server sets them; a client can't.
 
-    A plan from the API has only `other_deployment_count`. `engine/steps/pull_request/` sets the
+    A plan from the API has only `other_deployment_count`. `server/steps/pull_request/` sets the
     other fields for plans that a webhook starts.
 
     Attributes:

@@ -1,7 +1,7 @@
 """GitHub webhook events, and the filters that decide which pull requests a server plans.
 
 `forges/github/events.py` parses a webhook delivery into an `Event`. The server queues it under the
-key from `get_pr_or_commit_key`, and `engine/steps/pull_request/` then starts the plans. Keys are:
+key from `get_pr_or_commit_key`, and `server/steps/pull_request/` then starts the plans. Keys are:
 
     github.com/acme/shop#7        a pull request
     github.com/acme/shop#7@SHA    its merge group: the commit that a merge queue tests for it

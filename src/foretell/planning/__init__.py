@@ -6,7 +6,6 @@ from one of these entry points:
     local.py            two revisions that the user trusts
     pull_request.py     a pull request, which must not choose the rules that evaluate it
     job.py              a pull request in a CI job
-    server.py           a pull request on a server, where planning is split into jobs
 
 After `planner.py` has planned the known targets, these run in order:
 

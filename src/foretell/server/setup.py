@@ -12,20 +12,22 @@ from typing import TYPE_CHECKING
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.agent.registry import Registry, has_plugin_agents
-from foretell.engine.installation_key import verify_installation_key
+from foretell.engine.installation_key import FILE_NAME, read_installation_key
 from foretell.engine.local import make_runner, make_tools
 from foretell.engine.store.interface import Store
 from foretell.engine.store.queue import Step
+from foretell.errors import Conflict
 from foretell.forges.github.client import Github
 from foretell.forges.github.connection import find_github_host, open_github
 from foretell.forges.github.forge import GithubForge
 from foretell.forges.github.redelivery import keep_redelivering
-from foretell.forges.registry import make_reporters
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
-from foretell.planning.server import PullRequestSteps
+from foretell.model.digest import digest_with_key
 from foretell.policy.opa import Opa
 from foretell.server.metrics import create_series, record_github_failure
+from foretell.server.plans.repository_planner import PullRequestSteps
+from foretell.server.reporting.reporter import make_reporters
 from foretell.server.store.postgres import open_database, open_store
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
@@ -222,3 +224,26 @@ async def serve_metrics(backend: Backend) -> AsyncIterator[str]:
     app = create_metrics_app(backend.store)
     async with serve_app(app, settings.host, settings.metrics_port) as url:
         yield f"{url}/metrics"
+
+
+async def verify_installation_key(settings: Settings, store: Store) -> bytes:
+    """Return the installation key. Raises Conflict if the other workers use a different one.
+
+    The first worker saves its key's id in the database, and the others compare theirs with it.
+    """
+    key = read_installation_key(settings)
+    key_id = make_installation_key_id(key)
+    async with store.begin() as tx:
+        saved_id = await tx.get_or_set_installation_key_id(key_id)
+    if saved_id != key_id:
+        raise Conflict(
+            "this process has a different secret key than the other workers. Set"
+            f" FORETELL_SECRET_KEY to their key, or copy their {FILE_NAME}. If that key is lost,"
+            " `foretell migrate --new-secret-key` replaces it with the key of this machine"
+        )
+    return key
+
+
+def make_installation_key_id(key: bytes) -> str:
+    """Return a digest that identifies the key in the database without revealing it."""
+    return digest_with_key("key-id", key)

@@ -7,7 +7,6 @@ from functools import reduce
 
 import pytest
 
-from foretell.engine.plans.repository_deployments import RepositoryDeployments
 from foretell.engine.targets.request_config import find_agents
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import parse_untrusted_inventory
@@ -19,6 +18,7 @@ from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.model.target import explain_no_targets
 from foretell.model.verdict import VerdictStatus
+from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from tests.support.engine.harness import EngineHarness, make_policy
 

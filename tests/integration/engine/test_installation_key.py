@@ -6,13 +6,9 @@ from pathlib import Path
 import pytest
 from pydantic import SecretStr
 
-from foretell.engine.installation_key import (
-    FILE_NAME,
-    make_installation_key_id,
-    read_installation_key,
-    verify_installation_key,
-)
+from foretell.engine.installation_key import FILE_NAME, read_installation_key
 from foretell.errors import Conflict, InvalidRequest
+from foretell.server.setup import make_installation_key_id, verify_installation_key
 from foretell.server.store.postgres import open_store
 from foretell.system.settings import Settings
 

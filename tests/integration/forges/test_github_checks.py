@@ -8,10 +8,10 @@ import pytest
 
 from foretell.errors import Unavailable
 from foretell.forges.github.auth import INSTALLATION_PERMISSIONS
-from foretell.forges.github.plan_writer import ReporterOptions
 from foretell.model.invocation import Status
 from foretell.model.plan import EnvironmentId, PlanReason, WebhookContext
 from foretell.model.verdict import Denial
+from foretell.server.reporting.plan_writer import ReporterOptions
 from tests.support.forges.github_clients import SHA
 from tests.support.forges.reporter_harness import (
     DENIED,

@@ -9,9 +9,9 @@ import pytest
 from foretell.engine.store.reports import ReportLocation
 from foretell.errors import RateLimited, Unavailable
 from foretell.forges.comment import make_marker
-from foretell.forges.github.plan_writer import ReporterOptions
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanReason, PlanRequest
+from foretell.server.reporting.plan_writer import ReporterOptions
 from tests.support.forges.github_clients import SHA
 from tests.support.forges.reporter_harness import OTHER_SHA, ReporterHarness, make_target, supersede
 from tests.support.services.github import Fault, Limits

@@ -11,10 +11,10 @@ import pytest
 from foretell.engine.store.queue import Step
 from foretell.engine.store.reports import HeadOwner, ReportLocation
 from foretell.errors import AgentRejected
-from foretell.forges.github.plan_writer import PlanWriter
 from foretell.model.limits import PlanLimits
 from foretell.model.pull_request import PullRequestFilters
 from foretell.model.result import Done
+from foretell.server.reporting.plan_writer import PlanWriter
 from foretell.testing.scripted import CHANGED, ScriptedAgent, ScriptEntry, make_result
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.server.stepped_server import (

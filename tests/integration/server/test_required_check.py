@@ -8,7 +8,7 @@ from typing import Any
 import psycopg
 import pytest
 
-from foretell.engine.steps.pull_request.notices import WAITING
+from foretell.server.steps.pull_request.notices import WAITING
 from tests.support.server.hosted_repository import (
     WEB,
     HostedRepository,

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.plans.repository_plan import FirstRound
-from foretell.engine.steps import conclude
 from foretell.errors import MachineFailure, Unavailable
 from foretell.kubernetes.agent.base import KubernetesAgent
 from foretell.model.context import DispatchContext
-from foretell.planning.server import PullRequestSteps
+from foretell.server.plans.repository_plan import FirstRound
+from foretell.server.plans.repository_planner import PullRequestSteps
+from foretell.server.steps import conclude
 from tests.support.canary import assert_absent
 from tests.support.everyday.argocd_files import (
     APP,

@@ -84,7 +84,7 @@ async def serve_shop(shop: Shop, database: str) -> AsyncIterator[RepositoryServe
         patch.setenv("SHOP_REPOSITORY", f"{url}/shop/.git")
         # No further push will come.
         patch.setattr(
-            "foretell.engine.steps.pull_request.step._compute_debounce_delay", lambda *_: None
+            "foretell.server.steps.pull_request.step._compute_debounce_delay", lambda *_: None
         )
         async with run_server(database, shop.directory / "server", "acme/shop", **tools) as live:
             yield RepositoryServer(live)

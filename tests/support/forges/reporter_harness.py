@@ -10,8 +10,6 @@ from foretell.engine.store.interface import Store
 from foretell.errors import RateLimited
 from foretell.forges.github.auth import Auth, TokenAuth
 from foretell.forges.github.client import Github
-from foretell.forges.github.plan_writer import ReporterOptions
-from foretell.forges.github.reporter import GithubReporter
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Evidence
@@ -38,6 +36,8 @@ from foretell.model.rollup import aggregate_targets
 from foretell.model.state import InvocationState, ResultState, TargetState
 from foretell.model.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
+from foretell.server.reporting.plan_writer import ReporterOptions
+from foretell.server.reporting.reporter import GithubReporter
 from foretell.server.store.postgres import open_store
 from foretell.system.ids import new_id
 from foretell.testing.agents import FakeRateLimiter

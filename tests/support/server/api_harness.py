@@ -12,7 +12,6 @@ import uvicorn
 from fastapi import FastAPI
 
 from foretell.engine.agent.interface import Agent
-from foretell.engine.plans.repository_deployments import RepositoryDeployments
 from foretell.engine.store.inventory import Workspace
 from foretell.errors import InvalidRequest, Problem
 from foretell.inventory.secrets import SecretResolver
@@ -38,6 +37,7 @@ from foretell.model.verdict import Rule
 from foretell.server.api.app import create_app
 from foretell.server.api.services import Services
 from foretell.server.auth.tokens import Grant, create_token
+from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.server.store.postgres import PostgresStore
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions

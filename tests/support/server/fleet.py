@@ -9,10 +9,6 @@ from typing import Any
 import httpx
 
 from foretell.engine.outcomes.rules import PolicyGate
-from foretell.engine.steps.fan_out import fan_out
-from foretell.engine.steps.invoke import invoke
-from foretell.engine.steps.settle import settle
-from foretell.engine.steps.submit import Submission, submit
 from foretell.errors import AgentRejected
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.selectors import Selectors
@@ -31,6 +27,10 @@ from foretell.model.limits import PlanLimits
 from foretell.model.plan import CommitRef, JsonObject, Plan, PlanRequest, make_page_path
 from foretell.model.result import Done, Kind, KindResult, Outcome
 from foretell.model.verdict import Denial, Rule, Verdict, VerdictStatus
+from foretell.server.steps.fan_out import fan_out
+from foretell.server.steps.invoke import invoke
+from foretell.server.steps.settle import settle
+from foretell.server.steps.submit import Submission, submit
 from foretell.server.store.postgres import PostgresStore, open_store
 from foretell.server.web.app import add_pages
 from foretell.system.isolation.sandbox import ThreadIsolation

@@ -189,7 +189,7 @@ async def host_repository(
     branches = Branches(directory / "shop", files, {}, {})
     with serve_git(directory) as address, pytest.MonkeyPatch.context() as patch:
         patch.setattr(
-            "foretell.engine.steps.pull_request.step._compute_debounce_delay", lambda *_: None
+            "foretell.server.steps.pull_request.step._compute_debounce_delay", lambda *_: None
         )
         settings["terraform_repositories"] = (address,)
         async with run_server(database, directory, REPOSITORY, **settings) as server:

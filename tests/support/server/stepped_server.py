@@ -19,8 +19,6 @@ import pytest
 from foretell.engine.store.queue import Job, Step
 from foretell.errors import RateLimited, Unavailable
 from foretell.forges.github.forge import GithubForge
-from foretell.forges.github.plan_writer import ReporterOptions
-from foretell.forges.github.reporter import GithubReporter
 from foretell.model.inventory import Deployment, Environment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import DeploymentId, EnvironmentId, JsonObject
@@ -30,6 +28,8 @@ from foretell.model.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.server.api.app import create_app
 from foretell.server.api.services import Services
 from foretell.server.auth.tokens import Grant, create_token
+from foretell.server.reporting.plan_writer import ReporterOptions
+from foretell.server.reporting.reporter import GithubReporter
 from foretell.server.worker.tasks import Tasks
 from foretell.system.ids import new_id
 from foretell.testing.clock import ManualClock

@@ -7,14 +7,14 @@ from typing import Any
 
 import httpx
 
-from foretell.engine.plans.repository_deployments import RepositoryDeployments
-from foretell.engine.steps.pull_request import PullRequestServices, pull_request
-from foretell.engine.steps.submit import Submission, submit
 from foretell.inventory.template import Templates
 from foretell.model.inventory import Deployment, InventoryItem
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import DeploymentId, Plan, PlanRequest, WorkspaceId
 from foretell.model.pull_request import PullRequestFilters, make_pr_key
+from foretell.server.plans.repository_deployments import RepositoryDeployments
+from foretell.server.steps.pull_request import PullRequestServices, pull_request
+from foretell.server.steps.submit import Submission, submit
 from foretell.server.store.postgres import PostgresStore
 from tests.support.forges.github_events import SECRET, FakeForge, Pull, send_event
 from tests.support.server.api_harness import ApiHarness, make_api_harness

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.cli.demo.tools import find_demo_helm
 from foretell.cli.options import get_command_name
-from foretell.engine.steps.record import Recording, record
 from foretell.engine.store.inventory import Workspace
 from foretell.inventory.changes import index_items
 from foretell.inventory.identity import make_workspace_id
@@ -22,6 +21,7 @@ from foretell.model.inventory import InventoryKind
 from foretell.model.plan import PlanRequest, WorkspaceId, make_page_path
 from foretell.model.roles import Role
 from foretell.model.target import select_inventory_targets
+from foretell.server.steps.record import Recording, record
 from foretell.system.settings import Settings
 
 if TYPE_CHECKING:
@@ -85,9 +85,9 @@ async def create_example(backend: "Backend") -> Path:
 
 async def _submit_demo_plan(backend: "Backend") -> _DemoAccess:
     """Submit the demo plan, and create the credentials to see it."""
-    from foretell.engine.steps.submit import Submission, submit
     from foretell.server.auth.sessions import SESSION_TTL, create_login_code
     from foretell.server.auth.tokens import Grant, create_token
+    from foretell.server.steps.submit import Submission, submit
 
     store = backend.store
     clock = backend.clock

@@ -1,7 +1,7 @@
 """The storage interface for overrides: decisions to accept a change that a policy rule denied.
 
 The plan of a later push *inherits* an override if the denied change is still the same. To detect
-that, each covered denial is stored with digests. See `engine/plans/inherited_overrides.py`.
+that, each covered denial is stored with digests. See `server/plans/inherited_overrides.py`.
 """
 
 from collections.abc import Sequence

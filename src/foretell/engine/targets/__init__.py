@@ -1,12 +1,11 @@
 """Build a plan's targets, such as the cluster `eu` in `prod`, and the input of each agent call.
 
-Start reading at `builder.py`. `steps/fan_out.py` runs these stages:
+Start reading at `build_targets` in `builder.py`, which runs these stages:
 
     agent_checks.py    collects the properties of the installed agents
     builder.py         selects the targets from the base's and the head's inventory (`revisions.py`)
     invocations.py     builds each agent's input for the builder
     snapshots.py       restores the inventory with which the current version was deployed
-    render_groups.py   groups the calls that one worker should run together
 
 These modules are security boundaries:
 

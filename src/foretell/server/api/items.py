@@ -14,7 +14,6 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from foretell.engine.plans.outdated import find_changed_deployments, mark_outdated
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.inventory import Workspace
 from foretell.errors import Conflict, InvalidRequest, NotFound, Problem, ToolUnusable
@@ -37,6 +36,7 @@ from foretell.model.verdict import list_rules
 from foretell.server.api.inventory_losses import find_lost_versions, find_shared_repositories
 from foretell.server.api.item_parsing import copy_with_id, parse_inventory_body, parse_item_body
 from foretell.server.api.services import Services
+from foretell.server.plans.outdated import find_changed_deployments, mark_outdated
 
 MODELS: Mapping[InventoryKind, type[BaseModel]] = {
     InventoryKind.DEPLOYMENT: DeploymentModel,

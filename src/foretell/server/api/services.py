@@ -8,9 +8,6 @@ import structlog
 from fastapi import Request
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.plans.repository_deployments import RepositoryDeployments
-from foretell.engine.plans.repository_plan import load_commit_report
-from foretell.engine.steps.submit import Submission, submit
 from foretell.engine.store.interface import Store, Tx
 from foretell.errors import Expired, NotFound
 from foretell.inventory.identity import parse_uuid
@@ -24,6 +21,9 @@ from foretell.report.document.encoding import encode_report
 from foretell.report.document.schema import DiffMode
 from foretell.server.api.responses import ETaggedDocument, add_etag
 from foretell.server.auth.dependencies import Access
+from foretell.server.plans.repository_deployments import RepositoryDeployments
+from foretell.server.plans.repository_plan import load_commit_report
+from foretell.server.steps.submit import Submission, submit
 from foretell.system.clock import Clock
 from foretell.system.isolation.sandbox import Isolation
 
@@ -57,7 +57,7 @@ class Services:
     webhook_secret: bytes | None = field(default=None, repr=False)
 
     async def submit(self, submission: Submission) -> Plan:
-        """Save and return a new plan; see `engine/steps/submit.py`."""
+        """Save and return a new plan; see `server/steps/submit.py`."""
         return await submit(
             self.store, self.selectors, self.clock, self.limits, submission=submission
         )

@@ -27,7 +27,6 @@ from typing import Annotated
 from fastapi import APIRouter, Header, HTTPException, Request, Response, Security
 from fastapi.security import APIKeyHeader
 
-from foretell.engine.steps.pull_request import DELIVERY_RETENTION
 from foretell.engine.store.pull_requests import Delivery
 from foretell.engine.store.queue import Job, Step
 from foretell.errors import InvalidRequest, Problem
@@ -36,6 +35,7 @@ from foretell.model.pull_request import Event, PlanComment, PullRequestEvent, ge
 from foretell.server.api.openapi import describe_problems
 from foretell.server.api.requests import parse_json_object, read_chunks, read_media_type
 from foretell.server.api.services import get_services
+from foretell.server.steps.pull_request import DELIVERY_RETENTION
 
 MAX_BYTES = 25_000_000
 _MAX_BYTES_IN_MEMORY = 1_000_000

@@ -10,7 +10,6 @@ from enum import StrEnum
 
 from fastapi import Request, Response
 
-from foretell.engine.plans.commit_report import list_current_plans
 from foretell.engine.store.interface import Tx
 from foretell.engine.store.inventory import Workspace
 from foretell.engine.store.pull_requests import PullRequestState
@@ -23,6 +22,7 @@ from foretell.report.html.query import Query
 from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.server.api.services import get_services
+from foretell.server.plans.commit_report import list_current_plans
 from foretell.server.web.access import authenticate
 from foretell.server.web.base import render_response
 

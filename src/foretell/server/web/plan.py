@@ -10,9 +10,6 @@ import asyncio
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
 
-from foretell.engine.plans.retry import make_retry_key
-from foretell.engine.steps.override import OverrideRequest, override
-from foretell.engine.steps.submit import Submission
 from foretell.errors import Conflict, InvalidRequest, NotFound
 from foretell.model.override import normalize_token_name
 from foretell.model.plan import Plan, PlanStatus, make_page_path
@@ -31,6 +28,9 @@ from foretell.server.api.requests import validate
 from foretell.server.api.routes.overrides import require_person
 from foretell.server.api.services import Services, get_services
 from foretell.server.auth.dependencies import Access
+from foretell.server.plans.retry import make_retry_key
+from foretell.server.steps.override import OverrideRequest, override
+from foretell.server.steps.submit import Submission
 from foretell.server.web.base import read_form, redirect
 from foretell.server.web.plan_views import authorize_plan, load_view
 from foretell.server.web.render import render

@@ -3,7 +3,7 @@
     [pull_request →] submit → fan_out → invoke → settle [→ conclude] → report
 
 A plan has *targets*, such as clusters. An *invocation* is the call of one *agent*, such as Argo CD
-or Terraform, for one target. `foretell.engine.steps` describes the steps.
+or Terraform, for one target. `foretell.server.steps` describes the steps.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,17 +13,6 @@ from datetime import timedelta
 from foretell.engine.agent.interface import Agents
 from foretell.engine.attempts import DEFAULT_PLAN_TTL
 from foretell.engine.outcomes.rules import PolicyGate
-from foretell.engine.plans.repository_deployments import RepositoryDeployments
-from foretell.engine.plans.repository_plan import RepositorySteps
-from foretell.engine.steps.conclude import conclude
-from foretell.engine.steps.fan_out import fan_out
-from foretell.engine.steps.invoke import invoke
-from foretell.engine.steps.pull_request import PullRequestServices, pull_request
-from foretell.engine.steps.refresh import refresh
-from foretell.engine.steps.report import report
-from foretell.engine.steps.settle import settle
-from foretell.engine.steps.submit import Submission, submit
-from foretell.engine.steps.sweep import sweep
 from foretell.engine.store.interface import Store
 from foretell.engine.store.pull_requests import Forge
 from foretell.engine.store.queue import Step
@@ -42,6 +31,17 @@ from foretell.model.plan import (
 )
 from foretell.model.pull_request import PullRequestFilters
 from foretell.policy.validator import Validator
+from foretell.server.plans.repository_deployments import RepositoryDeployments
+from foretell.server.plans.repository_plan import RepositorySteps
+from foretell.server.steps.conclude import conclude
+from foretell.server.steps.fan_out import fan_out
+from foretell.server.steps.invoke import invoke
+from foretell.server.steps.pull_request import PullRequestServices, pull_request
+from foretell.server.steps.refresh import refresh
+from foretell.server.steps.report import report
+from foretell.server.steps.settle import settle
+from foretell.server.steps.submit import Submission, submit
+from foretell.server.steps.sweep import sweep
 from foretell.server.worker.queue import Handler
 from foretell.system.clock import Clock
 from foretell.system.isolation.sandbox import Isolation

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.plans.repository_deployments import RepositoryDeployments
 from foretell.inventory.selectors import Selectors
+from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.server.store.postgres import PostgresStore
 from foretell.system.isolation.sandbox import ThreadIsolation
 from tests.support.server.api_harness import NO_WAIT, ApiHarness, make_api_harness

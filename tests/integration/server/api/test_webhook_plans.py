@@ -7,8 +7,6 @@ from datetime import timedelta
 import pytest
 from structlog.testing import capture_logs
 
-from foretell.engine.steps.pull_request.step import _compute_debounce_delay
-from foretell.engine.steps.submit import Submission, submit
 from foretell.engine.store.pull_requests import Reaction
 from foretell.engine.store.reports import ReportLocation
 from foretell.errors import Forbidden, Unavailable
@@ -17,6 +15,8 @@ from foretell.model.inventory import PlanSettings, Resource
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import CommitRef, DeploymentId, PlanId, PlanRequest, ResourceId
 from foretell.model.pull_request import Forks, PullRequestFilters
+from foretell.server.steps.pull_request.step import _compute_debounce_delay
+from foretell.server.steps.submit import Submission, submit
 from foretell.server.store.postgres import PostgresStore
 from tests.support.forges.github_events import Pull, make_sha
 from tests.support.server.api_harness import run_worker
@@ -659,7 +659,7 @@ async def test_dropping_an_event_keeps_the_later_ones(
         raise Unavailable("GitHub is down")
 
     await webhook.process(webhook.pull.event("opened"))
-    monkeypatch.setattr("foretell.engine.steps.pull_request.state.has_write_access", fail)
+    monkeypatch.setattr("foretell.server.steps.pull_request.state.has_write_access", fail)
     await webhook.deliver(webhook.pull.comment("foretell plan"), "issue_comment")
     webhook.api.clock.ahead = timedelta(hours=1)
     webhook.pull.update(state="closed")

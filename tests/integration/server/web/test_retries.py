@@ -5,12 +5,12 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.engine.steps.report import report
-from foretell.engine.steps.submit import cancel
 from foretell.engine.store.reports import ReportLocation
 from foretell.model.finding import Finding, Severity
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, Plan, PlanId
 from foretell.model.result import Done, Unsupported
+from foretell.server.steps.report import report
+from foretell.server.steps.submit import cancel
 from tests.support.engine.fakes import RecordingReporter
 from tests.support.server.fleet import PULL_REQUEST, Fleet, get_page_path, make_results
 from tests.support.server.pages import NEXT_PUSH, find_target, read_page

@@ -8,8 +8,6 @@ import pytest
 
 from foretell.cli.options import Output
 from foretell.cli.output import write_stored_plan
-from foretell.engine.steps.report import report as report_plan
-from foretell.engine.steps.submit import cancel
 from foretell.model.commit import CommitReport
 from foretell.model.evidence import Evidence
 from foretell.report.document.schema import DiffMode
@@ -18,6 +16,8 @@ from foretell.report.html.query import Query
 from foretell.report.markdown.check import make_plan_check, make_target_check
 from foretell.report.markdown.comment import format_comment
 from foretell.server.api.events import stream_plan_events
+from foretell.server.steps.report import report as report_plan
+from foretell.server.steps.submit import cancel
 from foretell.server.web.live import _PageUpdater
 from foretell.testing.scripted import CHANGED
 from tests.support.engine.fakes import RecordingReporter

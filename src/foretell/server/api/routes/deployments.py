@@ -11,9 +11,6 @@ from typing import Annotated
 
 from fastapi import APIRouter, HTTPException, Path, Request, Response
 
-from foretell.engine.plans.outdated import mark_outdated
-from foretell.engine.steps.record import Recording, record
-from foretell.engine.steps.submit import check_selectors
 from foretell.engine.store.inventory import ObservedTarget
 from foretell.errors import InvalidRequest
 from foretell.model.inventory import Deployment, Environment, Inventory, InventoryKind, Resource
@@ -45,6 +42,9 @@ from foretell.server.api.requests import (
 from foretell.server.api.responses import make_json_response
 from foretell.server.api.services import Services, get_services, require_deployment
 from foretell.server.auth.dependencies import Access, Recorder, Viewer
+from foretell.server.plans.outdated import mark_outdated
+from foretell.server.steps.record import Recording, record
+from foretell.server.steps.submit import check_selectors
 
 router = APIRouter(prefix="/v1/workspaces/{workspaceId}/deployments", tags=["inventory"])
 

@@ -4,7 +4,7 @@ A mandatory rule that denies a change fails the pull request's check. An *overri
 decision to accept the change anyway. The policy sets the role and the number of people it takes.
 
 The required role differs by policy, so `override_rule` itself only requires `Viewer`. The real
-check is in `engine/steps/override.py`, which calls `Person.has_role` with the policy's role. This
+check is in `server/steps/override.py`, which calls `Person.has_role` with the policy's role. This
 module must therefore guarantee that:
 
 - The person's name and role come from the authenticated caller, never from the body.
@@ -16,7 +16,6 @@ from typing import Any
 
 from fastapi import APIRouter, Request, Response
 
-from foretell.engine.steps.override import OverrideRequest, OverrideResult, Person, override
 from foretell.engine.store.overrides import OverrideRecord
 from foretell.errors import Forbidden
 from foretell.model.roles import Role
@@ -40,6 +39,7 @@ from foretell.server.api.routes.plans import DEFAULT_PAGE_SIZE, Cursor, PageSize
 from foretell.server.api.services import get_services, require_plan, require_uuid
 from foretell.server.auth.dependencies import Admin, Viewer
 from foretell.server.auth.tokens import Caller, includes_role
+from foretell.server.steps.override import OverrideRequest, OverrideResult, Person, override
 
 router = APIRouter(prefix="/v1/workspaces/{workspaceId}", tags=["plans"])
 

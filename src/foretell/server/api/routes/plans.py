@@ -21,7 +21,6 @@ import structlog
 from fastapi import APIRouter, Header, Path, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
-from foretell.engine.steps.submit import Submission, cancel
 from foretell.engine.store.interface import Tx
 from foretell.errors import (
     Conflict,
@@ -78,6 +77,7 @@ from foretell.server.api.services import (
     wait_for_plan,
 )
 from foretell.server.auth.dependencies import Access, Planner, Viewer, authorize_viewer
+from foretell.server.steps.submit import Submission, cancel
 
 router = APIRouter(prefix="/v1/workspaces/{workspaceId}/deployments/{deploymentId}", tags=["plans"])
 

@@ -1,0 +1,15 @@
+"""Operations on stored plans, shared by the steps and the server's API.
+
+    repository_deployments.py  finds the deployments to plan for a repository
+    repository_plan.py         stores all deployments of a repository as one plan
+    repository_planner.py      plans them, at the commits that `repository_revisions.py` chooses
+    render_groups.py           groups the agent calls that one worker should run together
+    retry.py                   reuses the successful results of an earlier plan
+    outdated.py                finds and marks the plans whose inputs have changed
+    progress.py                schedules the reports of a running plan
+    completion.py              completes a plan, with `inherited_overrides.py` and `observations.py`
+    commit_report.py           combines the webhook's plans of a commit into one report
+    scoped_plans.py            does the same for requested plans with different selectors
+
+Start reading at `completion.py`.
+"""

@@ -1,0 +1,182 @@
+"""Derive the webhook's comments and checks from the stored pull requests and plans (ADR 63).
+
+The webhook starts one `Plan` (a job) for each deployment, an application or Terraform module. Its
+result is a `PlanReport`, and a `CommitReport` lists several of those in `plans`. Plans are
+submitted one by one, so `web` can finish before `database` has a plan. The check must then wait.
+
+A comment belongs to a pull request, but a check to a commit, for which anybody can open a second
+pull request. `choose_check` therefore considers all of them.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from datetime import timedelta
+
+from foretell.engine.store.interface import Tx
+from foretell.engine.store.pull_requests import PullRequestState
+from foretell.engine.store.reports import CheckNotice
+from foretell.errors import RateLimited
+from foretell.model.commit import CommitReport
+from foretell.model.conclusion import Conclusion, needs_comment
+from foretell.model.plan import DeploymentId, Plan, PlanRequest
+from foretell.model.plan_report import PlanReport
+from foretell.report.risk import assess_risk
+from foretell.server.plans.repository_plan import load_commit_report
+
+_EXPIRED = CheckNotice(
+    "A plan has expired: comment `foretell plan`",
+    "The server no longer has all plans of this commit, so it can't tell whether they pass.",
+    Conclusion.ACTION_REQUIRED,
+)
+_WORST_FIRST = (
+    Conclusion.FAILURE,
+    Conclusion.ACTION_REQUIRED,
+    Conclusion.CANCELED,
+    None,
+    Conclusion.NEUTRAL,
+    Conclusion.SKIPPED,
+    Conclusion.SUCCESS,
+)
+_RETRY_DELAY = timedelta(seconds=2)
+
+
+@dataclass(frozen=True, slots=True)
+class HeadReport:
+    """The report on a pull request's head.
+
+    Attributes:
+        report: None if the head has no plan.
+        notice: The reason why plans are missing, or None if all exist. They may still be running.
+        needs_comment: Whether to create a comment if there is none yet.
+        is_refresh: Whether the newest plan is a refresh, which must not repeat an unchanged text.
+        is_outdated: Whether a plan is outdated, and no refresh will change that.
+    """
+
+    report: CommitReport | None
+    notice: CheckNotice | None
+    needs_comment: bool = False
+    is_refresh: bool = False
+    is_outdated: bool = False
+
+
+def choose_check(heads: Sequence[HeadReport]) -> CommitReport | CheckNotice:
+    """Return the worst result among the pull requests of one commit and target branch.
+
+    A result outranks the notice of an unplanned pull request. Otherwise, a stranger could block a
+    commit by proposing it from a fork.
+    """
+    results: list[CommitReport | CheckNotice] = []
+    notices: list[CommitReport | CheckNotice] = []
+    for head in heads:
+        has_failed = head.report is not None and head.report.conclusion is Conclusion.FAILURE
+        if head.notice and (has_failed or head.notice is _EXPIRED):
+            results.append(head.notice)
+        elif head.notice:
+            notices.append(head.notice)
+        elif head.report:
+            results.append(head.report)
+    return min(results or notices, key=lambda check: _WORST_FIRST.index(check.conclusion))
+
+
+async def load_head_report(
+    tx: Tx, state: PullRequestState, make_url: Callable[[PlanReport], str]
+) -> HeadReport:
+    """Return the report on an open pull request. `make_url` returns a plan's page, or "".
+
+    Raises RateLimited while a missing plan is on its way, so that the check stays as it is.
+    """
+    plans = await list_current_plans(tx, state)
+    notice = await _explain_missing_plans(tx, state, plans)
+    if not plans:
+        return HeadReport(report=None, notice=notice)
+
+    parts: list[CommitReport] = []
+    has_noteworthy_plan = False
+    for head_plan in plans:
+        if plan_report := await tx.get_report(head_plan.id):
+            plan_report = replace(plan_report, id=head_plan.shown_as or head_plan.id)
+            # Drop the details for a plan's own comment: its commit (`github`), which the merged
+            # report names once, and its differences from the previous `push`.
+            plan_report = replace(plan_report, url=make_url(plan_report), github=None, push=None)
+            part = await load_commit_report(tx, head_plan, plan_report)
+            parts.append(part)
+            has_noteworthy_plan = has_noteworthy_plan or _is_noteworthy(head_plan, part)
+
+    all_submitted = notice is None
+    merged = _merge_reports(plans[0].request, parts, all_submitted=all_submitted)
+
+    # A single deployment gets a comment even for "No changes".
+    is_single_result = all_submitted and len(merged.plans) == 1 and not merged.is_computing
+    should_comment = is_single_result or has_noteworthy_plan or merged.has_unplanned_changes
+    return HeadReport(
+        merged,
+        notice,
+        needs_comment=should_comment,
+        is_refresh=plans[0].request.webhook.refresh is not None,
+        is_outdated=any(plan.stays_outdated for plan in plans),
+    )
+
+
+def _merge_reports(
+    request: PlanRequest, parts: Sequence[CommitReport], *, all_submitted: bool
+) -> CommitReport:
+    """Merge the parts. The risk is rated if all have finished, and one lists the changed files."""
+    plan_reports = [plan_report for part in parts for plan_report in part.plans]
+    merged = CommitReport(
+        tag=request.tag,
+        plans=tuple(sorted(plan_reports, key=lambda report: report.deployment_slug)),
+        files=tuple(file for part in parts for file in part.files),
+        ambiguities=tuple(text for part in parts for text in part.ambiguities),
+        github=request.github,
+        inventory_changes=tuple(text for part in parts for text in part.inventory_changes),
+        suggestions=next((part.suggestions for part in parts if part.suggestions), None),
+        files_url=f"{request.webhook.repository_url}/blob/{request.tag}/",
+    )
+    if merged.is_computing or not any(part.lists_files for part in parts):
+        return merged
+    # While plans are missing, `is_whole=False` keeps the risk at "unknown" or worse.
+    merged = replace(merged, is_whole=all_submitted)
+    return replace(merged, risk=assess_risk(merged))
+
+
+async def list_current_plans(tx: Tx, state: PullRequestState) -> list[Plan]:
+    """Return the plan that decides each deployment for a pull request's head, newest first."""
+    newest: dict[DeploymentId, Plan] = {}
+    for plan in await tx.list_webhook_plans(state):
+        if not plan.is_pending_refresh:
+            newest.setdefault(plan.deployment_id, plan)
+    return list(newest.values())
+
+
+async def _explain_missing_plans(
+    tx: Tx, state: PullRequestState, plans: Sequence[Plan]
+) -> CheckNotice | None:
+    # The `pull_request` step marks the head as planned only after it has submitted every plan.
+    if not state.is_head_planned:
+        return state.notice or _EXPIRED
+
+    planned_ids = {plan.deployment_id for plan in plans}
+    if planned_ids.issuperset(state.planned_deployments):
+        return None if plans else state.notice or _EXPIRED
+
+    # That step supersedes the old plans before it saves the new state.
+    key = state.pull_request.key
+    if await tx.list_pending_deliveries(key) or await tx.get_pull_request_state(key) != state:
+        raise RateLimited("the pull request's plans are being replaced", _RETRY_DELAY)
+
+    missing_ids = set(state.planned_deployments) - planned_ids
+    if any(plan.deployment_id in missing_ids for plan in await tx.list_webhook_plans(state)):
+        raise RateLimited("a refresh is adding a plan", _RETRY_DELAY)
+    return _EXPIRED
+
+
+def _is_noteworthy(plan: Plan, part: CommitReport) -> bool:
+    """Return whether a deployment merits a comment. The plan of a whole repository has several."""
+    webhook = plan.request.webhook
+    return any(
+        webhook.is_requested
+        or needs_comment(
+            report.status, report.reason, report.summary, is_untouched=webhook.is_untouched
+        )
+        for report in part.plans
+    )

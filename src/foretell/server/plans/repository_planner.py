@@ -1,0 +1,183 @@
+"""On a server: fetch a pull request's repository, and plan it as a pipeline does (ADR 51).
+
+A server splits `plan_commit` into jobs. The step `fan_out` calls `read_deployments`, and workers
+plan those deployments' targets: the *first round*. The step `conclude` then runs the later rounds.
+It may run on another machine, so it fetches and reads the same two commits again.
+
+A *workspace* is a tenant of the server. Its config is trusted, and has one deployment, the *owner*,
+that stands for the whole repository. The deployments that the repository defines are untrusted.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import structlog
+
+from foretell.discovery.ambiguities import Ambiguity
+from foretell.discovery.repository import RepositoryOrigin
+from foretell.engine.agent.errors import limit_attempts, mask_errors
+from foretell.engine.agent.interface import AgentTools
+from foretell.engine.agent.repository import fetch_checkout
+from foretell.engine.in_memory import PlanRunner, PreparedPlan
+from foretell.engine.planned import PlanInputs
+from foretell.engine.store.plans import RepositoryRecord
+from foretell.errors import AgentUnavailable
+from foretell.inventory.load.schema import DEFAULT_FILE
+from foretell.inventory.locator import OLD_FILE, InventoryLocator
+from foretell.model.context import Checkout, Revisions
+from foretell.model.inventory import Deployment, RepositorySettings
+from foretell.model.plan import Plan, PlanId
+from foretell.planning.change import PlannedChange
+from foretell.planning.commit import conclude_commit
+from foretell.planning.planner import Planner
+from foretell.planning.pull_request import PullRequestFiles, read_pull_request
+from foretell.server.plans.repository_plan import ConcludedCommit, FirstRound
+from foretell.server.plans.repository_revisions import find_revisions
+from foretell.system.checkout_provider import CheckoutProvider
+from foretell.system.ids import new_id
+from foretell.system.isolation.sandbox import reject_expensive_input
+from foretell.text.urls import Url, parse_url_or_path
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, kw_only=True)
+class _StoredPlanPlanner(Planner):
+    """Runs the later rounds of a plan that the server has stored."""
+
+    stored_plan: Plan
+    owner: Deployment
+    provider: CheckoutProvider
+
+    async def prepare(self, inputs: PlanInputs) -> PreparedPlan:
+        # Setting the owner limits the inputs to the URLs and settings that the workspace allows.
+        restricted = replace(inputs, owner=self.owner)
+        # Agents cache renders by the id of the plan, so each round needs its own.
+        plan = replace(self.stored_plan, id=PlanId(new_id()))
+        return await self.runner.prepare_within(plan, self.workspace, restricted)
+
+    async def fetch_history(self, checkout: Checkout, depth: int) -> Path:
+        url = self.runner.secrets.resolve(checkout.url)
+        with mask_errors(url.secrets):
+            return await self.provider.fetch_history(url.value, checkout.revision, depth)
+
+
+class PullRequestSteps:
+    """Implements `RepositorySteps`, for the steps `fan_out` and `conclude`."""
+
+    def __init__(self, tools: AgentTools, runner: PlanRunner) -> None:
+        self._tools = tools
+        self._runner = runner
+        self._checkouts = CheckoutProvider(tools.settings)
+
+    async def read_deployments(
+        self, plan: Plan, workspace: PlanInputs
+    ) -> tuple[Sequence[PlanInputs], RepositoryRecord]:
+        """Return the inputs of the repository's deployments, and a record for `conclude`."""
+        settings = workspace.deployment.repository
+        assert settings is not None, "the deployment stands for a repository"
+        revisions = await _retry_briefly(
+            partial(
+                find_revisions,
+                plan.request,
+                settings,
+                workspace.target_branch,
+                provider=self._checkouts,
+                tools=self._tools,
+            )
+        )
+
+        change = await self._read_change(plan, settings, revisions)
+        for warning in change.inventory_review.warnings:
+            structlog.get_logger().warning("inventory.deprecated", plan_id=plan.id, detail=warning)
+
+        names = {inputs.deployment.slug: inputs.deployment.name for inputs in change.all_inputs}
+        all_inputs = [replace(inputs, owner=workspace.deployment) for inputs in change.all_inputs]
+        return all_inputs, RepositoryRecord(settings, revisions, names)
+
+    async def conclude(self, first_round: FirstRound) -> ConcludedCommit:
+        """Run the later rounds in this process, and return the commit's report."""
+        plan = first_round.plan
+        record = first_round.record
+        workspace = first_round.workspace
+        change = await self._read_change(plan, record.settings, record.revisions)
+
+        # A server evaluates the workspace's rules, and never those of a repository.
+        policies = workspace.inventory.policies
+        unused = {policy.name for policy in change.policies} - {policy.name for policy in policies}
+        ambiguities = [*change.ambiguities, *map(_describe_unused_policy, sorted(unused))]
+        change = replace(change, policies=policies, ambiguities=ambiguities)
+
+        planner = _StoredPlanPlanner(
+            self._runner,
+            change.workspace,
+            plan.request,
+            policies,
+            stored_plan=plan,
+            owner=workspace.deployment,
+            provider=self._checkouts,
+        )
+        with reject_expensive_input("reading the changed files"):
+            report = await conclude_commit(
+                change, planner, first_round.reports, is_whole=not plan.request.has_selectors
+            )
+        return ConcludedCommit(report, planner.invocations)
+
+    def _find_origin(self, plan: Plan, settings: RepositorySettings) -> RepositoryOrigin:
+        """Return the URL by which the repository's manifests refer to it, without credentials."""
+        webhook = plan.request.webhook
+        if webhook.pull_request_key:
+            return RepositoryOrigin(webhook.repository_url, webhook.default_branch)
+
+        location = parse_url_or_path(self._tools.secrets.resolve(settings.url).value)
+        if not isinstance(location, Url):
+            return RepositoryOrigin(directory_name=location.name)
+        path = location.repository.partition("?")[0]
+        return RepositoryOrigin(f"https://{location.host}/{path}")
+
+    async def _read_change(
+        self, plan: Plan, settings: RepositorySettings, revisions: Revisions
+    ) -> PlannedChange:
+        with mask_errors():
+            fetched = [
+                await _retry_briefly(
+                    partial(fetch_checkout, checkout, self._checkouts, self._tools, plan.id)
+                )
+                for checkout in revisions
+            ]
+            changes = await self._checkouts.planned.compare(*fetched)
+
+        origin = self._find_origin(plan, settings)
+        # Treat the former default file name as the default, so that its deprecation is reported.
+        path = DEFAULT_FILE if settings.inventory == OLD_FILE else settings.inventory
+        locator = InventoryLocator((Path(path),))
+        files = PullRequestFiles(*revisions, changes, origin, locator)
+        with reject_expensive_input("finding the deployments of the repository"):
+            return await self._tools.isolation.run(read_pull_request, files)
+
+
+async def _retry_briefly(fetch: Callable[[], Awaitable[T]]) -> T:
+    """Retry an outage of the git host with backoff, until `limit_attempts` makes the error final.
+
+    If AgentUnavailable reached the queue, the job would be retried until the plan's deadline.
+    """
+    attempt = 1
+    while True:
+        try:
+            with limit_attempts(attempt, is_local=False):
+                return await fetch()
+        except AgentUnavailable:
+            await asyncio.sleep(2 ** (attempt - 1))
+            attempt += 1
+
+
+def _describe_unused_policy(name: str) -> Ambiguity:
+    text = (
+        f"Do you want this server to evaluate the policy {name}? It doesn't read rules from the "
+        "repository. To resolve this, add the policy to the workspace's inventory."
+    )
+    return Ambiguity(text, paths=(), suggestion={})

@@ -1,0 +1,120 @@
+"""Show the webhook's plans of a commit: a comment on each of its pull requests, and one check.
+
+The report is derived from the stored state alone (ADR 63). It's read and written under a lease, so
+the last writer always shows the newest state.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from functools import partial
+
+from foretell.engine.store.interface import Store
+from foretell.engine.store.reports import (
+    CheckNotice,
+    Head,
+    HeadOwner,
+    ReportLocation,
+)
+from foretell.forges.check_names import identify_head_check
+from foretell.forges.github.checks import SUPERSEDED_CHECK
+from foretell.forges.github.client import Github
+from foretell.model.conclusion import Conclusion
+from foretell.model.plan_report import OUTDATED_NOTE
+from foretell.model.pull_request import PullRequest
+from foretell.report.markdown.check import CheckContent, make_commit_check
+from foretell.report.markdown.commit import format_commit_comment
+from foretell.report.markdown.next_steps import list_server_steps
+from foretell.server.plans.commit_report import HeadReport, choose_check, load_head_report
+from foretell.server.reporting.plan_checks import NamedCheck
+from foretell.server.reporting.plan_writer import (
+    FOOTER,
+    PlanWriter,
+    ReportChannel,
+    ReporterOptions,
+    open_plan_writer,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class HeadReporter:
+    """Reports on one commit."""
+
+    store: Store
+    github: Github
+    options: ReporterOptions
+    head: Head
+
+    async def report(self) -> None:
+        """Write the comments and the check. Raises Unavailable or RateLimited for a retry."""
+        async with self._open_writer(pr_number=None) as writer:
+            async with self.store.begin() as tx:
+                states = await tx.list_pull_requests_of_head(self.head)
+                open_checks = await tx.list_open_checks(writer.location)
+
+            reports_by_check = defaultdict(list)
+            for pull in (state.pull_request for state in states):
+                if report := await self._report_pull_request(pull):
+                    check = identify_head_check(
+                        self.options.prefix, self.head.workspace_id, pull.base, pull.default_branch
+                    )
+                    reports_by_check[check].append(report)
+                await writer.keep_lease()  # a few slow comments would outlast it
+
+            for (external_id, name), reports in reports_by_check.items():
+                await writer.write_check(NamedCheck(external_id, name, _make_head_check(reports)))
+
+            written_ids = {external_id for external_id, _ in reports_by_check}
+            for previous in open_checks:
+                if previous.external_id not in written_ids:  # no open pull request needs it
+                    await writer.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
+
+    async def _report_pull_request(self, pull: PullRequest) -> HeadReport | None:
+        """Write a pull request's comment, and return its report. None if it has just moved on."""
+        if pull.is_merge_group:
+            return await self._load_report(pull)
+
+        # Read under the comment's lease, so that an earlier head never replaces a newer one.
+        async with self._open_writer(pull.number) as writer:
+            if report := await self._load_report(pull):
+                await _write_comment(writer, report)
+        return report
+
+    async def _load_report(self, pull: PullRequest) -> HeadReport | None:
+        async with self.store.begin() as tx:
+            state = await tx.get_pull_request_state(pull.key)
+            if state is None or (state.head, state.pull_request.base) != (self.head, pull.base):
+                return None
+            return await load_head_report(tx, state, self.options.make_url)
+
+    def _open_writer(self, pr_number: int | None) -> AbstractAsyncContextManager[PlanWriter]:
+        head = self.head
+        location = ReportLocation(
+            head.workspace_id, head.owner, head.repo, pr_number, commit=head.sha
+        )
+        channel = ReportChannel(self.store, self.github, location)
+        return open_plan_writer(channel, HeadOwner(), self.options.signing_key)
+
+
+async def _write_comment(writer: PlanWriter, report: HeadReport) -> None:
+    if commit := report.report:
+        steps = list_server_steps(commit)
+        outdated_note = f"{OUTDATED_NOTE} Comment `foretell plan` to update it."
+        await writer.write_comment(
+            partial(format_commit_comment, commit, footer=FOOTER, next_steps=steps),
+            force=not (commit.is_computing or report.is_refresh),
+            may_create=report.needs_comment,
+            notes=[outdated_note] if report.is_outdated else [],
+        )
+    elif report.notice and report.notice.conclusion is Conclusion.SUCCESS:
+        # The deployment that the comment is about has been deleted.
+        text = f"### Foretell: {report.notice.title}"
+        await writer.write_comment(lambda _: text, force=False, may_create=False)
+
+
+def _make_head_check(reports: Sequence[HeadReport]) -> CheckContent:
+    chosen = choose_check(reports)
+    if isinstance(chosen, CheckNotice):
+        return CheckContent(chosen.title, chosen.summary, text="", conclusion=chosen.conclusion)
+    return make_commit_check(chosen)

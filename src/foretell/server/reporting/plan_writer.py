@@ -1,0 +1,247 @@
+"""Write a plan's comment and checks to GitHub, and store what was written.
+
+Several workers can report on one pull request. Two mechanisms keep them from overwriting each
+other (see `engine/store/reports.py`):
+
+- The *lease* is a database lock that expires. `open_plan_writer` holds it, so that one worker
+  writes at a time.
+- A plan *claims* the comment and each check in the database. After that, older plans skip them.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from typing import TypeVar
+
+import structlog
+
+from foretell.engine.store.interface import Store
+from foretell.engine.store.reports import (
+    UNCONFIRMED,
+    HeadOwner,
+    Lease,
+    PublishedCheck,
+    ReportLocation,
+)
+from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, RateLimited
+from foretell.forges.comment import CommentWriter, make_marker
+from foretell.forges.errors import CredentialsRejected
+from foretell.forges.github.auth import GithubRepository
+from foretell.forges.github.checks import REMOVED_TARGET_CHECK, SUPERSEDED_CHECK, make_check_writer
+from foretell.forges.github.client import Github
+from foretell.forges.github.comment import GithubComments
+from foretell.model.digest import digest
+from foretell.model.plan import Plan, make_page_path
+from foretell.model.plan_report import PlanReport
+from foretell.report.markdown.check import CheckContent
+from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
+from foretell.server.reporting.plan_checks import NamedCheck
+from foretell.system.ids import new_id
+
+FOOTER = "*See the plans in Foretell for more.*"
+_LEASE_TIMEOUT = timedelta(minutes=3)
+"""A lease ends after this time unless it's renewed. Long enough for one request and its retries."""
+_LEASE_RETRY_DELAY = timedelta(seconds=5)
+_CREDENTIALS_RETRY_DELAY = timedelta(minutes=5)
+_PERMANENT_ERRORS = (InvalidRequest, NotFound, Forbidden, Conflict)
+"""These are logged, and the rest of the report continues."""
+_log = structlog.get_logger()
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class ReporterOptions:
+    """Settings of comments and checks.
+
+    Attributes:
+        prefix: The first word of each check's name.
+        checks_limit: All targets of a plan share one check if the plan has more targets than this,
+            or if more deployments than this use the repository.
+        signing_key: Signs the hidden marker that identifies Foretell's comment.
+        public_url: The server's URL, for links to the plan's page. "" omits the links.
+    """
+
+    prefix: str = "foretell"
+    checks_limit: int = 20
+    signing_key: bytes = field(default=b"", repr=False)
+    public_url: str = ""
+
+    def make_url(self, report: PlanReport) -> str:
+        """Return the URL of a plan's page, or "" if the server has no public URL."""
+        path = make_page_path(report.workspace, report.deployment_slug, report.id)
+        return self.public_url + path if self.public_url else ""
+
+
+@dataclass(frozen=True, slots=True)
+class ReportChannel:
+    """The pull request or commit to report on, with access to GitHub and to its stored state."""
+
+    store: Store
+    github: Github
+    location: ReportLocation
+
+    @property
+    def repository(self) -> GithubRepository:
+        return GithubRepository(self.location.owner, self.location.repo)
+
+    async def write_check(self, previous: PublishedCheck, name: str, check: CheckContent) -> None:
+        """Write a check that the caller has claimed, and store its new state."""
+        writer = make_check_writer(self.github, self.repository)
+        # After an error, GitHub may have either content, so the next write must not be skipped.
+        written: PublishedCheck | None = replace(
+            previous, name=previous.name or name, digest=UNCONFIRMED
+        )
+        try:
+            written = await suppress_permanent_errors(
+                writer.write(previous, name, check), f"check {name}"
+            )
+        finally:
+            if written is not None and written != previous:
+                async with self.store.begin() as tx:
+                    await tx.save_check(self.location, written)
+
+
+@asynccontextmanager
+async def open_plan_writer(
+    channel: ReportChannel, plan: Plan | HeadOwner, signing_key: bytes
+) -> AsyncIterator["PlanWriter"]:
+    """Yield a writer that holds the lease. Raises RateLimited if another worker has the lease."""
+    writer_id = new_id()
+    async with channel.store.begin() as tx:
+        lease = await tx.acquire_lease(channel.location, plan, writer_id, _LEASE_TIMEOUT)
+    if lease is None:
+        raise RateLimited("another worker is updating this pull request", _LEASE_RETRY_DELAY)
+
+    try:
+        yield PlanWriter(channel, plan, lease, writer_id, signing_key=signing_key)
+    finally:
+        async with channel.store.begin() as tx:
+            await tx.release_lease(channel.location, writer_id)
+
+
+@dataclass(frozen=True, slots=True)
+class PlanWriter:
+    """Writes one plan's comment and checks, inside the block of `open_plan_writer`."""
+
+    channel: ReportChannel
+    plan: Plan | HeadOwner
+    lease: Lease
+    writer_id: str
+    signing_key: bytes = field(repr=False)
+
+    @property
+    def store(self) -> Store:
+        return self.channel.store
+
+    @property
+    def location(self) -> ReportLocation:
+        return self.channel.location
+
+    async def write_comment(
+        self,
+        format_text: Callable[[int], str],
+        *,
+        force: bool,
+        may_create: bool = True,
+        notes: Sequence[str] = (),
+    ) -> None:
+        """Write `format_text(max_length)` as the comment, unless a newer plan has claimed it.
+
+        Args:
+            force: Write even an unchanged text, because the comment may have been deleted.
+            may_create: If false, only update an existing comment.
+            notes: Lines of Markdown to highlight above the text.
+        """
+        pr_number = self.location.pr_number
+        if pr_number is None or not self.lease.is_newest:
+            return
+        comment_may_exist = bool(self.lease.comment_digest)
+        if not comment_may_exist and not may_create:
+            return
+
+        marker = make_marker(self.location, self.signing_key)
+        preface = "".join(f"> [!NOTE]\n> {note}\n\n" for note in notes)
+
+        def format_body(limit: int) -> str:
+            return f"{marker}\n{preface}{format_text(limit - MARKER_LENGTH - len(preface))}"
+
+        body_digest = digest("comment1", format_body(COMMENT_LIMIT))
+        if body_digest == self.lease.comment_digest and not force:
+            return
+        is_still_newest = await self._renew_lease()
+        if not is_still_newest:
+            return
+
+        # Record the attempt, so that later reports write the comment if GitHub's reply is lost.
+        await self._save_comment(self.lease.comment_id, UNCONFIRMED)
+        comments = GithubComments(self.channel.github, self.channel.repository, pr_number)
+        writer = CommentWriter(comments, marker, may_create=may_create)
+        comment_id = await suppress_permanent_errors(
+            writer.write(self.lease.comment_id, format_body), "comment"
+        )
+        if comment_id is not None:
+            await self._save_comment(comment_id, body_digest)
+
+    async def _save_comment(self, comment_id: int | None, body_digest: str) -> None:
+        async with self.store.begin() as tx:
+            await tx.save_comment(self.location, comment_id, body_digest)
+
+    async def write_check(self, check: NamedCheck) -> None:
+        """Write a check, unless a newer plan has claimed it."""
+        async with self.store.begin() as tx:
+            previous = await tx.claim_check(self.location, self.plan, check.external_id)
+            await tx.renew_lease(self.location, self.plan.id, self.writer_id, _LEASE_TIMEOUT)
+            if previous is not None and not previous.name:
+                # Record the attempt, so that later plans find the check if the reply is lost.
+                await tx.save_check(self.location, replace(previous, name=check.name))
+        if previous is not None:
+            await self.channel.write_check(previous, check.name, check.content)
+
+    async def complete_other_checks(
+        self, written_ids: Container[str], *, has_all_targets: bool
+    ) -> None:
+        """End the commit's checks that no plan writes any more, so that they don't block the merge.
+
+        Unless the plans have all targets, a finished check keeps its result.
+        """
+        async with self.store.begin() as tx:
+            checks = await tx.list_claimable_checks(self.location, self.plan)
+        for previous in checks:
+            if previous.external_id in written_ids:
+                continue
+            if has_all_targets:
+                await self.channel.write_check(previous, previous.name, REMOVED_TARGET_CHECK)
+            elif previous.is_open or previous.digest == UNCONFIRMED:
+                await self.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
+
+    async def cancel_checks(self, *, is_plan_superseded: bool) -> None:
+        """Cancel the unfinished checks of this plan if it's superseded, or else of older plans."""
+        async with self.store.begin() as tx:
+            abandoned = await tx.list_abandoned_checks(
+                self.location, self.plan, is_plan_superseded=is_plan_superseded
+            )
+        for previous in abandoned:
+            await self.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
+
+    async def keep_lease(self) -> None:
+        """Renew a `HeadOwner`'s lease. Raises RateLimited if another worker has taken it."""
+        if not await self._renew_lease():
+            raise RateLimited("another worker is updating this commit", _LEASE_RETRY_DELAY)
+
+    async def _renew_lease(self) -> bool:
+        """Renew the lease, and return whether this plan is still the newest one to report."""
+        async with self.store.begin() as tx:
+            return await tx.renew_lease(self.location, self.plan.id, self.writer_id, _LEASE_TIMEOUT)
+
+
+async def suppress_permanent_errors(request: Awaitable[T], subject: str) -> T | None:
+    """Return the result. On a permanent error, log that `subject` was refused and return None."""
+    try:
+        return await request
+    except _PERMANENT_ERRORS as error:
+        _log.warning("report.refused", what=subject, error=error.message)
+        if isinstance(error, CredentialsRejected):
+            # An admin will fix these. Dropping the report would leave a stale check for good.
+            raise RateLimited(error.message, _CREDENTIALS_RETRY_DELAY) from error
+        return None

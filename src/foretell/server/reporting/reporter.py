@@ -1,0 +1,249 @@
+"""Show a server's plans on GitHub: a comment on the pull request, and checks on its head.
+
+Workers finish plans in any order, and may report the same plan several times. A slow plan of an
+earlier push must not overwrite a newer result, and a retry must not post a second comment. So the
+report of a requested plan takes these steps:
+
+1. Find the pull request and its head commit.
+2. Acquire the *lease*, a database lock that expires, so that one worker writes at a time.
+3. Cancel the unfinished checks of older plans. If this plan is itself superseded, cancel its own
+   checks instead, and stop.
+4. Write the comment and each check, unless a newer plan has claimed it in the database.
+
+`plan_checks.py` chooses the checks, and `plan_writer.py` does the writing under the lease.
+`head_reporter.py` shows the webhook's plans.
+"""
+
+from collections.abc import Iterable, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from dataclasses import replace
+from functools import partial
+
+import structlog
+
+from foretell.engine.store.interface import Store
+from foretell.engine.store.reports import (
+    Head,
+    HeadOwner,
+    Reporter,
+    ReportLocation,
+)
+from foretell.forges.github.client import Github
+from foretell.forges.github.forge import HeadCommit, find_head
+from foretell.model.conclusion import Conclusion
+from foretell.model.digest import derive_key
+from foretell.model.plan import Plan, PlanReason, PlanStatus
+from foretell.model.plan_report import OUTDATED_NOTE, PlanReport
+from foretell.report.markdown.check import make_commit_check
+from foretell.report.markdown.comment import describe_earlier_plans, format_comment
+from foretell.report.markdown.commit import format_commit_comment
+from foretell.report.markdown.next_steps import list_server_steps
+from foretell.server.plans.repository_plan import load_commit_report
+from foretell.server.plans.scoped_plans import ScopedReports, group_visible_plans
+from foretell.server.reporting.head_reporter import HeadReporter
+from foretell.server.reporting.plan_checks import NamedCheck, PlanChecks
+from foretell.server.reporting.plan_writer import (
+    FOOTER,
+    PlanWriter,
+    ReportChannel,
+    ReporterOptions,
+    open_plan_writer,
+    suppress_permanent_errors,
+)
+from foretell.system.settings import Settings
+
+_PlansWithReports = Sequence[tuple[Plan, PlanReport]]
+"""The visible plans of one pull request, newest first."""
+
+_UNVERIFIED_REPOSITORY_MESSAGE = (
+    "the server that received the plan request didn't verify that the repository belongs to the "
+    "workspace: set the GitHub credentials on all servers"
+)
+_log = structlog.get_logger()
+
+
+class GithubReporter:
+    """The `Reporter` for GitHub. It ignores plans without a commit on GitHub."""
+
+    def __init__(self, store: Store, github: Github, options: ReporterOptions) -> None:
+        self._store = store
+        self._github = github
+        self._options = options
+
+    async def report(self, plan: Plan, report: PlanReport) -> None:
+        """Write the comment and the checks of a plan, and of its commit's other requested plans.
+
+        Raises Unavailable or RateLimited if the caller should retry. If GitHub rejects a
+        request permanently, the worker logs `report.refused`.
+        """
+        with structlog.contextvars.bound_contextvars(plan=plan.id):
+            head = await self._find_head(plan)
+            if head is None or plan.request.github is None:
+                return
+
+            location = ReportLocation(
+                scope_id=plan.deployment_id,
+                owner=head.repository.owner,
+                repo=head.repository.name,
+                pr_number=head.pr_number,
+                commit=head.commit,
+            )
+            is_superseded = plan.reason is PlanReason.SUPERSEDED
+            requested: Sequence[Plan] = [plan]
+            if not is_superseded:
+                async with self._store.begin() as tx:
+                    requested = await tx.list_requested_plans(location, plan.request.github.sha)
+
+            plans_by_pull = group_visible_plans(requested or [plan], default_number=head.pr_number)
+            plans = plans_by_pull.pop(head.pr_number, [plan])
+            channel = ReportChannel(self._store, self._github, location)
+            async with open_plan_writer(channel, plans[0], self._options.signing_key) as writer:
+                # Pull requests share a commit's checks, so write those as the newest plan of all.
+                check_writer = replace(writer, plan=requested[0] if requested else plan)
+                is_replaced = is_superseded or head.is_superseded
+                await writer.cancel_checks(is_plan_superseded=is_replaced)
+                if head.is_superseded:
+                    await check_writer.complete_other_checks((), has_all_targets=False)
+                if is_replaced or not (pairs := await self._load_reports(plans, report)):
+                    return
+
+                await self._write_comment(writer, pairs, is_closed=head.is_closed)
+                async with self._lock_commit(channel):
+                    prevailing = await self._list_prevailing_checks(
+                        writer, plans_by_pull.values(), is_closed=head.is_closed
+                    )
+                    await self._write_checks(check_writer, pairs, prevailing)
+
+    def _lock_commit(self, channel: ReportChannel) -> AbstractAsyncContextManager[object]:
+        """Hold the commit's lease, so that another pull request's result can't be overwritten."""
+        if channel.location.pr_number is None:
+            return nullcontext()  # the caller's lease is that of the commit
+        commit = replace(channel, location=replace(channel.location, pr_number=None))
+        return open_plan_writer(commit, HeadOwner(), self._options.signing_key)
+
+    async def _load_reports(
+        self, plans: Sequence[Plan], loaded: PlanReport | None = None
+    ) -> _PlansWithReports:
+        """Return the plans with their reports, without reading a single plan's report again."""
+        pairs = []
+        async with self._store.begin() as tx:
+            for plan in plans:
+                is_loaded = loaded is not None and len(plans) == 1 and plan.id == loaded.id
+                if report := loaded if is_loaded else await tx.get_report(plan.id):
+                    pairs.append((plan, replace(report, url=self._options.make_url(report))))
+        return pairs
+
+    async def _write_comment(
+        self, writer: PlanWriter, pairs: _PlansWithReports, *, is_closed: bool
+    ) -> None:
+        reports = ScopedReports([report for _, report in pairs])
+        oldest, _ = pairs[-1]  # if a plan has all targets and changed files, it's this one
+        merged = reports.merge()
+        async with self._store.begin() as tx:
+            is_repository_plan = await tx.get_repository_record(oldest.id) is not None
+            commit = await load_commit_report(tx, oldest, merged)
+
+        deciding = reports.list_deciding()
+        steps = list_server_steps(replace(commit, plans=tuple(deciding)))
+        if is_repository_plan:  # one plan for all deployments of a repository
+            format_text = partial(format_commit_comment, commit, footer=FOOTER, next_steps=steps)
+        else:
+            format_text = partial(format_comment, merged, next_steps=steps)
+        notes = describe_earlier_plans(deciding[1:])
+        if not is_closed and any(report.is_outdated for report in deciding):
+            notes.insert(0, f"{OUTDATED_NOTE} Request a new plan.")
+        is_final = not (commit.is_computing or is_closed)
+        await writer.write_comment(format_text, force=is_final, notes=notes)
+
+    async def _list_prevailing_checks(
+        self, writer: PlanWriter, other_pulls: Iterable[Sequence[Plan]], *, is_closed: bool
+    ) -> dict[str, NamedCheck]:
+        """Return the checks of other open pull requests that outrank this one's, by external id.
+
+        A failure always does, or an author could replace a denial by opening a second pull request.
+        """
+        prevailing = {}
+        for plans in other_pulls:
+            head = await self._find_head(plans[0])
+            if head is None or head.is_superseded or head.is_closed:
+                continue
+            checks = await self._collect_checks(writer, await self._load_reports(plans))
+            for external_id, check in checks.items():
+                if is_closed or check.content.conclusion is Conclusion.FAILURE:
+                    prevailing[external_id] = check
+        return prevailing
+
+    async def _write_checks(
+        self, writer: PlanWriter, pairs: _PlansWithReports, prevailing: dict[str, NamedCheck]
+    ) -> None:
+        checks = await self._collect_checks(writer, pairs) | prevailing
+        for check in checks.values():
+            await writer.write_check(check)
+
+        oldest, _ = pairs[-1]
+        statuses = {report.status for _, report in pairs}
+        if PlanStatus.COMPUTING not in statuses:
+            # With selectors, a missing target may just be filtered out.
+            has_all_targets = (
+                statuses == {PlanStatus.COMPLETED} and not oldest.request.has_selectors
+            )
+            await writer.complete_other_checks(checks.keys(), has_all_targets=has_all_targets)
+
+    async def _collect_checks(
+        self, writer: PlanWriter, pairs: _PlansWithReports
+    ) -> dict[str, NamedCheck]:
+        reports = ScopedReports([report for _, report in pairs])
+        checks: dict[str, NamedCheck] = {}
+        for plan, report in pairs:
+            for check in await self._make_checks(writer, plan, reports.update(report)):
+                checks.setdefault(check.external_id, check)
+        return checks
+
+    async def _make_checks(
+        self, writer: PlanWriter, plan: Plan, report: PlanReport
+    ) -> list[NamedCheck]:
+        checks = PlanChecks(
+            plan.request,
+            report,
+            prefix=self._options.prefix,
+            limit=self._options.checks_limit,
+            has_duplicate_name=writer.lease.has_duplicate_name,
+        )
+        async with self._store.begin() as tx:
+            if await tx.get_repository_record(plan.id) is None:
+                return checks.make_all()
+            commit = await load_commit_report(tx, plan, report)
+        # One check for all targets, because a file that none reads can block the commit.
+        return [checks.make_combined(make_commit_check(commit))]
+
+    async def report_head(self, head: Head) -> None:
+        """Write the webhook's check and comments. Raises the same errors as `report`."""
+        await HeadReporter(self._store, self._github, self._options, head).report()
+
+    async def _find_head(self, plan: Plan) -> HeadCommit | None:
+        """Return the commit to report on, or None if the plan can't be reported on GitHub."""
+        ref = plan.request.github
+        if ref is None:
+            return None
+        # The count is None if the server didn't verify that the workspace owns the repository.
+        if plan.request.webhook.other_deployment_count is None:
+            _log.warning("report.refused", what="repository", error=_UNVERIFIED_REPOSITORY_MESSAGE)
+            return None
+        async with self._store.begin() as tx:
+            reported_sha = await tx.get_reported_commit(plan)
+        return await suppress_permanent_errors(find_head(self._github, ref, reported_sha), "head")
+
+
+def make_reporters(
+    settings: Settings, store: Store, github: Github | None, installation_key: bytes
+) -> list[Reporter]:
+    """Return the configured reporters."""
+    if github is None:
+        return []
+    options = ReporterOptions(
+        prefix=settings.github_check_prefix,
+        checks_limit=settings.github_checks_limit,
+        public_url=settings.public_url,
+        signing_key=derive_key(installation_key, "github marker"),
+    )
+    return [GithubReporter(store, github, options)]

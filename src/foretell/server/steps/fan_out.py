@@ -1,0 +1,171 @@
+"""Step 2: expand a plan into targets and invocations, and enqueue their `invoke` jobs.
+
+A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
+the cluster `prod-eu`. An *invocation* is one agent, such as Helm, planning one target. Selectors
+pick both from the *inventory*, the list of deployments, environments, resources and agents.
+
+The inventory usually comes from the server's database. For the plan of a whole repository it comes
+from the pull request, so it's untrusted and its size is limited.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import timedelta
+
+from foretell.engine.agent.interface import Agents
+from foretell.engine.outcomes.rule_selection import apply_policies
+from foretell.engine.store.interface import Store, Tx
+from foretell.engine.store.pull_requests import Forge
+from foretell.engine.store.queue import Job, Step
+from foretell.engine.targets.builder import build_repository_targets, build_targets
+from foretell.errors import AgentRejected, ForetellError, InvalidRequest, MachineFailure
+from foretell.inventory.selectors import Selectors
+from foretell.model.context import TargetBranch, make_version
+from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanRequest, PlanStatus
+from foretell.server.plans.observations import save_repository_targets
+from foretell.server.plans.outdated import lock_refreshed_plans
+from foretell.server.plans.progress import make_progress_job
+from foretell.server.plans.render_groups import make_invoke_jobs
+from foretell.server.plans.repository_plan import RepositorySteps
+from foretell.server.plans.retry import keep_costly_results, reuse_results
+from foretell.system.clock import Clock
+from foretell.system.quiet import get_log
+
+_SLACK_PER_JOB = timedelta(seconds=10)
+_REFRESH_POLL_INTERVAL = timedelta(seconds=5)
+MAX_COPIED_BYTES = 256 * 1024**2
+"""Every invocation stores a copy of the request's values. This limits their total per plan."""
+
+
+async def fan_out(  # noqa: PLR0913 - a step gets each of its services
+    store: Store,
+    agents: Agents,
+    selectors: Selectors,
+    clock: Clock,
+    *,
+    plan_id: PlanId,
+    repository: RepositorySteps | None = None,
+    forge: Forge | None = None,
+) -> None:
+    """Save the plan's targets and enqueue the next jobs. Does nothing if it already has targets.
+
+    Invalid input, such as a broken selector, fails the plan: a retry would give the same error.
+    """
+    async with store.begin() as tx:
+        plan = await tx.get_plan(plan_id)
+        if plan is None or not _needs_targets(plan):
+            return
+        replaced = await lock_refreshed_plans(tx, plan)
+        if any(older.status is PlanStatus.COMPUTING for older in replaced):
+            # A refresh needs the results of their Terraform runs.
+            await tx.enqueue([Job(Step.FAN_OUT, plan.id, _REFRESH_POLL_INTERVAL)])
+            return
+        inputs = await tx.get_plan_inputs(plan)
+
+    # Hold no lock or connection here: the sandbox may be busy, and selectors may be slow.
+    try:
+        inputs = replace(inputs, target_branch=await _find_target_branch(forge, plan.request))
+        if inputs.deployment.repository and repository:
+            all_inputs, record = await repository.read_deployments(plan, inputs)
+            targets = await build_repository_targets(plan, all_inputs, agents, selectors)
+        else:
+            record = None
+            targets = await build_targets(plan, inputs, agents, selectors)
+        targets = await apply_policies(selectors, inputs.inventory.policies, targets)
+        _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
+    except (InvalidRequest, AgentRejected, MachineFailure) as error:
+        # `str` appends the individual problems, such as the invalid fields of an inventory file.
+        message = str(error) if inputs.deployment.repository else error.message
+        async with store.begin() as tx:
+            if plan := await _lock_waiting_plan(tx, plan_id):
+                await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, clock.now(), message))
+        return
+    jobs = await asyncio.to_thread(make_invoke_jobs, targets, agents)
+
+    async with store.begin() as tx:
+        plan = await _lock_waiting_plan(tx, plan_id)
+        if plan is None:
+            return
+
+        await tx.insert_targets(plan, targets, clock.now())
+        if record:
+            await tx.save_repository_record(plan.id, record)
+            await save_repository_targets(tx, plan, targets)
+
+        # A retry or a refresh copies earlier results into the rows that were just inserted.
+        now = clock.now()
+        if plan.request.webhook.refresh:
+            previous = replaced[-1] if replaced else None
+            reused_ids = await keep_costly_results(
+                tx, selectors, plan, targets, agents=agents, previous=previous, now=now
+            )
+        else:
+            reused_ids = await reuse_results(tx, selectors, plan, targets, now=now)
+        jobs = [job for job in jobs if job.id not in reused_ids]
+        if jobs:
+            await tx.enqueue([*_spread_jobs(jobs, plan), *make_progress_job(plan, clock.now())])
+        else:
+            await tx.enqueue([Job(Step.SETTLE, plan.id)])
+
+
+def _spread_jobs(jobs: Sequence[Job], plan: Plan) -> list[Job]:
+    """Stagger the jobs, so that a plan with 2,000 targets doesn't hold up smaller ones (ADR 52).
+
+    `slack` is how long a job lets newer jobs go first: 0 s, 10 s, 20 s and so on. It ends halfway
+    to the plan's deadline at the latest, so that a large plan isn't starved.
+    """
+    limit = (plan.deadline_at - plan.created_at) / 2
+    return [
+        replace(job, slack=plan.slack + min(rank * _SLACK_PER_JOB, limit))
+        for rank, job in enumerate(jobs)
+    ]
+
+
+async def _lock_waiting_plan(tx: Tx, plan_id: PlanId) -> Plan | None:
+    """Lock the plan. Returns None if it was canceled, or a duplicate job has saved its targets."""
+    plan = await tx.get_plan(plan_id, lock=True)
+    return plan if plan and _needs_targets(plan) else None
+
+
+def _needs_targets(plan: Plan) -> bool:
+    return plan.status is PlanStatus.COMPUTING and plan.fanned_out_at is None
+
+
+def _check_request_size(request: PlanRequest, invocation_count: int) -> None:
+    size = len(str((make_version(request), request.job_agent_config)))
+    if size * invocation_count > MAX_COPIED_BYTES:
+        raise InvalidRequest(
+            f"the request has about {size:,} bytes, which is too much for {invocation_count:,} "
+            "invocations: send fewer values, or select fewer targets"
+        )
+
+
+async def _find_target_branch(forge: Forge | None, request: PlanRequest) -> TargetBranch | None:
+    """Return the target branch of the request's pull request as it is now, or None if unknown.
+
+    An error from the forge (GitHub) is only logged, because a plan is useful without the branch.
+    """
+    webhook = request.webhook
+    branch = None
+    if forge and request.github:
+        try:
+            branch = await _fetch_branch(forge, request.github, webhook.base_branch)
+        except ForetellError as error:
+            get_log().warning("target_branch.unknown", error=error.message)
+    if branch is None and webhook.merge_base:
+        branch = TargetBranch(webhook.base_branch, webhook.merge_base)
+    if branch is None:
+        return None
+
+    # Only a webhook plans the result of the merge. An API request gets the commit that it names.
+    return replace(branch, plans_merge=request.is_from_webhook)
+
+
+async def _fetch_branch(forge: Forge, head: CommitRef, name: str) -> TargetBranch | None:
+    if not name and head.pr_number:
+        pull_request = await forge.get_pull_request(head.owner, head.repo, head.pr_number)
+        name = pull_request.base if pull_request else ""
+    if not name:
+        return None
+    return await forge.compare_with_branch(head.owner, head.repo, name, head.sha)

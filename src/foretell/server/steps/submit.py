@@ -1,0 +1,211 @@
+"""Step 1: save a new plan and enqueue its `fan_out` job. Also cancel a plan.
+
+A request creates at most one plan, even if the client repeats it with the same idempotency key or
+the database connection breaks. The plan *supersedes* (stops and replaces) older plans of the same
+deployment, pull request and selectors.
+"""
+
+from dataclasses import asdict, dataclass, replace
+from datetime import timedelta
+
+from foretell.engine.planned import make_plan
+from foretell.engine.store.interface import Store, Tx
+from foretell.engine.store.queue import Job, Step
+from foretell.errors import (
+    Conflict,
+    InvalidRequest,
+    OutcomeUnknown,
+    Problem,
+    RateLimited,
+    Unavailable,
+)
+from foretell.inventory.selectors import Selectors
+from foretell.model.digest import digest
+from foretell.model.limits import PlanLimits
+from foretell.model.plan import (
+    DeploymentId,
+    Plan,
+    PlanId,
+    PlanReason,
+    PlanRequest,
+    PlanStatus,
+    WebhookContext,
+    WorkspaceId,
+    make_supersede_key,
+)
+from foretell.model.secret_reference import reject_secret_references
+from foretell.server.plans.progress import make_first_report_job
+from foretell.system.clock import Clock
+
+_RATE_LIMIT_WINDOW = timedelta(minutes=1)
+_RETRY_AFTER = timedelta(seconds=10)
+_SAVE_ATTEMPTS = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Submission:
+    """A request to plan an application or Terraform module. A workspace is a tenant."""
+
+    workspace_id: WorkspaceId
+    deployment_id: DeploymentId
+    request: PlanRequest
+    idempotency_key: str | None = None
+
+
+async def submit(
+    store: Store,
+    selectors: Selectors,
+    clock: Clock,
+    limits: PlanLimits,
+    *,
+    submission: Submission,
+) -> Plan:
+    """Save and return a new plan, or return the existing one with the same idempotency key.
+
+    Raises:
+        InvalidRequest: The request has an invalid selector or a secret reference, or its key was
+            used with another body.
+        Conflict: The request retries a plan that is outdated.
+        RateLimited: The deployment or workspace has too many plans.
+        Unavailable: The database failed, and the plan wasn't saved.
+        OutcomeUnknown: The database failed during the commit, and the plan may have been saved.
+    """
+    request = submission.request
+    await check_selectors(selectors, request)
+    reject_secret_references({"jobAgentConfig": request.job_agent_config, "config": request.config})
+
+    # All attempts use the same id, so each can find a plan that an earlier one has committed.
+    plan = make_plan(
+        submission.workspace_id, submission.deployment_id, request, now=clock.now(), limits=limits
+    )
+    commit_error: OutcomeUnknown | None = None
+    for attempt in range(_SAVE_ATTEMPTS):
+        try:
+            return await _save_plan(store, limits, submission, plan)
+        except Conflict:
+            # A simultaneous request with the same key, or the previous attempt, may have saved the
+            # plan already. The next attempt then finds and returns it.
+            if attempt == _SAVE_ATTEMPTS - 1:
+                raise
+        except OutcomeUnknown as error:
+            commit_error = error
+        except Unavailable as error:
+            # After an unconfirmed commit, Unavailable would wrongly promise that nothing was saved.
+            raise commit_error or error from None
+
+    assert commit_error is not None, "the loop ends only after an OutcomeUnknown"
+    raise commit_error
+
+
+async def _save_plan(store: Store, limits: PlanLimits, submission: Submission, plan: Plan) -> Plan:
+    """Save and return the plan, or return the existing one of the same id or idempotency key."""
+    body_digest = _digest_body(plan.request)
+    async with store.begin() as tx:
+        # Look this up before the limits: a repeated request gets its plan even at the limit.
+        existing = await _find_by_idempotency_key(tx, submission, body_digest)
+        existing = existing or await tx.get_plan(plan.id)
+        if existing:
+            return existing
+
+        # Both calls take a lock that lasts until the insert is committed. So of two simultaneous
+        # requests, the second counts the first one's plan, and supersedes it.
+        await _check_plan_limits(tx, plan, limits)
+        await _supersede_older_plans(tx, plan, limits.retention)
+        await tx.insert_plan(
+            plan, idempotency_key=submission.idempotency_key, body_digest=body_digest
+        )
+        fan_out = Job(Step.FAN_OUT, plan.id, slack=plan.slack)
+        await tx.enqueue([fan_out, *make_first_report_job(plan)])
+    return plan
+
+
+async def check_selectors(selectors: Selectors, request: PlanRequest) -> None:
+    """Raise InvalidRequest, with the name of the field, if one of the selectors is invalid."""
+    for name, selector in (
+        ("environmentSelector", request.environment_selector),
+        ("resourceSelector", request.resource_selector),
+    ):
+        try:
+            await selectors.check(selector)
+        except InvalidRequest as error:
+            problem = Problem("body", name, error.message)
+            raise InvalidRequest(f"{name}: {error.message}", [problem]) from error
+
+
+def _digest_body(request: PlanRequest) -> str:
+    """Return a digest of the caller's input, without `webhook`, which the server sets."""
+    fields = asdict(replace(request, webhook=WebhookContext()))
+    del fields["webhook"]["refresh"]  # stored digests are older than this field
+    return digest("body1", fields)
+
+
+async def _find_by_idempotency_key(tx: Tx, submission: Submission, body_digest: str) -> Plan | None:
+    """Return the plan with the same key, or None. Raises InvalidRequest if its body differs."""
+    key = submission.idempotency_key
+    if key is None:
+        return None
+    existing = await tx.find_plan_by_key(submission.workspace_id, submission.deployment_id, key)
+    if existing is None:
+        return None
+
+    plan, existing_digest = existing
+    if existing_digest != body_digest:
+        raise InvalidRequest(
+            f"Idempotency-Key {key!r} was used with another body: use a new key for a new request"
+        )
+    return plan
+
+
+async def _check_plan_limits(tx: Tx, plan: Plan, limits: PlanLimits) -> None:
+    since = plan.created_at - _RATE_LIMIT_WINDOW
+    usage = await tx.count_plans(plan.workspace_id, plan.deployment_id, since)
+    if plan.request.webhook.refresh:  # `usage` omits these too, but they need its lock
+        return
+    for used, limit, unit in (
+        (usage.deployment_running, limits.deployment_running, "at a time in this deployment"),
+        (usage.workspace_last_minute, limits.workspace_per_minute, "per minute in this workspace"),
+    ):
+        if used >= limit:
+            raise RateLimited(f"limit reached: {limit} plans {unit}. Try again later", _RETRY_AFTER)
+
+
+async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> None:
+    """Stop earlier plans of the same pull request and selectors, and schedule their expiry.
+
+    A retry supersedes nothing. Raises Conflict if `plan` retries a plan that isn't the newest.
+    """
+    key = make_supersede_key(plan.deployment_id, plan.request)
+    if key is None:
+        return
+
+    older_plans = await tx.list_plans_to_supersede(key)
+    if plan.request.retry_of:
+        newest_id = older_plans[-1].id if older_plans else None
+        if plan.request.retry_of != newest_id:
+            raise Conflict("cannot plan again: the pull request has a newer plan, or is closed")
+        return  # keep the original plan, so that it can be retried again if this retry fails
+
+    if plan.request.webhook.refresh:
+        # It replaces the others only when it completes, so that the check keeps its conclusion.
+        older_plans = [
+            older for older in older_plans if older.is_pending_refresh and not older.fanned_out_at
+        ]
+
+    for older in older_plans:
+        if older.status is PlanStatus.COMPUTING:
+            await tx.save_failed_plan(older.fail(PlanReason.SUPERSEDED, plan.created_at))
+        await tx.mark_superseded(older.id, plan.created_at + retention)
+
+
+async def cancel(store: Store, clock: Clock, plan_id: PlanId) -> Plan | None:
+    """Cancel a computing plan. Returns its current state, None if it doesn't exist.
+
+    Queued jobs later stop its unsettled invocations and clean up after them.
+    """
+    async with store.begin() as tx:
+        plan = await tx.get_plan(plan_id, lock=True)
+        if plan is None or plan.status is not PlanStatus.COMPUTING:
+            return plan
+        canceled_plan = plan.fail(PlanReason.CANCELED, clock.now())
+        await tx.save_failed_plan(canceled_plan)
+    return canceled_plan
