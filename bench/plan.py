@@ -13,11 +13,11 @@ import httpx
 
 from bench import Line
 from bench.queue_floor import run_bare_jobs
-from foretell.engine.store.inventory import Workspace
 from foretell.model.inventory import AgentSpec, Deployment, Environment, InventoryItem, Resource
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, ResourceId, WorkspaceId
 from foretell.server.auth.tokens import ensure_first_token
 from foretell.server.setup import Backend, open_backend, serve_api
+from foretell.server.store.inventory import Workspace
 from foretell.system.ids import new_id
 from foretell.system.settings import Settings
 

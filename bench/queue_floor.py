@@ -7,8 +7,7 @@ import psycopg
 from pgqueuer.core.qm import QueueManager
 from pgqueuer.domain.models import Job as DequeuedJob
 
-from foretell.engine.store.queue import Job, Step
-from foretell.server.store.queue import enqueue
+from foretell.server.store.queue import Job, Step, enqueue
 from foretell.server.store.queue.driver import PostgresQueue
 
 

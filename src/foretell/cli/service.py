@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Annotated
 import structlog
 import typer
 
-from foretell.cli.demo.server import prepare_demo_settings, start_demo
 from foretell.cli.signals import make_stop_event
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.server.memory import release_memory
@@ -67,6 +66,7 @@ def serve(
 
 
 async def _serve(settings: Settings, *, demo: bool, first_token: bool) -> None:
+    from foretell.cli.demo.server import prepare_demo_settings, start_demo
     from foretell.server.auth.tokens import ensure_first_token
     from foretell.server.setup import open_backend, serve_api
 

@@ -5,26 +5,30 @@ so anybody who can connect to the database can create an admin token. A token is
 one workspace or, only with the role admin, for the whole instance.
 """
 
+from __future__ import annotations
+
 import asyncio
 import os
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 from rich.table import Table
 from rich.text import Text
 
 from foretell.cli.options import parse_duration_option, warn_about_old_option
-from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.inventory import Workspace
-from foretell.engine.store.tokens import Token
 from foretell.errors import InvalidRequest, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.model.roles import Role
 from foretell.report.terminal import make_console
 from foretell.system.settings import Settings, read_settings
 from foretell.text.invisible import escape_invisible
+
+if TYPE_CHECKING:  # `--help` must work without the server's dependencies
+    from foretell.server.store.inventory import Workspace
+    from foretell.server.store.postgres import Store, Tx
+    from foretell.server.store.tokens import Token
 
 T = TypeVar("T")
 

@@ -15,14 +15,32 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from foretell.engine.store.reports import ReportLocation
 from foretell.errors import Forbidden, InvalidRequest, NotFound
+from foretell.model.plan import DeploymentId, WorkspaceId
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.report.markdown.escape import normalize_body
 
 SHORT_COMMENT_LIMIT = COMMENT_LIMIT // 4
 """The length to use if the forge rejects a longer comment."""
 _SIGNATURE_DIGITS = 32
+
+
+@dataclass(frozen=True, slots=True)
+class ReportLocation:
+    """The pull request or commit on which a deployment's plans are reported.
+
+    Attributes:
+        scope_id: Plans with the same id share a comment. See `get_location_id`.
+        owner: The repository's owner. Like `repo`, it's case-insensitive.
+        commit: The planned commit. All commits of a pull request share one comment and lease.
+            Without a `pr_number`, each commit has its own lease.
+    """
+
+    scope_id: DeploymentId | WorkspaceId
+    owner: str
+    repo: str
+    pr_number: int | None
+    commit: str
 
 
 def make_marker(location: ReportLocation, signing_key: bytes) -> str:

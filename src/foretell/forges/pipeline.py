@@ -14,10 +14,9 @@ from datetime import timedelta
 from functools import partial
 from typing import Protocol, TypeVar
 
-from foretell.engine.store.reports import ReportLocation
 from foretell.errors import ForetellError, InvalidRequest, RateLimited, Unavailable
 from foretell.forges.check_names import make_commit_check_name
-from foretell.forges.comment import Comments, CommentWriter, make_marker
+from foretell.forges.comment import Comments, CommentWriter, ReportLocation, make_marker
 from foretell.forges.history import MergeHistory
 from foretell.forges.issue import Issues
 from foretell.model.commit import CommitReport

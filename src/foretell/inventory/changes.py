@@ -2,14 +2,18 @@
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, fields, is_dataclass
+from dataclasses import asdict, dataclass, fields, is_dataclass, replace
 from datetime import timedelta
 from enum import StrEnum
 from typing import Any
 
 from pydantic.alias_generators import to_camel
 
-from foretell.model.inventory import Inventory, InventoryItem, InventoryKind
+from foretell.errors import InvalidRequest
+from foretell.model.inventory import Deployment, Inventory, InventoryItem, InventoryKind
+from foretell.model.plan import DeploymentId, PlanRequest
+from foretell.model.side_builder import list_argo_clusters
+from foretell.model.target import SelectorMatcher, Target, select_agents, select_inventory_targets
 
 
 class ItemAction(StrEnum):
@@ -120,3 +124,82 @@ def _index_by_name(value: Any) -> Mapping[str, Any] | None:
     if isinstance(value, tuple) and all(map(is_dataclass, value)):
         return {getattr(item, "key", None) or item.name: item for item in value}
     return None
+
+
+def find_changed_deployments(
+    old: Inventory, new: Inventory, matches: SelectorMatcher
+) -> set[DeploymentId]:
+    """Return the deployments that use a changed item, before or after the change.
+
+    `matches` must return True if a selector reads a missing key, as it does for policies.
+    """
+    changes = compare_inventories(old, new)
+    if not changes:
+        return set()
+
+    # An ApplicationSet on any target can generate Applications for these.
+    changes_clusters = list_argo_clusters(old.resources) != list_argo_clusters(new.resources)
+    changed_ids = set[DeploymentId]()
+    for inventory in (old, new):
+        for deployment in inventory.deployments:
+            if deployment.id in changed_ids:
+                continue
+            try:
+                if changes_clusters or _uses_changed_item(deployment, inventory, changes, matches):
+                    changed_ids.add(deployment.id)
+            except InvalidRequest:  # the selector may match
+                changed_ids.add(deployment.id)
+    return changed_ids
+
+
+def _uses_changed_item(
+    deployment: Deployment,
+    inventory: Inventory,
+    changes: Sequence[ItemChange],
+    matches: SelectorMatcher,
+) -> bool:
+    refs = {
+        kind: {change.ref for change in changes if change.kind is kind} for kind in InventoryKind
+    }
+    policies = tuple(
+        policy for policy in inventory.policies if policy.ref in refs[InventoryKind.POLICY]
+    )
+    agents = [agent for agent in inventory.agents if agent.ref in refs[InventoryKind.AGENT]]
+    if deployment.ref in refs[InventoryKind.DEPLOYMENT]:
+        return True
+    if deployment.repository:  # its other items come from the repository
+        return bool(policies)
+
+    resource_refs = refs[InventoryKind.RESOURCE]
+    environment_refs = refs[InventoryKind.ENVIRONMENT]
+    if not (policies or agents or environment_refs):  # don't select among thousands of others
+        resources = tuple(
+            resource for resource in inventory.resources if resource.ref in resource_refs
+        )
+        inventory = replace(inventory, resources=resources)
+
+    for target in select_inventory_targets(deployment, inventory, PlanRequest(tag=""), matches):
+        if target.resource.ref in resource_refs or target.environment.ref in environment_refs:
+            return True
+        if select_agents(deployment, target, agents, matches):
+            return True
+        if policies and _has_policy(
+            replace(inventory, policies=policies), deployment, target, matches
+        ):
+            return True
+    return False
+
+
+def _has_policy(
+    inventory: Inventory, deployment: Deployment, target: Target, matches: SelectorMatcher
+) -> bool:
+    scope = {
+        "deployment": deployment.to_dict(),
+        "environment": target.environment.to_dict(),
+        "resource": target.resource.to_dict(),
+    }
+    return any(
+        matches(policy.selector, {**scope, "jobAgent": agent.to_dict()})
+        for agent in select_agents(deployment, target, inventory.agents, matches)
+        for policy in inventory.policies
+    )

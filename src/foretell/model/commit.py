@@ -25,7 +25,9 @@ from foretell.model.conclusion import (
     choose_exit_code,
     needs_comment,
 )
+from foretell.model.context import Revisions
 from foretell.model.diagnostic import Consequence
+from foretell.model.inventory import RepositorySettings
 from foretell.model.plan import CommitRef, PlanStatus, ResultId
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
@@ -232,3 +234,24 @@ class CommitReport:
 def describe_failure(report: PlanReport) -> str:
     """Return why a plan failed, as `REASON: MESSAGE`. The text isn't escaped for Markdown."""
     return ": ".join(filter(None, (report.reason, report.message))) or "internal"
+
+
+@dataclass(frozen=True, slots=True)
+class RepositoryRecord:
+    """The report data of a whole repository's plan, other than its targets.
+
+    Attributes:
+        deployments: The name of each deployment, by slug.
+        ambiguities: Messages about uncertain guesses of auto-detection.
+        inventory_changes: Descriptions of the pull request's edits to the inventory.
+        files: The changed files, and whether a target covers them.
+        suggestions: Inventory settings to propose to the user.
+    """
+
+    settings: RepositorySettings
+    revisions: Revisions
+    deployments: Mapping[str, str]
+    ambiguities: tuple[str, ...] = ()
+    inventory_changes: tuple[str, ...] = ()
+    files: tuple[ChangedFile, ...] = ()
+    suggestions: InventorySuggestions | None = None

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
-from foretell.model.plan import PlanRequest
+from foretell.model.plan import EnvironmentId, PlanRequest, ResourceId
 
 SelectorMatcher = Callable[[str, Mapping[str, Any]], bool]
 """Evaluates a selector with the given variables, such as `resource`. An empty selector matches."""
@@ -36,6 +36,7 @@ _TARGET_LIST = re.compile(
     """,
     re.VERBOSE,
 )
+TargetIds = tuple[EnvironmentId, ResourceId]
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,17 +5,13 @@ series would first appear with the value 1, and Prometheus's `increase()` would 
 If you add a label value, add it there too.
 """
 
-import asyncio
-import math
 from collections.abc import Mapping
-from contextlib import suppress
 
 import structlog
 from prometheus_client import Counter, Gauge, Histogram, generate_latest
 
 from foretell.engine.agent.registry import GROUP
 from foretell.engine.planned import FinalStatus
-from foretell.engine.store.interface import Store
 from foretell.errors import Forbidden, ForetellError, NotFound, RateLimited, Unavailable
 from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject, Plan, PlanId, PlanReason, PlanStatus
@@ -47,7 +43,6 @@ _GITHUB_REASONS: Mapping[type[ForetellError], str] = {
     RateLimited: "rate-limited",
     Unavailable: "unavailable",
 }
-_QUEUE_TIMEOUT_SECONDS = 2
 _MAX_LOGGED_CHARACTERS = 500
 
 
@@ -122,16 +117,8 @@ def record_github_failure(error: ForetellError) -> None:
     _GITHUB_FAILURES.labels(reasons[0] if reasons else _OTHER).inc()
 
 
-async def export_metrics(store: Store) -> bytes:
-    """Return the metrics as Prometheus text. The queue's are NaN if the database is down."""
-    queue_length = math.nan
-    wait_seconds = math.nan
-    with suppress(TimeoutError, Unavailable):
-        async with asyncio.timeout(_QUEUE_TIMEOUT_SECONDS), store.begin() as tx:
-            state = await tx.get_queue_state()
-            queue_length = state.length
-            wait_seconds = state.longest_wait.total_seconds()
-
+def format_metrics(queue_length: float, wait_seconds: float) -> bytes:
+    """Return all metrics as Prometheus text."""
     _QUEUE_LENGTH.set(queue_length)
     _QUEUE_WAIT.set(wait_seconds)
     return generate_latest()

@@ -14,8 +14,6 @@ from foretell.engine.agent.interface import Agents
 from foretell.engine.agent.registry import Registry, has_plugin_agents
 from foretell.engine.installation_key import FILE_NAME, read_installation_key
 from foretell.engine.local import make_runner, make_tools
-from foretell.engine.store.interface import Store
-from foretell.engine.store.queue import Step
 from foretell.errors import Conflict
 from foretell.forges.github.client import Github
 from foretell.forges.github.connection import find_github_host, open_github
@@ -26,9 +24,10 @@ from foretell.inventory.template import Templates
 from foretell.model.digest import digest_with_key
 from foretell.policy.opa import Opa
 from foretell.server.metrics import create_series, record_github_failure
-from foretell.server.plans.repository_planner import PullRequestSteps
+from foretell.server.plans.repository_planner import RepositoryPlanner
 from foretell.server.reporting.reporter import make_reporters
-from foretell.server.store.postgres import open_database, open_store
+from foretell.server.store.postgres import Store, open_database, open_store
+from foretell.server.store.queue import Step
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
 from foretell.server.worker.tasks import Tasks
@@ -125,7 +124,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 templates=templates,
                 isolation=isolation,
                 repository_owners=settings.github_repositories,
-                repository_steps=PullRequestSteps(tools, runner),
+                repository_planner=RepositoryPlanner(tools, runner),
             )
 
             yield Backend(

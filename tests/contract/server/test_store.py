@@ -6,8 +6,8 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from foretell.engine.store.queue import Step
-from foretell.server.store.postgres import PostgresStore, open_store
+from foretell.server.store.postgres import Store, open_store
+from foretell.server.store.queue import Step
 from tests.support.store_contract import QueueReader, StoreContract
 
 SELECT_QUEUED_JOBS = """
@@ -19,7 +19,7 @@ FROM pgqueuer WHERE status = 'queued'
 
 class TestPostgresStore(StoreContract):
     @pytest.fixture
-    async def store(self, database: str) -> AsyncIterator[PostgresStore]:
+    async def store(self, database: str) -> AsyncIterator[Store]:
         store = await open_store(database, size=5)
         yield store
         await store.close()

@@ -6,9 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.engine.store.reports import ReportLocation
 from foretell.errors import RateLimited, Unavailable
-from foretell.forges.comment import make_marker
+from foretell.forges.comment import ReportLocation, make_marker
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanReason, PlanRequest
 from foretell.server.reporting.plan_writer import ReporterOptions

@@ -7,8 +7,6 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.store.pull_requests import Delivery
-from foretell.engine.store.queue import Job, Step
 from foretell.errors import Unavailable
 from foretell.forges.github.events import parse_event
 from foretell.forges.github.forge import GithubForge
@@ -27,6 +25,8 @@ from foretell.model.pull_request import PullRequestFilters, get_pr_or_commit_key
 from foretell.model.result import Done, Outcome
 from foretell.server.reporting.plan_writer import ReporterOptions
 from foretell.server.reporting.reporter import GithubReporter
+from foretell.server.store.pull_requests import Delivery
+from foretell.server.store.queue import Job, Step
 from foretell.server.worker.tasks import Tasks
 from foretell.system.ids import new_id
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, make_result

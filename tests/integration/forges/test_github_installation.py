@@ -13,7 +13,6 @@ import pytest
 from pydantic import SecretStr
 
 from foretell.cli.app import run
-from foretell.engine.store.inventory import Workspace
 from foretell.model.inventory import AgentSpec, Deployment, Environment, InventoryItem, Resource
 from foretell.model.plan import (
     AgentId,
@@ -30,6 +29,7 @@ from foretell.model.roles import Role
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.setup import Backend, open_backend, serve_api
 from foretell.server.steps.submit import Submission
+from foretell.server.store.inventory import Workspace
 from foretell.system.clock import SystemClock
 from foretell.system.ids import new_id
 from foretell.system.settings import Settings

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.store.queue import Step
 from foretell.kubernetes.agent.compare import compare_renders
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.helm.values_diff import compare_values
@@ -16,6 +15,7 @@ from foretell.model.result import Done, KindResult
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.policy.input import make_policy_input
 from foretell.secrets.masking import Secrets
+from foretell.server.store.queue import Step
 from foretell.system.ids import new_id
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules

@@ -8,13 +8,14 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.store.queue import Step
-from foretell.engine.store.reports import HeadOwner, ReportLocation
 from foretell.errors import AgentRejected
+from foretell.forges.comment import ReportLocation
 from foretell.model.limits import PlanLimits
 from foretell.model.pull_request import PullRequestFilters
 from foretell.model.result import Done
 from foretell.server.reporting.plan_writer import PlanWriter
+from foretell.server.store.queue import Step
+from foretell.server.store.reports import HeadOwner
 from foretell.testing.scripted import CHANGED, ScriptedAgent, ScriptEntry, make_result
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.server.stepped_server import (

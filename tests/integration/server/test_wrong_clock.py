@@ -9,13 +9,13 @@ import psycopg
 import pytest
 from pydantic import SecretStr
 
-from foretell.engine.store.inventory import Workspace
 from foretell.model.inventory import Deployment
 from foretell.model.plan import DeploymentId, PlanRequest, PlanStatus, WorkspaceId
 from foretell.model.roles import Role
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.setup import Backend, open_backend, serve_api
 from foretell.server.steps.submit import Submission
+from foretell.server.store.inventory import Workspace
 from foretell.system.ids import new_id
 from foretell.system.settings import Settings
 

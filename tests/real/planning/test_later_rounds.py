@@ -9,8 +9,7 @@ import pytest
 from foretell.errors import MachineFailure, Unavailable
 from foretell.kubernetes.agent.base import KubernetesAgent
 from foretell.model.context import DispatchContext
-from foretell.server.plans.repository_plan import FirstRound
-from foretell.server.plans.repository_planner import PullRequestSteps
+from foretell.server.plans.repository_planner import FirstRound, RepositoryPlanner
 from foretell.server.steps import conclude
 from tests.support.canary import assert_absent
 from tests.support.everyday.argocd_files import (
@@ -149,7 +148,7 @@ async def test_a_canceled_plan_stops_its_later_rounds(shop: Shop, database: str)
         finally:
             stopped.set()
 
-    shop.monkeypatch.setattr(PullRequestSteps, "conclude", cancel_and_wait)
+    shop.monkeypatch.setattr(RepositoryPlanner, "conclude", cancel_and_wait)
     async with serve_shop(shop, database) as server:
         await server.open_pull_request(shop.propose(claim("a"), claim("b")))
         await asyncio.wait_for(stopped.wait(), TIMEOUT)

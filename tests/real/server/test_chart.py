@@ -16,8 +16,7 @@ import psycopg
 import pytest
 import yaml
 
-from foretell.engine.store.queue import Job, Step
-from foretell.server.store.queue import enqueue
+from foretell.server.store.queue import Job, Step, enqueue
 from foretell.system.settings import read_settings
 from tests.support.kubernetes.api_server import Kubernetes
 from tests.support.paths import ROOT

@@ -12,8 +12,8 @@ import httpx
 import pytest
 from pydantic import SecretStr
 
-from foretell.engine.store.queue import Job, Step
 from foretell.server.setup import open_backend, serve_metrics
+from foretell.server.store.queue import Job, Step
 from foretell.system import api_server
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.settings.agents import make_settings_model

@@ -11,12 +11,12 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
-from foretell.engine.store.inventory import Workspace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import parse_inventory
 from foretell.kubernetes.gitops import render
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import Release
+from foretell.server.store.inventory import Workspace
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import GITHUB_TOKEN, Branches, make_github_variables, write_event
 from tests.support.forges.git_server import serve_git

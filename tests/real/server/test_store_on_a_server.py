@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 
-from foretell.engine.store.queue import Step
 from foretell.server.store.migrate import migrate
-from foretell.server.store.postgres import PostgresStore, open_store
+from foretell.server.store.postgres import Store, open_store
+from foretell.server.store.queue import Step
 from tests.support.store_contract import QueueReader, StoreContract
 
 TEMPLATE = "foretell_server_template"
@@ -49,7 +49,7 @@ class TestPostgresStoreOnAServer(StoreContract):
         execute(migrated_server, f"DROP DATABASE {name} WITH (FORCE)")
 
     @pytest.fixture
-    async def store(self, server_database: str) -> AsyncIterator[PostgresStore]:
+    async def store(self, server_database: str) -> AsyncIterator[Store]:
         store = await open_store(server_database, size=5)
         yield store
         await store.close()
@@ -63,7 +63,7 @@ class TestPostgresStoreOnAServer(StoreContract):
 
         return read
 
-    async def test_both_ends_notice_a_network_failure(self, store: PostgresStore) -> None:
+    async def test_both_ends_notice_a_network_failure(self, store: Store) -> None:
         """`make chaos` shows the effect: the locks of a worker that is cut off are released."""
         async with store._pool.connection() as connection:
             cursor = await connection.execute("SHOW tcp_keepalives_idle")

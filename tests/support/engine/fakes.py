@@ -3,11 +3,11 @@
 from collections.abc import Mapping, Sequence
 
 from foretell.engine.agent.interface import Agent
-from foretell.engine.store.reports import Head
 from foretell.errors import Problem
 from foretell.model.plan import JsonObject, Plan
 from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import Rule, Verdict, VerdictStatus
+from foretell.server.store.reports import Head
 
 
 class FakeAgents:

@@ -3,13 +3,13 @@
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
-from foretell.engine.store.interface import Store, Tx
 from foretell.model.plan import PlanId
+from foretell.server.store.postgres import Store, Tx
 
 Hook = Callable[[], None]
 
 
-class FaultyStore:
+class FaultyStore(Store):
     """Calls `hook` just before and just after each commit. Its exceptions go to the caller."""
 
     def __init__(self, store: Store, hook: Hook) -> None:

@@ -12,10 +12,6 @@ import psycopg
 from foretell.engine.agent.interface import Agent
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.planned import PlanInputs
-from foretell.engine.store.interface import Store
-from foretell.engine.store.inventory import Workspace
-from foretell.engine.store.queue import Step
-from foretell.engine.store.reports import Reporter
 from foretell.errors import ForetellError
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
@@ -43,8 +39,11 @@ from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
 from foretell.model.state import InvocationState
 from foretell.policy.validator import Validator
+from foretell.server.steps.report import Reporter
 from foretell.server.steps.submit import Submission, cancel, submit
-from foretell.server.store.postgres import open_store
+from foretell.server.store.inventory import Workspace
+from foretell.server.store.postgres import Store, open_store
+from foretell.server.store.queue import Step
 from foretell.server.worker.tasks import Tasks
 from foretell.system.ids import new_id
 from foretell.system.isolation.sandbox import ThreadIsolation

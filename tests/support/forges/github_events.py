@@ -11,8 +11,8 @@ from typing import Any
 
 import httpx
 
-from foretell.engine.store.pull_requests import Reaction
 from foretell.forges.github.events import parse_pull_request
+from foretell.forges.github.forge import Reaction
 from foretell.model.context import TargetBranch
 from foretell.model.pull_request import PullRequest, QueueEntry
 

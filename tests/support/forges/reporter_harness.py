@@ -6,7 +6,6 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any
 
-from foretell.engine.store.interface import Store
 from foretell.errors import RateLimited
 from foretell.forges.github.auth import Auth, TokenAuth
 from foretell.forges.github.client import Github
@@ -38,7 +37,7 @@ from foretell.model.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.server.reporting.plan_writer import ReporterOptions
 from foretell.server.reporting.reporter import GithubReporter
-from foretell.server.store.postgres import open_store
+from foretell.server.store.postgres import Store, open_store
 from foretell.system.ids import new_id
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock

@@ -9,8 +9,6 @@ import httpx
 import psycopg
 
 from foretell.engine.agent.interface import Agent
-from foretell.engine.store.interface import Store
-from foretell.engine.store.inventory import Workspace
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import DispatchContext
@@ -45,6 +43,8 @@ from foretell.server.api.services import Services
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.server.steps.submit import Submission, submit
+from foretell.server.store.inventory import Workspace
+from foretell.server.store.postgres import Store
 from foretell.server.worker.tasks import Tasks
 from foretell.system.clock import SystemClock
 from foretell.system.isolation.sandbox import ThreadIsolation

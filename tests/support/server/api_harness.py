@@ -12,7 +12,6 @@ import uvicorn
 from fastapi import FastAPI
 
 from foretell.engine.agent.interface import Agent
-from foretell.engine.store.inventory import Workspace
 from foretell.errors import InvalidRequest, Problem
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
@@ -38,7 +37,8 @@ from foretell.server.api.app import create_app
 from foretell.server.api.services import Services
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.plans.repository_deployments import RepositoryDeployments
-from foretell.server.store.postgres import PostgresStore
+from foretell.server.store.inventory import Workspace
+from foretell.server.store.postgres import Store
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
 from foretell.server.worker.tasks import Tasks
@@ -132,7 +132,7 @@ class ApiHarness:
     """The API with its store and fakes, two workspaces, and a token for each role."""
 
     app: FastAPI
-    store: PostgresStore
+    store: Store
     agent: PausableAgent
     clock: OffsetClock
     dsn: str
@@ -204,7 +204,7 @@ class FakeValidator(ScriptedValidator):
 
 
 async def make_api_harness(
-    store: PostgresStore,
+    store: Store,
     dsn: str,
     limits: PlanLimits | None = None,
     webhook_secret: bytes | None = None,

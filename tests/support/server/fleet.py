@@ -31,7 +31,7 @@ from foretell.server.steps.fan_out import fan_out
 from foretell.server.steps.invoke import invoke
 from foretell.server.steps.settle import settle
 from foretell.server.steps.submit import Submission, submit
-from foretell.server.store.postgres import PostgresStore, open_store
+from foretell.server.store.postgres import Store, open_store
 from foretell.server.web.app import add_pages
 from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.testing.scripted import ScriptedAgent
@@ -222,7 +222,7 @@ async def open_fleet(dsn: str) -> AsyncIterator[Fleet]:
         await store.close()
 
 
-async def make_fleet(store: PostgresStore, dsn: str) -> Fleet:
+async def make_fleet(store: Store, dsn: str) -> Fleet:
     fleet = Fleet(await make_api_harness(store, dsn))
     add_pages(fleet.api.app)
     async with store.begin() as tx:

@@ -16,7 +16,6 @@ from uuid import UUID
 import httpx
 import pytest
 
-from foretell.engine.store.queue import Job, Step
 from foretell.errors import RateLimited, Unavailable
 from foretell.forges.github.forge import GithubForge
 from foretell.model.inventory import Deployment, Environment
@@ -30,6 +29,7 @@ from foretell.server.api.services import Services
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.reporting.plan_writer import ReporterOptions
 from foretell.server.reporting.reporter import GithubReporter
+from foretell.server.store.queue import Job, Step
 from foretell.server.worker.tasks import Tasks
 from foretell.system.ids import new_id
 from foretell.testing.clock import ManualClock

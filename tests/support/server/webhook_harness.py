@@ -15,7 +15,7 @@ from foretell.model.pull_request import PullRequestFilters, make_pr_key
 from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.server.steps.pull_request import PullRequestServices, pull_request
 from foretell.server.steps.submit import Submission, submit
-from foretell.server.store.postgres import PostgresStore
+from foretell.server.store.postgres import Store
 from tests.support.forges.github_events import SECRET, FakeForge, Pull, send_event
 from tests.support.server.api_harness import ApiHarness, make_api_harness
 
@@ -111,7 +111,7 @@ def make_deployment(number: int, slug: str, config: Mapping[str, Any], **extra: 
     return Deployment(id, slug, slug, job_agent_config=config, **extra)
 
 
-async def make_webhook_harness(store: PostgresStore, dsn: str) -> WebhookHarness:
+async def make_webhook_harness(store: Store, dsn: str) -> WebhookHarness:
     """Return an installation with a deployment that refers to acme/shop."""
     api = await make_api_harness(store, dsn, webhook_secret=SECRET)
     pull = Pull()

@@ -1,8 +1,4 @@
-"""Tests for every implementation of `foretell.engine.store.interface.Store`.
-
-Subclass `StoreContract`, override its two fixtures, and run it with pytest and pytest-asyncio in
-automatic mode.
-"""
+"""The tests of the store, by subject. `tests/contract/server/test_store.py` runs them."""
 
 from tests.support.store_contract.harness import QueueReader, StoreHarness
 from tests.support.store_contract.inventory import InventoryTests

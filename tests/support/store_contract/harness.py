@@ -7,9 +7,6 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from foretell.engine.planned import PlannedInvocation, PlannedTarget
-from foretell.engine.store.interface import Store
-from foretell.engine.store.inventory import Workspace
-from foretell.engine.store.queue import Job, Step
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef, Checkout, DispatchContext, Version
 from foretell.model.diagnostic import Diagnostic
@@ -40,6 +37,9 @@ from foretell.model.side_builder import SideBuilder
 from foretell.model.target import Target
 from foretell.model.verdict import Verdict
 from foretell.reasons import Reason
+from foretell.server.store.inventory import Workspace
+from foretell.server.store.postgres import Store
+from foretell.server.store.queue import Job, Step
 from foretell.system.ids import new_id
 from foretell.text.diff.fields import FieldAction, FieldChange
 

@@ -5,7 +5,6 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.engine.store.inventory import Workspace
 from foretell.errors import Conflict, NotFound
 from foretell.model.context import Deployed, Version
 from foretell.model.inventory import (
@@ -21,6 +20,7 @@ from foretell.model.inventory import (
     VariableValue,
 )
 from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
+from foretell.server.store.inventory import Workspace
 from foretell.system.ids import new_id
 from tests.support.store_contract.harness import (
     MINUTE,

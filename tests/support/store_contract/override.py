@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from foretell.engine.store.overrides import OverrideRecord
 from foretell.model.override import Override, OverrideRequirement, PlanOverride
 from foretell.model.plan import Plan
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
+from foretell.server.store.overrides import OverrideRecord
 from foretell.system.ids import new_id
 from tests.support.store_contract.harness import (
     MINUTE,

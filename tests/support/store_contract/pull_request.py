@@ -3,9 +3,7 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from foretell.engine.store.pull_requests import Delivery, PullRequestState
-from foretell.engine.store.queue import Job, Step
-from foretell.engine.store.reports import ReportLocation
+from foretell.forges.comment import ReportLocation
 from foretell.model.plan import CommitRef, Plan, PlanReason, PlanRequest
 from foretell.model.pull_request import (
     CheckRerequested,
@@ -14,6 +12,8 @@ from foretell.model.pull_request import (
     PullRequest,
     PullRequestEvent,
 )
+from foretell.server.store.pull_requests import Delivery, PullRequestState
+from foretell.server.store.queue import Job, Step
 from foretell.system.ids import new_id
 from tests.support.store_contract.harness import (
     MINUTE,

@@ -4,8 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.engine.store.queue import Job, Step
 from foretell.model.plan import PlanReason
+from foretell.server.store.queue import Job, Step
 from tests.support.store_contract.harness import (
     MINUTE,
     NOW,

@@ -3,7 +3,8 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from foretell.engine.store.reports import PublishedCheck, ReportLocation
+from foretell.forges.comment import ReportLocation
+from foretell.forges.github.checks import PublishedCheck
 from foretell.model.inventory import Deployment
 from foretell.model.plan import DeploymentId
 from foretell.system.ids import new_id

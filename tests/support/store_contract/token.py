@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from foretell.engine.store.tokens import Token
 from foretell.errors import Conflict
 from foretell.model.roles import Role
+from foretell.server.store.tokens import Token
 from foretell.system.ids import new_id
 from tests.support.store_contract.harness import MINUTE, NOW, UNUSUAL_TEXT, StoreHarness, StoreTests
 

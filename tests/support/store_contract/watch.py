@@ -8,9 +8,9 @@ from datetime import timedelta
 import pytest
 
 from foretell.engine.planned import FinalStatus
-from foretell.engine.store.interface import Store
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanId, PlanReason
+from foretell.server.store.postgres import Store
 from tests.support.store_contract.harness import NOW, UNCHANGED, StoreHarness, StoreTests
 from tests.support.waiting import TIMEOUT
 

@@ -115,6 +115,12 @@ def test_an_invalid_option_is_explained_in_plain_words(
 
 
 @pytest.mark.slow
+def test_a_servers_sandbox_imports_no_database_driver() -> None:
+    code = "import sys, foretell.server.plans.repository_deployments; print(*sys.modules)"
+    assert "psycopg" not in subprocess.check_output([sys.executable, "-c", code], text=True).split()
+
+
+@pytest.mark.slow
 def test_the_steps_of_a_plan_import_nothing_for_requests_or_terminals() -> None:
     """Each process of the sandbox imports them again."""
     steps = (

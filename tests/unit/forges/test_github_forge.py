@@ -2,8 +2,7 @@
 
 import pytest
 
-from foretell.engine.store.pull_requests import Reaction
-from foretell.forges.github.forge import GithubForge
+from foretell.forges.github.forge import GithubForge, Reaction
 from tests.support.forges.github_clients import REPO, SHA, make_fake_github, open_client
 from tests.support.services.github import FakeGithub
 

@@ -6,12 +6,12 @@ from typing import cast
 
 import pytest
 
-from foretell.engine.store.pull_requests import Delivery
 from foretell.forges.github.events import parse_event
 from foretell.model.pull_request import Forks, PullRequestEvent, PullRequestFilters
 from foretell.server.steps.pull_request import PullRequestServices
 from foretell.server.steps.pull_request.filters import passes_fork_filter
 from foretell.server.steps.pull_request.state import apply_events
+from foretell.server.store.pull_requests import Delivery
 from tests.support.forges.github_events import FakeForge, Pull
 
 FILTERS = PullRequestFilters(forks=Forks.ON_REQUEST, labels=("plan",))

@@ -10,7 +10,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from foretell.engine.store.pull_requests import PullRequestState
 from foretell.errors import InvalidRequest
 from foretell.inventory.repository import make_repository
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
@@ -25,6 +24,7 @@ from foretell.server.steps.pull_request.state import (
     update_state,
     update_state_if_open,
 )
+from foretell.server.store.pull_requests import PullRequestState
 from foretell.text.globs import matches_any
 from foretell.text.patterns import has_match
 

@@ -22,14 +22,14 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.targets.revisions import RevisionTarget
+from foretell.engine.targets.revisions import InventoryRevision, RevisionTarget
 from foretell.engine.targets.template_inputs import with_template_inputs
 from foretell.model.agent_pairs import pair_agents
 from foretell.model.config_merge import merge_config
 from foretell.model.context import Deployed, InventorySnapshot, Side
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.inventory import AgentSpec
+from foretell.model.inventory import AgentSpec, Deployment, Inventory
 from foretell.model.plan import JsonObject
 from foretell.model.secret_reference import (
     SecretReference,
@@ -37,6 +37,7 @@ from foretell.model.secret_reference import (
     read_secret_reference,
 )
 from foretell.model.side_builder import resolve_variables
+from foretell.model.target import SelectorMatcher, Target, TargetIds
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, map_strings
 from foretell.text.urls import remove_credentials
@@ -79,6 +80,23 @@ def collect_snapshot_keys(specs: Iterable[AgentSpec], agents: Agents) -> KeysByT
         spec.type: SnapshotKeys(agent.unrecorded_keys, agent.connection_keys - agent.request_keys)
         for spec in specs
         if (agent := agents.find(spec.type)) and agent.renders_records
+    }
+
+
+def take_snapshots(  # noqa: PLR0917 - the sandbox passes arguments by position
+    deployment: Deployment,
+    inventory: Inventory,
+    targets: Iterable[Target],
+    keys_by_type: KeysByType,
+    matches: SelectorMatcher,
+) -> dict[TargetIds, InventorySnapshot]:
+    """Return the snapshot of each target. `Selectors.run` supplies `matches`."""
+    today = InventoryRevision(deployment, inventory, None, matches)
+    return {
+        (target.environment.id, target.resource.id): take_snapshot(
+            today.define(target), keys_by_type
+        )
+        for target in targets
     }
 
 

@@ -17,7 +17,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
-from foretell.engine.store.reports import UNCONFIRMED, PublishedCheck
 from foretell.errors import NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
@@ -47,6 +46,27 @@ REMOVED_TARGET_CHECK = CheckContent(
     text="",
     conclusion=Conclusion.SKIPPED,
 )
+UNCONFIRMED = "unconfirmed"
+"""Replaces the stored digest if GitHub may or may not have received a write."""
+
+
+@dataclass(frozen=True, slots=True)
+class PublishedCheck:
+    """A check run or commit status.
+
+    Attributes:
+        external_id: Foretell's id for the check.
+        check_id: GitHub's id. None for a commit status, and until the check run is created.
+        digest: The digest of the last published content, or "".
+        is_open: Whether the check has yet to finish.
+    """
+
+    external_id: str
+    commit: str
+    name: str = ""
+    check_id: int | None = None
+    digest: str = ""
+    is_open: bool = False
 
 
 class CheckWriter(Protocol):

@@ -15,11 +15,10 @@ from typing import Any
 
 from pydantic import SecretStr
 
-from foretell.engine.store.reports import PublishedCheck
 from foretell.errors import InvalidRequest
 from foretell.forges.comment import Comments
 from foretell.forges.github.auth import GithubRepository
-from foretell.forges.github.checks import make_check_writer
+from foretell.forges.github.checks import PublishedCheck, make_check_writer
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import GithubComments
 from foretell.forges.github.connection import open_github

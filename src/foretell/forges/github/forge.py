@@ -7,10 +7,10 @@
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from enum import StrEnum
+from typing import Any, Protocol
 from urllib.parse import quote
 
-from foretell.engine.store.pull_requests import Reaction
 from foretell.errors import NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
@@ -27,8 +27,54 @@ _MAX_COMPARED_FILES = 300
 """The same limit for a comparison (REST docs, "Compare two commits")."""
 
 
+class Reaction(StrEnum):
+    """A reaction to a comment, see "Reactions" in GitHub's REST API."""
+
+    SEEN = "eyes"
+    CONFUSED = "confused"
+
+
+class Forge(Protocol):
+    """The service that hosts the pull requests, such as GitHub.
+
+    Methods raise Unavailable or RateLimited if a retry may help. If a permission is missing, they
+    raise Forbidden with a message that names it.
+    """
+
+    async def get_pull_request(self, owner: str, repo: str, number: int) -> PullRequest | None:
+        """Return the pull request, or None if it doesn't exist or isn't visible."""
+
+    async def list_changed_files(self, owner: str, repo: str, number: int) -> frozenset[str] | None:
+        """Return all changed paths, including the old and the new path of a renamed file.
+
+        Returns None if the list is incomplete: GitHub lists at most 3,000 files.
+        """
+
+    async def list_files_since(
+        self, owner: str, repo: str, base: str, head: str
+    ) -> frozenset[str] | None:
+        """Return the paths changed in `head` since its merge base with `base`. None if unknown."""
+
+    async def compare_with_branch(
+        self, owner: str, repo: str, branch: str, sha: str
+    ) -> TargetBranch | None:
+        """Return the tip of a branch and its merge base with `sha`. None if they have none."""
+
+    async def list_merge_queue(
+        self, owner: str, repo: str, branch: str
+    ) -> Mapping[str, QueueEntry]:
+        """Return the entries of a branch's merge queue, by the head commit of their group."""
+
+    async def has_write_access(self, owner: str, repo: str, login: str) -> bool: ...
+
+    async def add_reaction(
+        self, owner: str, repo: str, comment_id: int, reaction: Reaction
+    ) -> None:
+        """Add an emoji reaction to a pull request comment. Idempotent."""
+
+
 class GithubForge:
-    """Implements `Forge` (`engine/store/pull_requests.py`), which documents the methods."""
+    """Implements `Forge`, which documents the methods."""
 
     def __init__(self, github: Github) -> None:
         self._github = github

@@ -6,13 +6,13 @@ repository that another workspace uses stops both workspaces from planning its p
 
 from dataclasses import replace
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.inventory import Workspace
 from foretell.errors import Problem
 from foretell.inventory.changes import index_items
 from foretell.inventory.repository import OWNER_LABEL, REPO_LABEL, find_repositories
 from foretell.model.inventory import Inventory, InventoryKind
 from foretell.server.api.services import Services
+from foretell.server.store.inventory import Workspace
+from foretell.server.store.postgres import Tx
 from foretell.text.wording import pluralize
 
 

@@ -14,10 +14,14 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.inventory import Workspace
 from foretell.errors import Conflict, InvalidRequest, NotFound, Problem, ToolUnusable
-from foretell.inventory.changes import ItemAction, ItemChange, compare_inventories, index_items
+from foretell.inventory.changes import (
+    ItemAction,
+    ItemChange,
+    compare_inventories,
+    find_changed_deployments,
+    index_items,
+)
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load.schema import (
     AgentModel,
@@ -36,7 +40,9 @@ from foretell.model.verdict import list_rules
 from foretell.server.api.inventory_losses import find_lost_versions, find_shared_repositories
 from foretell.server.api.item_parsing import copy_with_id, parse_inventory_body, parse_item_body
 from foretell.server.api.services import Services
-from foretell.server.plans.outdated import find_changed_deployments, mark_outdated
+from foretell.server.plans.outdated import mark_outdated
+from foretell.server.store.inventory import Workspace
+from foretell.server.store.postgres import Tx
 
 MODELS: Mapping[InventoryKind, type[BaseModel]] = {
     InventoryKind.DEPLOYMENT: DeploymentModel,

@@ -10,7 +10,6 @@ from typing import Any
 import msgspec
 from pydantic import BaseModel
 
-from foretell.engine.store.inventory import Workspace
 from foretell.report.document.schema import (
     PlanDocument,
     PlanEndDocument,
@@ -30,6 +29,7 @@ from foretell.server.api.documents import (
     TargetListDocument,
 )
 from foretell.server.api.problems import PROBLEM_JSON
+from foretell.server.store.inventory import Workspace
 
 _RESPONSE_MODELS = (
     DeploymentListDocument,

@@ -8,7 +8,6 @@ import structlog
 from fastapi import Request
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.store.interface import Store, Tx
 from foretell.errors import Expired, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.selectors import Selectors
@@ -24,6 +23,7 @@ from foretell.server.auth.dependencies import Access
 from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.steps.submit import Submission, submit
+from foretell.server.store.postgres import Store, Tx
 from foretell.system.clock import Clock
 from foretell.system.isolation.sandbox import Isolation
 

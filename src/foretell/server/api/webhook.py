@@ -27,8 +27,6 @@ from typing import Annotated
 from fastapi import APIRouter, Header, HTTPException, Request, Response, Security
 from fastapi.security import APIKeyHeader
 
-from foretell.engine.store.pull_requests import Delivery
-from foretell.engine.store.queue import Job, Step
 from foretell.errors import InvalidRequest, Problem
 from foretell.forges.github.events import parse_event
 from foretell.model.pull_request import Event, PlanComment, PullRequestEvent, get_pr_or_commit_key
@@ -36,6 +34,8 @@ from foretell.server.api.openapi import describe_problems
 from foretell.server.api.requests import parse_json_object, read_chunks, read_media_type
 from foretell.server.api.services import get_services
 from foretell.server.steps.pull_request import DELIVERY_RETENTION
+from foretell.server.store.pull_requests import Delivery
+from foretell.server.store.queue import Job, Step
 
 MAX_BYTES = 25_000_000
 _MAX_BYTES_IN_MEMORY = 1_000_000

@@ -21,9 +21,6 @@ from fastapi.security import HTTPBearer
 from fastapi.security.base import SecurityBase
 from fastapi.security.utils import get_authorization_scheme_param
 
-from foretell.engine.store.interface import Store
-from foretell.engine.store.inventory import Workspace
-from foretell.engine.store.tokens import RequestContext, Token
 from foretell.model.plan import Plan
 from foretell.model.roles import Role
 from foretell.server.auth.issuer import InvalidToken
@@ -35,6 +32,9 @@ from foretell.server.auth.tokens import (
     hash_token,
     require_workspace,
 )
+from foretell.server.store.inventory import Workspace
+from foretell.server.store.postgres import Store
+from foretell.server.store.tokens import RequestContext, Token
 from foretell.system.clock import Clock
 
 if TYPE_CHECKING:  # Authlib is slow to import, and only needed if people can sign in

@@ -21,7 +21,6 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from foretell.engine.store.inventory import Workspace
 from foretell.errors import Forbidden, NotFound
 from foretell.model.plan import WorkspaceId
 from foretell.model.roles import Role
@@ -35,6 +34,7 @@ from foretell.server.auth.issuer import (
     read_key_hint,
 )
 from foretell.server.auth.tokens import Caller, includes_role
+from foretell.server.store.inventory import Workspace
 from foretell.system.clock import Clock
 from foretell.system.settings import GroupGrant, OidcGrant
 

@@ -12,11 +12,11 @@ A one-time code is stored like a session, but with `is_code` set, so it doesn't 
 import secrets
 from datetime import datetime, timedelta
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.pages import BrowserSession
-from foretell.engine.store.tokens import UserIdentity
 from foretell.errors import Forbidden
 from foretell.server.auth.tokens import hash_token
+from foretell.server.store.pages import BrowserSession
+from foretell.server.store.postgres import Tx
+from foretell.server.store.tokens import UserIdentity
 
 SESSION_TTL = timedelta(hours=12)
 LOGIN_CODE_TTL = timedelta(minutes=30)

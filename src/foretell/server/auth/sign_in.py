@@ -30,7 +30,6 @@ from authlib.oauth2.rfc7636 import create_s256_code_challenge
 from authlib.oidc.core import CodeIDToken
 from joserfc.errors import ClaimError
 
-from foretell.engine.store.tokens import UserIdentity
 from foretell.errors import Forbidden, Unavailable
 from foretell.server.auth.issuer import (
     ALGORITHM,
@@ -44,6 +43,7 @@ from foretell.server.auth.issuer import (
 from foretell.server.auth.oidc import OidcCaller
 from foretell.server.auth.sessions import CALLBACK_PATH
 from foretell.server.auth.tokens import hash_token
+from foretell.server.store.tokens import UserIdentity
 from foretell.system.clock import Clock
 from foretell.system.settings import Settings
 from foretell.text.invisible import escape_invisible

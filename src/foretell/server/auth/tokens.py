@@ -10,12 +10,12 @@ from dataclasses import dataclass
 from datetime import datetime
 from uuid import UUID, uuid5
 
-from foretell.engine.store.interface import Store
-from foretell.engine.store.inventory import Workspace
-from foretell.engine.store.tokens import Token
 from foretell.errors import Conflict, Forbidden, NotFound
 from foretell.model.plan import WorkspaceId
 from foretell.model.roles import Role
+from foretell.server.store.inventory import Workspace
+from foretell.server.store.postgres import Store
+from foretell.server.store.tokens import Token
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id
 

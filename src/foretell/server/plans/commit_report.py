@@ -12,9 +12,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.pull_requests import PullRequestState
-from foretell.engine.store.reports import CheckNotice
 from foretell.errors import RateLimited
 from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion, needs_comment
@@ -22,6 +19,9 @@ from foretell.model.plan import DeploymentId, Plan, PlanRequest
 from foretell.model.plan_report import PlanReport
 from foretell.report.risk import assess_risk
 from foretell.server.plans.repository_plan import load_commit_report
+from foretell.server.store.postgres import Tx
+from foretell.server.store.pull_requests import PullRequestState
+from foretell.server.store.reports import CheckNotice
 
 _EXPIRED = CheckNotice(
     "A plan has expired: comment `foretell plan`",

@@ -6,8 +6,6 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
 
-from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.queue import Job, Step
 from foretell.errors import Unavailable
 from foretell.model.commit import CommitReport
 from foretell.model.plan import Plan, PlanId, PlanReason, PlanStatus, make_supersede_key
@@ -24,6 +22,8 @@ from foretell.server.plans.inherited_overrides import add_missing_digests, inher
 from foretell.server.plans.observations import save_observed_versions
 from foretell.server.plans.outdated import lock_refreshed_plans
 from foretell.server.plans.repository_plan import load_commit_report
+from foretell.server.store.postgres import Store, Tx
+from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
 
 _REPLACED_RETENTION = timedelta(hours=1)

@@ -23,13 +23,13 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.overrides import OverriddenDenial, OverrideRecord
 from foretell.model.digest import digest
 from foretell.model.plan import Plan
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
 from foretell.model.verdict import VerdictStatus
+from foretell.server.store.overrides import OverriddenDenial, OverrideRecord
+from foretell.server.store.postgres import Tx
 
 _SHORT_SHA_LENGTH = 7
 

@@ -8,10 +8,10 @@ files. The saved copies are for display: each plan reads the originals again.
 from collections.abc import Iterator, Sequence
 
 from foretell.engine.planned import PlannedTarget
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.inventory import ObservedTarget
 from foretell.model.plan import Plan
 from foretell.model.plan_report import PlanReport
+from foretell.server.store.inventory import ObservedTarget
+from foretell.server.store.postgres import Tx
 
 
 async def save_repository_targets(tx: Tx, plan: Plan, targets: Sequence[PlannedTarget]) -> None:

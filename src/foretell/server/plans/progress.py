@@ -7,8 +7,8 @@ only about seven updates.
 
 from datetime import datetime, timedelta
 
-from foretell.engine.store.queue import Job, Step
 from foretell.model.plan import Plan
+from foretell.server.store.queue import Job, Step
 
 FIRST_DELAY = timedelta(seconds=2)
 """The time from creating a plan's targets (the fan-out) to the first progress report."""

@@ -15,9 +15,9 @@ from collections.abc import Mapping, Sequence
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.planned import PlannedInvocation, PlannedTarget
-from foretell.engine.store.queue import Job, Step
 from foretell.model.context import Side
 from foretell.model.invocation import Status
+from foretell.server.store.queue import Job, Step
 
 MAX_GROUP_SIZE = 250
 """Each invocation still evaluates rules and saves results. Above this, a second worker pays off."""

@@ -13,12 +13,13 @@ matching inventory items are called `candidate_ids` below. They only narrow the 
 candidate grants no access.
 """
 
+from __future__ import annotations
+
 from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from foretell.engine.store.interface import Tx
 from foretell.errors import AgentRejected, InvalidRequest, Problem
 from foretell.inventory.repository import (
     OWNER_LABEL,
@@ -37,6 +38,9 @@ from foretell.model.plan import DeploymentId, PlanRequest, WebhookContext, Works
 from foretell.model.side_builder import SideBuilder
 from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
 from foretell.system.quiet import get_log
+
+if TYPE_CHECKING:  # the sandbox imports this module, and needs no database driver
+    from foretell.server.store.postgres import Tx
 
 _UNFILTERED_REQUEST = PlanRequest(tag="")
 _ANY_VERSION = Version("HEAD")

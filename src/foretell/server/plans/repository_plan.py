@@ -4,63 +4,17 @@ A *deployment* is an application or Terraform module, and a *target* is one depl
 resource, such as `web` on `prod-eu`. If a server reads the deployments from a repository, it stores
 one plan with all their targets, plus a `RepositoryRecord` with their names and the changed files.
 Comments and pages need a `CommitReport` instead, which has one `PlanReport` per deployment.
-
-Such a plan runs in rounds. The *first round* plans the known targets. Later rounds check for
-reverts, and render the changed files that no target has read.
 """
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
-from typing import Protocol
+from dataclasses import replace
 
-from foretell.engine.planned import PlanInputs
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.plans import RepositoryRecord
-from foretell.model.commit import CommitReport
-from foretell.model.invocation import Invocation
-from foretell.model.plan import InvocationId, Plan, PlanStatus
+from foretell.model.commit import CommitReport, RepositoryRecord
+from foretell.model.plan import Plan, PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.summary import summarize
 from foretell.report.risk import assess_risk
-
-
-@dataclass(frozen=True, slots=True)
-class FirstRound:
-    """A plan whose first round has finished.
-
-    Attributes:
-        workspace: The tenant's settings: its entry for the repository, and its policies.
-        reports: One for each deployment in the repository.
-    """
-
-    plan: Plan
-    workspace: PlanInputs
-    record: RepositoryRecord
-    reports: Sequence[PlanReport]
-
-
-@dataclass(frozen=True, slots=True)
-class ConcludedCommit:
-    """The final report of a commit, and the agent calls of later rounds that returned results."""
-
-    report: CommitReport
-    invocations: Mapping[InvocationId, Invocation]
-
-
-class RepositorySteps(Protocol):
-    """Plans a pull request with its repository's own inventory.
-
-    The methods raise InvalidRequest or AgentRejected if trying again doesn't help.
-    """
-
-    async def read_deployments(
-        self, plan: Plan, workspace: PlanInputs
-    ) -> tuple[Sequence[PlanInputs], RepositoryRecord]:
-        """Return the inputs of each deployment that the repository lists or that is discovered."""
-
-    async def conclude(self, first_round: FirstRound) -> ConcludedCommit:
-        """Run the later rounds in memory, without saving anything."""
+from foretell.server.store.postgres import Tx
 
 
 async def load_commit_report(tx: Tx, plan: Plan, plan_report: PlanReport) -> CommitReport:

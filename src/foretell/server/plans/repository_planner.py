@@ -9,7 +9,7 @@ that stands for the whole repository. The deployments that the repository define
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -24,18 +24,19 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.repository import fetch_checkout
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.planned import PlanInputs
-from foretell.engine.store.plans import RepositoryRecord
 from foretell.errors import AgentUnavailable
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import OLD_FILE, InventoryLocator
+from foretell.model.commit import CommitReport, RepositoryRecord
 from foretell.model.context import Checkout, Revisions
 from foretell.model.inventory import Deployment, RepositorySettings
-from foretell.model.plan import Plan, PlanId
+from foretell.model.invocation import Invocation
+from foretell.model.plan import InvocationId, Plan, PlanId
+from foretell.model.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.commit import conclude_commit
 from foretell.planning.planner import Planner
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request
-from foretell.server.plans.repository_plan import ConcludedCommit, FirstRound
 from foretell.server.plans.repository_revisions import find_revisions
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.ids import new_id
@@ -43,6 +44,29 @@ from foretell.system.isolation.sandbox import reject_expensive_input
 from foretell.text.urls import Url, parse_url_or_path
 
 T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class FirstRound:
+    """A plan whose first round has finished.
+
+    Attributes:
+        workspace: The tenant's settings: its entry for the repository, and its policies.
+        reports: One for each deployment in the repository.
+    """
+
+    plan: Plan
+    workspace: PlanInputs
+    record: RepositoryRecord
+    reports: Sequence[PlanReport]
+
+
+@dataclass(frozen=True, slots=True)
+class ConcludedCommit:
+    """The final report of a commit, and the agent calls of later rounds that returned results."""
+
+    report: CommitReport
+    invocations: Mapping[InvocationId, Invocation]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -66,8 +90,11 @@ class _StoredPlanPlanner(Planner):
             return await self.provider.fetch_history(url.value, checkout.revision, depth)
 
 
-class PullRequestSteps:
-    """Implements `RepositorySteps`, for the steps `fan_out` and `conclude`."""
+class RepositoryPlanner:
+    """Plans a pull request with its repository's own inventory, for `fan_out` and `conclude`.
+
+    The methods raise InvalidRequest or AgentRejected if trying again doesn't help.
+    """
 
     def __init__(self, tools: AgentTools, runner: PlanRunner) -> None:
         self._tools = tools

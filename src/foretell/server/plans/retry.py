@@ -20,7 +20,6 @@ from typing import NamedTuple
 from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.rule_selection import select_rules
 from foretell.engine.planned import FinalStatus, PlannedApplication, PlannedTarget
-from foretell.engine.store.interface import Tx
 from foretell.errors import AgentRejected
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import AgentRef, ApplicationResource, DispatchContext
@@ -31,6 +30,7 @@ from foretell.model.result import Done
 from foretell.model.rollup import aggregate_target
 from foretell.model.state import InvocationState, TargetState
 from foretell.model.verdict import Rule, Verdict, VerdictStatus
+from foretell.server.store.postgres import Tx
 
 _NOT_RUN_MESSAGE = (
     "this target has no current plan, and its agent doesn't run on its own: comment `foretell plan`"

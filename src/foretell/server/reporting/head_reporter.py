@@ -10,14 +10,8 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import partial
 
-from foretell.engine.store.interface import Store
-from foretell.engine.store.reports import (
-    CheckNotice,
-    Head,
-    HeadOwner,
-    ReportLocation,
-)
 from foretell.forges.check_names import identify_head_check
+from foretell.forges.comment import ReportLocation
 from foretell.forges.github.checks import SUPERSEDED_CHECK
 from foretell.forges.github.client import Github
 from foretell.model.conclusion import Conclusion
@@ -35,6 +29,8 @@ from foretell.server.reporting.plan_writer import (
     ReporterOptions,
     open_plan_writer,
 )
+from foretell.server.store.postgres import Store
+from foretell.server.store.reports import CheckNotice, Head, HeadOwner
 
 
 @dataclass(frozen=True, slots=True)

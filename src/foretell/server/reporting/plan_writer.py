@@ -1,7 +1,7 @@
 """Write a plan's comment and checks to GitHub, and store what was written.
 
 Several workers can report on one pull request. Two mechanisms keep them from overwriting each
-other (see `engine/store/reports.py`):
+other (see `server/store/reports.py`):
 
 - The *lease* is a database lock that expires. `open_plan_writer` holds it, so that one worker
   writes at a time.
@@ -16,19 +16,17 @@ from typing import TypeVar
 
 import structlog
 
-from foretell.engine.store.interface import Store
-from foretell.engine.store.reports import (
-    UNCONFIRMED,
-    HeadOwner,
-    Lease,
-    PublishedCheck,
-    ReportLocation,
-)
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, RateLimited
-from foretell.forges.comment import CommentWriter, make_marker
+from foretell.forges.comment import CommentWriter, ReportLocation, make_marker
 from foretell.forges.errors import CredentialsRejected
 from foretell.forges.github.auth import GithubRepository
-from foretell.forges.github.checks import REMOVED_TARGET_CHECK, SUPERSEDED_CHECK, make_check_writer
+from foretell.forges.github.checks import (
+    REMOVED_TARGET_CHECK,
+    SUPERSEDED_CHECK,
+    UNCONFIRMED,
+    PublishedCheck,
+    make_check_writer,
+)
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import GithubComments
 from foretell.model.digest import digest
@@ -37,6 +35,8 @@ from foretell.model.plan_report import PlanReport
 from foretell.report.markdown.check import CheckContent
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
 from foretell.server.reporting.plan_checks import NamedCheck
+from foretell.server.store.postgres import Store
+from foretell.server.store.reports import HeadOwner, Lease
 from foretell.system.ids import new_id
 
 FOOTER = "*See the plans in Foretell for more.*"

@@ -21,13 +21,7 @@ from functools import partial
 
 import structlog
 
-from foretell.engine.store.interface import Store
-from foretell.engine.store.reports import (
-    Head,
-    HeadOwner,
-    Reporter,
-    ReportLocation,
-)
+from foretell.forges.comment import ReportLocation
 from foretell.forges.github.client import Github
 from foretell.forges.github.forge import HeadCommit, find_head
 from foretell.model.conclusion import Conclusion
@@ -50,6 +44,9 @@ from foretell.server.reporting.plan_writer import (
     open_plan_writer,
     suppress_permanent_errors,
 )
+from foretell.server.steps.report import Reporter
+from foretell.server.store.postgres import Store
+from foretell.server.store.reports import Head, HeadOwner
 from foretell.system.settings import Settings
 
 _PlansWithReports = Sequence[tuple[Plan, PlanReport]]

@@ -12,17 +12,13 @@ import asyncio
 from dataclasses import replace
 from datetime import datetime
 
-from foretell.engine.store.interface import Store, Tx
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.model.plan import PlanId, PlanReason, PlanStatus
 from foretell.server.plans.completion import give_up_at_deadline, save_completed_plan
 from foretell.server.plans.outdated import lock_refreshed_plans
-from foretell.server.plans.repository_plan import (
-    ConcludedCommit,
-    FirstRound,
-    RepositorySteps,
-    split_by_deployment,
-)
+from foretell.server.plans.repository_plan import split_by_deployment
+from foretell.server.plans.repository_planner import ConcludedCommit, FirstRound, RepositoryPlanner
+from foretell.server.store.postgres import Store, Tx
 from foretell.system.clock import Clock
 from foretell.text.wording import join_names
 
@@ -30,7 +26,7 @@ _STATUS_POLL_SECONDS = 2
 
 
 async def conclude(
-    store: Store, clock: Clock, repository: RepositorySteps, plan_id: PlanId
+    store: Store, clock: Clock, repository: RepositoryPlanner, plan_id: PlanId
 ) -> None:
     """Run the later rounds of a plan, save their targets, and complete it. Idempotent."""
     async with give_up_at_deadline(store, clock, plan_id):
@@ -76,7 +72,7 @@ async def _load_first_round(store: Store, plan_id: PlanId) -> FirstRound | None:
 
 
 async def _conclude_unless_stopped(
-    store: Store, repository: RepositorySteps, first_round: FirstRound
+    store: Store, repository: RepositoryPlanner, first_round: FirstRound
 ) -> ConcludedCommit | None:
     """Run the later rounds. If the plan ends meanwhile, cancel them and return None.
 

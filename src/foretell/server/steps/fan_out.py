@@ -15,11 +15,9 @@ from datetime import timedelta
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.rule_selection import apply_policies
-from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.pull_requests import Forge
-from foretell.engine.store.queue import Job, Step
 from foretell.engine.targets.builder import build_repository_targets, build_targets
 from foretell.errors import AgentRejected, ForetellError, InvalidRequest, MachineFailure
+from foretell.forges.github.forge import Forge
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import TargetBranch, make_version
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanRequest, PlanStatus
@@ -27,8 +25,10 @@ from foretell.server.plans.observations import save_repository_targets
 from foretell.server.plans.outdated import lock_refreshed_plans
 from foretell.server.plans.progress import make_progress_job
 from foretell.server.plans.render_groups import make_invoke_jobs
-from foretell.server.plans.repository_plan import RepositorySteps
+from foretell.server.plans.repository_planner import RepositoryPlanner
 from foretell.server.plans.retry import keep_costly_results, reuse_results
+from foretell.server.store.postgres import Store, Tx
+from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log
 
@@ -45,7 +45,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     clock: Clock,
     *,
     plan_id: PlanId,
-    repository: RepositorySteps | None = None,
+    repository: RepositoryPlanner | None = None,
     forge: Forge | None = None,
 ) -> None:
     """Save the plan's targets and enqueue the next jobs. Does nothing if it already has targets.

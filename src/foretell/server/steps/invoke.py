@@ -14,12 +14,12 @@ from foretell.engine.attempts import Requeue, abandon_invocation, run_attempt
 from foretell.engine.outcomes.evaluation import EvaluatedResponse, evaluate_response
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.outcomes.undeployed import exempt_undeployed_changes
-from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.queue import Job, Step
 from foretell.model.inventory import Policy
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId
 from foretell.model.result import Done
+from foretell.server.store.postgres import Store, Tx
+from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
 
 

@@ -9,9 +9,6 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
-from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.overrides import OverrideRecord
-from foretell.engine.store.queue import Job, Step
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Problem
 from foretell.model.override import Override, PlanOverride, list_overriders
 from foretell.model.plan import Plan, PlanId, PlanStatus, TargetId, make_supersede_key
@@ -22,6 +19,9 @@ from foretell.report.document.encoding import encode_for_storage
 from foretell.server.plans.commit_report import list_current_plans
 from foretell.server.plans.inherited_overrides import save_override_scope
 from foretell.server.plans.repository_plan import load_commit_report
+from foretell.server.store.overrides import OverrideRecord
+from foretell.server.store.postgres import Store, Tx
+from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id
 

@@ -4,18 +4,19 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.store.interface import Store
-from foretell.engine.store.inventory import TargetIds
-from foretell.engine.targets.revisions import InventoryRevision
-from foretell.engine.targets.snapshots import KeysByType, collect_snapshot_keys, take_snapshot
+from foretell.engine.targets.snapshots import (
+    collect_snapshot_keys,
+    take_snapshots,
+)
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import Deployed, InventorySnapshot, Version
 from foretell.model.digest import digest
 from foretell.model.inventory import Deployment, Inventory
 from foretell.model.plan import WorkspaceId
 from foretell.model.revision import choose_revision, is_commit_id, is_pinned, is_same_commit
-from foretell.model.target import SelectorMatcher, Target
+from foretell.model.target import Target
 from foretell.server.plans.outdated import mark_outdated
+from foretell.server.store.postgres import Store
 from foretell.system.clock import Clock
 
 
@@ -44,7 +45,9 @@ async def record(
     Raises InvalidRequest if a target has a broken agent selector, or a variable without a value.
     """
     keys_by_type = collect_snapshot_keys(recording.inventory.agents, agents)
-    snapshots = await selectors.run(_take_snapshots, recording, keys_by_type)
+    snapshots = await selectors.run(
+        take_snapshots, recording.deployment, recording.inventory, recording.targets, keys_by_type
+    )
 
     deployment_id = recording.deployment.id
     async with store.begin() as tx:
@@ -73,18 +76,6 @@ def _differs(old: Deployed | None, new: Deployed) -> bool:
     # Equal records can still render differently, because `1 == True` in Python.
     old = replace(old, recorded_by=new.recorded_by)
     return digest("record", asdict(old)) != digest("record", asdict(new))
-
-
-def _take_snapshots(
-    recording: Recording, keys_by_type: KeysByType, matches: SelectorMatcher
-) -> dict[TargetIds, InventorySnapshot]:
-    today = InventoryRevision(recording.deployment, recording.inventory, None, matches)
-    return {
-        (target.environment.id, target.resource.id): take_snapshot(
-            today.define(target), keys_by_type
-        )
-        for target in recording.targets
-    }
 
 
 def _make_record(

@@ -6,12 +6,12 @@ The event takes the same path as GitHub's, so it can't race with a push or a clo
 
 from datetime import timedelta
 
-from foretell.engine.store.interface import Store
-from foretell.engine.store.pull_requests import Delivery
-from foretell.engine.store.queue import Job, Step
 from foretell.model.plan import WorkspaceId
 from foretell.model.pull_request import InputsChanged
 from foretell.server.plans.outdated import QUIET_PERIOD
+from foretell.server.store.postgres import Store
+from foretell.server.store.pull_requests import Delivery
+from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id
 

@@ -1,16 +1,28 @@
 """Step 5: publish the plan, for example on GitHub. An error here doesn't change the plan."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from typing import Protocol
 
 import structlog
 
-from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.queue import Job, Step
-from foretell.engine.store.reports import Head, Reporter
 from foretell.errors import RateLimited
-from foretell.model.plan import PlanId, PlanReason, PlanStatus
+from foretell.model.plan import Plan, PlanId, PlanReason, PlanStatus
+from foretell.model.plan_report import PlanReport
+from foretell.server.store.postgres import Store, Tx
+from foretell.server.store.queue import Job, Step
+from foretell.server.store.reports import Head
 
 _log = structlog.get_logger()
+
+
+class Reporter(Protocol):
+    """Shows a plan on another system, such as GitHub. Idempotent."""
+
+    async def report(self, plan: Plan, report: PlanReport) -> None:
+        """Show a plan that was requested for one deployment."""
+
+    async def report_head(self, head: Head) -> None:
+        """Show the current state of the webhook's plans of a commit, or why it has none."""
 
 
 async def report(store: Store, reporters: Sequence[Reporter], job_id: str) -> None:

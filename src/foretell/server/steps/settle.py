@@ -5,11 +5,11 @@ invocation's result. If one transaction did both, two invocations that finish at
 each see the other as unfinished, and the plan would never complete.
 """
 
-from foretell.engine.store.interface import Store
-from foretell.engine.store.queue import Job, Step
 from foretell.model.plan import PlanId, PlanStatus
 from foretell.server.plans.completion import give_up_at_deadline, save_completed_plan
 from foretell.server.plans.progress import make_progress_job
+from foretell.server.store.postgres import Store
+from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
 
 

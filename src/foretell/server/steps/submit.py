@@ -9,8 +9,6 @@ from dataclasses import asdict, dataclass, replace
 from datetime import timedelta
 
 from foretell.engine.planned import make_plan
-from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.queue import Job, Step
 from foretell.errors import (
     Conflict,
     InvalidRequest,
@@ -35,6 +33,8 @@ from foretell.model.plan import (
 )
 from foretell.model.secret_reference import reject_secret_references
 from foretell.server.plans.progress import make_first_report_job
+from foretell.server.store.postgres import Store, Tx
+from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
 
 _RATE_LIMIT_WINDOW = timedelta(minutes=1)

@@ -4,10 +4,10 @@ from datetime import datetime, timedelta
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.attempts import DEFAULT_PLAN_TTL, sweep_agents
-from foretell.engine.store.interface import Store, Tx
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import PlanReason
+from foretell.server.store.postgres import Store, Tx
 from foretell.system.clock import Clock
 
 

@@ -1,8 +1,8 @@
-"""Store everything in PostgreSQL. This implements the interfaces in `foretell.engine.store`.
+"""Store everything in PostgreSQL.
 
 Start reading at `postgres.py`, which opens the store and its transactions, then `session.py`.
 
-- Each interface has a module, such as `plans.py` or `tokens.py`. Its methods run statements by
+- Each subject has a module, such as `plans.py` or `tokens.py`. Its methods run statements by
   name. To find the SQL of `self.execute("insert_plan", ...)`, search `sql/` for
   `-- name: insert_plan`. `statements.py` describes the format of those files.
 - `rows.py`, `codec.py` and `adapters.py` convert between rows and dataclasses. Read

@@ -4,7 +4,7 @@ A *workspace* is a tenant of the server. Its *inventory* consists of items of fi
 deployments, environments, resources, agents and policies. Each kind has a table, whose `body`
 column holds the whole item as JSON. An item's `ref` is its unique name among those of its kind.
 
-Implements `InventoryTx` of `engine/store/inventory.py`, with `sql/inventory.sql`.
+The statements are in `sql/inventory.sql`.
 """
 
 from collections import defaultdict
@@ -14,7 +14,6 @@ from datetime import datetime
 from typing import Any
 
 from foretell.engine.planned import PlanInputs
-from foretell.engine.store.inventory import ObservedTarget, RecordedVersion, TargetIds, Workspace
 from foretell.errors import Conflict, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.model.context import Deployed
@@ -28,10 +27,50 @@ from foretell.model.inventory import (
     Policy,
     Resource,
 )
-from foretell.model.plan import DeploymentId, JsonObject, WorkspaceId
+from foretell.model.plan import DeploymentId, EnvironmentId, JsonObject, ResourceId, WorkspaceId
+from foretell.model.target import TargetIds
 from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, decode_all, dump
 from foretell.server.store.session import Row, Session
+
+
+@dataclass(frozen=True, slots=True)
+class Workspace:
+    """A tenant. Its data isn't visible from other workspaces."""
+
+    id: WorkspaceId
+    slug: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedVersion:
+    """The version that a client has reported as deployed on a target."""
+
+    environment_id: EnvironmentId
+    resource_id: ResourceId
+    tag: str
+    recorded_at: datetime
+    recorded_by: str | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ObservedTarget:
+    """A target that an earlier plan found.
+
+    Attributes:
+        deployment: The deployment's slug, if it comes from a repository's own inventory.
+        version: The deployed revision, if the agent reports one.
+    """
+
+    environment_id: EnvironmentId
+    environment_name: str
+    resource_id: ResourceId
+    resource_name: str
+    resource_identifier: str
+    observed_at: datetime
+    deployment: str | None = None
+    version: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,29 +95,38 @@ class Inventories(Session):
     """Database operations on inventories."""
 
     async def list_workspaces(self) -> Sequence[Workspace]:
+        """Return all workspaces, sorted by slug."""
         return [Workspace(**row) for row in await self.fetch_rows("workspaces", {})]
 
     async def find_workspace(self, ref: str) -> Workspace | None:
+        """Return the workspace whose id or slug is `ref`."""
         row = await self.fetch_first("workspace", {"ref": ref, "id": parse_uuid(ref)})
         return Workspace(**row) if row else None
 
     async def put_workspace(self, workspace: Workspace) -> None:
-        """Save the workspace. Raises Conflict if another workspace has its slug."""
+        """Insert or update a workspace. Raises Conflict if another workspace has its slug."""
         await self.execute("put_workspace", asdict(workspace))
 
     async def lock_workspace(self, workspace_id: WorkspaceId) -> None:
+        """Take the lock for changes of the inventory and of records, before any other lock.
+
+        `count_plans` takes it too. So a new plan either reads a change, or gets marked as outdated.
+        """
         await self.execute("lock_key", {"key": f"usage {workspace_id}"})
 
     async def get_inventory(self, workspace_id: WorkspaceId) -> Inventory:
+        """Return the whole inventory, with each list sorted by slug, identifier or name."""
         return _decode_inventory(await self.fetch_rows("inventory", {"workspace_id": workspace_id}))
 
     async def find_deployment(self, workspace_id: WorkspaceId, ref: str) -> Deployment | None:
+        """Return the deployment whose id or slug is `ref`."""
         body = await self.fetch_value(
             "deployment", {"workspace_id": workspace_id, "ref": ref, "id": parse_uuid(ref)}
         )
         return decode(Deployment, body) if body else None
 
     async def list_agent_specs(self) -> Sequence[AgentSpec]:
+        """Return the job agents of all workspaces."""
         return [decode(AgentSpec, row["body"]) for row in await self.fetch_rows("agent_specs", {})]
 
     async def list_policies(self, workspace_id: WorkspaceId) -> Sequence[Policy]:
@@ -88,8 +136,7 @@ class Inventories(Session):
     async def put_items(self, workspace_id: WorkspaceId, items: Iterable[InventoryItem]) -> None:
         """Insert the items, or replace those with the same id.
 
-        Raises Conflict if another item in this workspace has the same name, or if an item in
-        another workspace has the same id.
+        Raises Conflict if an item's name is taken in this workspace, or its id in another one.
         """
         all_items = list(items)
         for table in _TABLES:
@@ -124,12 +171,14 @@ class Inventories(Session):
     async def list_recorded_versions(
         self, deployment_id: DeploymentId
     ) -> Sequence[RecordedVersion]:
+        """Return the tag that `save_records` has saved for each target."""
         rows = await self.fetch_rows("recorded_versions", {"deployment_id": deployment_id})
         return [RecordedVersion(**row) for row in rows]
 
     async def list_observed_targets(
         self, deployment_id: DeploymentId, *, lock: bool = False
     ) -> Sequence[ObservedTarget]:
+        """Return the targets that earlier plans found. Set `lock` if you will save a new list."""
         if lock:
             await self.execute("lock_key", {"key": f"observed {deployment_id}"})
         body = await self.fetch_value("observed_targets", {"deployment_id": deployment_id})
@@ -138,27 +187,32 @@ class Inventories(Session):
     async def save_observed_targets(
         self, deployment_id: DeploymentId, targets: Sequence[ObservedTarget]
     ) -> None:
+        """Replace all observed targets of the deployment."""
         params = {"deployment_id": deployment_id, "body": Json(dump(targets))}
         await self.execute("save_observed_targets", params)
 
     async def count_recorded_versions(self, ids: Sequence[str]) -> Mapping[str, int]:
+        """Count the recorded versions by deployment, environment or resource id. Omits zeros."""
         rows = await self.fetch_rows("count_recorded_versions", {"ids": list(ids)})
         return {row["id"]: row["count"] for row in rows}
 
     async def get_records(
         self, deployment_id: DeploymentId, targets: Collection[TargetIds]
     ) -> Mapping[TargetIds, Deployed]:
+        """Return the existing records of these targets."""
         rows = await self.fetch_rows("records", _make_target_params(deployment_id, targets))
         return _decode_records(rows)
 
     async def save_records(
         self, deployment_id: DeploymentId, records: Mapping[TargetIds, Deployed], at: datetime
     ) -> None:
+        """Save each target's record, unless the saved one is newer than `at`."""
         bodies = [Json(dump(record)) for record in records.values()]
         params = {**_make_target_params(deployment_id, records), "bodies": bodies, "at": at}
         await self.execute("save_records", params)
 
     async def delete_record(self, deployment_id: DeploymentId, target: TargetIds) -> bool:
+        """Delete a target's record, and return whether it had one."""
         return await self.returns_row(
             "delete_records", _make_target_params(deployment_id, [target])
         )

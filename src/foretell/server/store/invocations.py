@@ -15,8 +15,11 @@ An invocation is *settled* once it has a final status. Two workers can run the s
 the statements only update one that is still computing. The slower worker's `save_*` call changes
 nothing and returns False.
 
-Implements `InvocationTx` of `engine/store/invocations.py`, which documents each method, except for
-the two methods on the first round in `plans.py`. The statements are in `sql/invocation.sql`.
+    insert_targets -> start_attempt -> save_done or save_final_status    (settled)
+                        ^       |
+                        +-------+ save_pending or save_message           (call the agent again)
+
+The statements are in `sql/invocation.sql`.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -57,7 +60,7 @@ class Invocations(Session):
     async def insert_targets(
         self, plan: Plan, targets: Sequence[PlannedTarget], at: datetime
     ) -> None:
-        """Save the targets and their invocations.
+        """Save the targets with their invocations, and set the plan's `fanned_out_at`.
 
         Raises IllegalTransition if the plan already has targets, or has ended.
         """
@@ -93,6 +96,7 @@ class Invocations(Session):
             )
 
     async def mark_replaced(self, target_ids: Collection[TargetId]) -> None:
+        """Omit targets of the first round from their plan's report."""
         await self.execute("mark_replaced", {"ids": list(target_ids)})
 
     async def insert_later_targets(
@@ -102,7 +106,8 @@ class Invocations(Session):
         invocations: Mapping[InvocationId, Invocation],
         at: datetime,
     ) -> None:
-        """Insert each invocation as computing, then settle it with the usual `save_*` method."""
+        """Add the settled targets of later rounds. `invocations` has their contexts and results."""
+        # Insert each invocation as computing, then settle it with the usual `save_*` method.
         for target in targets:
             columns = asdict(replace(target, invocations=()))
             await self.execute("insert_later_target", {**columns, "plan_id": plan.id})
@@ -130,10 +135,16 @@ class Invocations(Session):
             await self.insert_verdicts(state.id, state.verdicts, at)
 
     async def start_attempt(self, invocation_id: InvocationId, at: datetime) -> Invocation | None:
+        """Count a call of the agent, and return the invocation. None if it's settled or deleted.
+
+        The first attempt sets `started_at`. As the first statement of a transaction, this commits
+        at once, so that the attempt counts even if it fails.
+        """
         row = await self.fetch_first("start_attempt", {"invocation_id": invocation_id, "at": at})
         return decode_invocation(row) if row else None
 
     async def save_pending(self, invocation_id: InvocationId, pending: Pending) -> bool:
+        """Save the agent's state for its next call."""
         return await self.returns_row(
             "save_pending",
             {
@@ -144,6 +155,7 @@ class Invocations(Session):
         )
 
     async def save_message(self, invocation_id: InvocationId, message: str) -> bool:
+        """Count a failed attempt of an unsettled invocation, and save its error."""
         return await self.returns_row(
             "save_message", {"invocation_id": invocation_id, "message": message}
         )
@@ -151,7 +163,10 @@ class Invocations(Session):
     async def save_done(
         self, invocation_id: InvocationId, done: Done, verdicts: Sequence[Verdict], at: datetime
     ) -> bool:
-        """Save the results of a finished agent. `done` must have at least one result."""
+        """Settle an invocation with its results and the verdicts of the policy rules.
+
+        `done` needs at least one result. The results' `unmasked` values are never saved.
+        """
         first, *others = done.results
         params = {
             "invocation_id": invocation_id,
@@ -177,9 +192,10 @@ class Invocations(Session):
         applications: Sequence[PlannedApplication],
         at: datetime,
     ) -> None:
-        """Give each application of a cluster a target and a settled invocation of its own.
+        """Save each application that an agent found in a cluster as a settled target of its own.
 
-        `target_id` and `invocation_id` are the cluster's. The new rows copy most columns from them.
+        The ids are those of the cluster. This isn't idempotent: call it only if `save_done` has
+        returned True for the invocation in the same transaction.
         """
         if not applications:
             return
@@ -207,6 +223,7 @@ class Invocations(Session):
     async def insert_verdicts(
         self, invocation_id: InvocationId, verdicts: Sequence[Verdict], at: datetime
     ) -> None:
+        """Save the verdicts on an invocation that has no results."""
         if not verdicts:
             return
         await self.execute(
@@ -224,6 +241,7 @@ class Invocations(Session):
     async def save_final_status(
         self, invocation_id: InvocationId, final_status: FinalStatus, at: datetime
     ) -> bool:
+        """Settle an invocation without results, for example after a timeout."""
         params = {"invocation_id": invocation_id, "at": at}
         return await self._settle("save_final_status", params, final_status)
 
@@ -243,33 +261,46 @@ class Invocations(Session):
         return True
 
     async def get_invocation_with_results(self, plan_id: PlanId, id: str) -> Invocation | None:
+        """Return an invocation with its results, or None if it has no results yet.
+
+        `id` is the id of the invocation, or of one of its results.
+        """
         return decode_invocation_with_results(
             await self.fetch_rows("invocation_with_results", {"plan_id": plan_id, "id": id})
         )
 
     async def get_context(self, invocation_id: InvocationId) -> DispatchContext | None:
+        """Return the agent's input. None for a skipped invocation, or that of an application."""
         context = await self.fetch_value("dispatch_context", {"invocation_id": invocation_id})
         return decode_context(context) if context else None
 
     async def list_results(self, invocation_id: InvocationId) -> tuple[KindResult, ...]:
+        """Return the invocation's results, including their current and proposed content."""
         rows = await self.fetch_rows("invocation_results", {"invocation_id": invocation_id})
         return tuple(map(decode_result, rows))
 
     async def lock_results(self, plan_id: PlanId) -> None:
+        """Take a lock for this transaction, so that only one worker loads all results at a time.
+
+        The lock is advisory: it blocks only other calls of this method for the same plan.
+        """
         await self.execute("lock_key", {"key": f"results {plan_id}"})
 
     async def has_unsettled_invocations(self, plan_id: PlanId) -> bool:
+        """Return whether any invocation is still computing. Faster than counting them."""
         return await self.returns_row("first_unsettled_invocation", {"plan_id": plan_id})
 
     async def count_unsettled_invocations(self, plan_id: PlanId) -> int:
         return int(await self.fetch_value("unsettled_invocations", {"plan_id": plan_id}))
 
     async def list_unsettled_invocation_ids(self) -> frozenset[InvocationId]:
+        """Return the unsettled invocations of all plans."""
         return frozenset(row["id"] for row in await self.fetch_rows("unsettled_invocation_ids", {}))
 
     async def get_result(
         self, plan_id: PlanId, result_id: ResultId
     ) -> tuple[Status, KindResult] | None:
+        """Return the invocation's status, and the result with its current and proposed content."""
         row = await self.fetch_first("result", {"plan_id": plan_id, "result_id": result_id})
         return (Status(row["status"]), decode_result(row)) if row else None
 

@@ -1,28 +1,42 @@
 """Enqueue jobs as part of a transaction.
 
-Implements `QueueTx` of `engine/store/queue.py`, which documents each method. Jobs are collected in
-memory until `Session.commit` passes them to the `queue` package.
+Jobs are collected in memory until `Session.commit` passes them to the `queue` package.
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import timedelta
 
-from foretell.engine.store.queue import Job, QueueState, Step
 from foretell.model.plan import PlanId
+from foretell.server.store.queue import Job, Step
 from foretell.server.store.session import Session
+
+
+@dataclass(frozen=True, slots=True)
+class QueueState:
+    """The number of running or ready jobs, counting a group once, and the longest current wait."""
+
+    length: int
+    longest_wait: timedelta
 
 
 class QueuedJobs(Session):
     """Database operations on the job queue."""
 
     async def enqueue(self, jobs: Sequence[Job]) -> None:
-        """Insert the jobs at the end of the transaction, together with its COMMIT."""
+        """Add jobs to the queue. Workers see them only when the transaction commits."""
         self.add_pending_jobs(jobs)
 
     async def enqueue_unsettled_invocations(self, plan_id: PlanId) -> None:
+        """Enqueue all unsettled invocations of the plan."""
         jobs = await self._fetch_jobs("unsettled_invocation_jobs", {"plan_id": plan_id})
         await self.enqueue(jobs)
 
     async def enqueue_missing_jobs(self) -> int:
+        """Enqueue a job for each unfinished invocation, plan or pull request event that lacks one.
+
+        Returns the number of new jobs.
+        """
         # Insert this transaction's jobs first, or `stalled_jobs` would report them as missing.
         await self.flush_jobs()
         jobs = await self._fetch_jobs("stalled_jobs", {})

@@ -1,6 +1,10 @@
 """Store plans, and build their reports from the stored results.
 
-Implements `PlanTx` of `engine/store/plans.py`, which documents each method and defines the terms.
+A plan is *computing* until it completes or fails. A new push to a pull request *supersedes* the
+earlier plans that have the same *supersede key*, which `make_supersede_key` derives from the
+deployment, the pull request and the selectors. A client's *idempotency key* instead makes a
+repeated request return the existing plan.
+
 Most statements are in `sql/plan.sql`. Some columns of `deployment_plan` have other names in Python:
 
     document    the JSON report          findings      the `RepositoryRecord`
@@ -18,9 +22,8 @@ from functools import partial
 import msgspec
 
 from foretell.engine.planned import PlanInputs
-from foretell.engine.store.plans import RepositoryRecord
-from foretell.engine.store.queue import Job, Step
 from foretell.errors import IllegalTransition
+from foretell.model.commit import RepositoryRecord
 from foretell.model.limits import PlanUsage
 from foretell.model.plan import (
     DeploymentId,
@@ -41,6 +44,7 @@ from foretell.server.store.codec import decode, decode_all, dump, dump_jsonb
 from foretell.server.store.inventory import decode_plan_inputs
 from foretell.server.store.jobs import QueuedJobs
 from foretell.server.store.overrides import Overrides
+from foretell.server.store.queue import Job, Step
 from foretell.server.store.rows import decode_plan, decode_report, decode_targets
 from foretell.server.store.session import Row
 
@@ -56,6 +60,11 @@ class Plans(Overrides, QueuedJobs):
     async def count_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, since: datetime
     ) -> PlanUsage:
+        """Count the deployment's computing plans, and the workspace's plans from `since` on.
+
+        Other calls for this workspace wait until this transaction ends, so that two simultaneous
+        requests can't both pass a limit.
+        """
         # Lock first: if two requests arrive at once, the second must count the first one's plan.
         await self.execute("lock_key", {"key": f"usage {workspace_id}"})
         row = await self.fetch_first(
@@ -67,6 +76,7 @@ class Plans(Overrides, QueuedJobs):
     async def find_plan_by_key(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, idempotency_key: str
     ) -> tuple[Plan, str] | None:
+        """Return the plan with this idempotency key, and the digest of that plan's request body."""
         row = await self.fetch_first(
             "plan_by_key",
             {"workspace_id": workspace_id, "deployment_id": deployment_id, "key": idempotency_key},
@@ -76,7 +86,7 @@ class Plans(Overrides, QueuedJobs):
     async def insert_plan(
         self, plan: Plan, *, idempotency_key: str | None = None, body_digest: str = ""
     ) -> None:
-        """Insert the plan. Raises Conflict if the idempotency key already has a plan."""
+        """Insert a plan. Raises Conflict if the idempotency key is in use."""
         await self.execute(
             "insert_plan",
             {
@@ -98,6 +108,11 @@ class Plans(Overrides, QueuedJobs):
         )
 
     async def list_plans_to_supersede(self, supersede_key: str) -> Sequence[Plan]:
+        """Lock and return the plans that a new plan with this key replaces, oldest first.
+
+        Omits failed and already superseded plans. Also locks the key, so that if two plans are
+        submitted at once, the second one sees the first.
+        """
         # If two plans start at once, the second must see the first. The lock needs its own
         # statement, because a statement only sees rows that were committed before it began.
         await self.execute("lock_key", {"key": supersede_key})
@@ -105,19 +120,28 @@ class Plans(Overrides, QueuedJobs):
         return [decode_plan(row) for row in rows]
 
     async def extend_expiry(self, plan_id: PlanId, expires_at: datetime) -> None:
+        """Keep a plan at least until `expires_at`."""
         await self.execute("extend_expiry", {"plan_id": plan_id, "expires_at": expires_at})
 
     async def mark_superseded(self, plan_id: PlanId, expires_at: datetime) -> None:
+        """Mark a plan as superseded, and make it expire no later than `expires_at`.
+
+        Does nothing if the plan is still computing.
+        """
         await self.execute("expire_plan_at", {"plan_id": plan_id, "expires_at": expires_at})
 
     # Running and ending it
 
     async def get_plan(self, plan_id: PlanId, *, lock: bool = False) -> Plan | None:
+        """Return the plan. `lock` locks its row until the end of the transaction."""
         row = await self.fetch_first("plan_locked" if lock else "plan", {"plan_id": plan_id})
         return decode_plan(row) if row else None
 
     async def get_plan_inputs(self, plan: Plan) -> PlanInputs:
-        """Return the deployment and inventory. Raises NotFound if the deployment was deleted."""
+        """Return the workspace's inventory and the deployed versions, as one consistent snapshot.
+
+        Raises NotFound if the plan's deployment has been deleted.
+        """
         rows = await self.fetch_rows(
             "plan_inputs", {"deployment_id": plan.deployment_id, "workspace_id": plan.workspace_id}
         )
@@ -127,12 +151,14 @@ class Plans(Overrides, QueuedJobs):
         await self.execute("save_findings", {"plan_id": plan_id, "findings": Json(dump(record))})
 
     async def get_repository_record(self, plan_id: PlanId) -> RepositoryRecord | None:
+        """Return the record, or None unless the plan is for a whole repository."""
         record = await self.fetch_value("findings", {"plan_id": plan_id})
         return decode(RepositoryRecord, record) if record else None
 
     async def complete_plan(
         self, plan: Plan, report_json: bytes, push_changes: PushChanges | None = None
     ) -> bool:
+        """Save a completed plan and its JSON report. Returns False if it had already ended."""
         self.track_buffer_size(report_json)
 
         # Parse only the summary: the parsed targets would need many times the report's memory.
@@ -158,6 +184,7 @@ class Plans(Overrides, QueuedJobs):
         return is_saved
 
     async def save_overview(self, plan_id: PlanId, headline: Headline, brief_json: bytes) -> None:
+        """Save a completed plan's one-line summary, and its JSON report without diffs."""
         self.track_buffer_size(brief_json)
         params = {
             "plan_id": plan_id,
@@ -168,7 +195,10 @@ class Plans(Overrides, QueuedJobs):
         await self.execute("save_overview", params)
 
     async def save_failed_plan(self, plan: Plan) -> None:
-        """Save a failed plan. Raises IllegalTransition if it is no longer computing."""
+        """Save a failed plan, and enqueue jobs to report it and to stop its running agents.
+
+        Raises IllegalTransition if the plan is no longer computing.
+        """
         params = {
             "plan_id": plan.id,
             "status": plan.status,
@@ -187,15 +217,24 @@ class Plans(Overrides, QueuedJobs):
     # Rounds and reports. The two methods for the first round belong to `InvocationTx`.
 
     async def end_first_round(self, plan_id: PlanId) -> bool:
+        """Record that the plan is ready for `conclude`. Only the first call returns True."""
         return await self.returns_row("end_first_round", {"plan_id": plan_id})
 
     async def get_first_round(self, plan_id: PlanId) -> Sequence[TargetState]:
+        """Return the first round's targets and applications, including replaced ones.
+
+        Overrides are applied. The results have diffs, but no current and proposed content.
+        """
         rows = await self.fetch_rows("targets", {"plan_id": plan_id})
         return await self._load_targets(plan_id, (row for row in rows if row["is_first_round"]))
 
     async def get_report(
         self, plan_id: PlanId, *, omits_running_targets: bool = False
     ) -> PlanReport | None:
+        """Build the report from the plan's current rows, with overrides applied.
+
+        With `omits_running_targets`, it has no targets at all while the plan is computing.
+        """
         # Read the plan before its targets. Otherwise it could complete between the two reads, and
         # the report would show a completed plan with targets that are still computing.
         plan_row = await self.fetch_first("report", {"plan_id": plan_id})
@@ -229,6 +268,7 @@ class Plans(Overrides, QueuedJobs):
         return add_overrides(targets, await self.list_overrides(plan_id))
 
     async def get_report_json(self, plan_id: PlanId, *, is_brief: bool = False) -> bytes | None:
+        """Return the saved report, or None. `is_brief` selects the one from `save_overview`."""
         document = await self.fetch_value("document", {"plan_id": plan_id, "is_brief": is_brief})
         if document is None:
             return None
@@ -240,6 +280,7 @@ class Plans(Overrides, QueuedJobs):
     async def list_plans(
         self, workspace_id: WorkspaceId, deployment_id: DeploymentId, before: str, limit: int
     ) -> Sequence[Plan]:
+        """Return a page, newest first. `before` is the last id of the previous page, or ""."""
         params = {
             "workspace_id": workspace_id,
             "deployment_id": deployment_id,
@@ -249,12 +290,14 @@ class Plans(Overrides, QueuedJobs):
         return [decode_plan(row) for row in await self.fetch_rows("list_plans", params)]
 
     async def list_planned_commits(self, supersede_key: str) -> Sequence[PlannedCommit]:
+        """Return a pull request's most recently planned commits, newest first."""
         commits_json = await self.fetch_value("planned_commits", {"key": supersede_key})
         return decode_all(PlannedCommit, commits_json)
 
     async def save_planned_commits(
         self, supersede_key: str, deployment_id: DeploymentId, commits: Sequence[PlannedCommit]
     ) -> None:
+        """Replace the list of planned commits. Also deletes all lists not saved for 90 days."""
         await self.execute("delete_old_planned_commits", {"retention": HISTORY_RETENTION})
         params = {
             "key": supersede_key,
@@ -266,7 +309,16 @@ class Plans(Overrides, QueuedJobs):
     # Periodic cleanup
 
     async def list_overdue_plans(self, now: datetime) -> Sequence[Plan]:
+        """Lock and return the computing plans whose deadline has passed, earliest deadline first.
+
+        Skips plans that another transaction has locked.
+        """
         return [decode_plan(row) for row in await self.fetch_rows("overdue", {"now": now})]
 
     async def delete_expired(self, now: datetime) -> int:
+        """Delete the expired plans, and return their number.
+
+        Keeps a plan while it or one of its invocations is computing, because the agent must first
+        remove the objects that it created on other systems.
+        """
         return int(await self.fetch_value("delete_expired", {"now": now}))

@@ -17,7 +17,6 @@ from typing import Any
 import psycopg
 from psycopg_pool import AsyncConnectionPool
 
-from foretell.engine.store.interface import Store, Tx
 from foretell.errors import Unavailable
 from foretell.model.plan import PlanId
 from foretell.server.store.adapters import make_adapters
@@ -52,7 +51,7 @@ _CONNECTION_OPTIONS: dict[str, Any] = {
 
 
 @asynccontextmanager
-async def open_database(settings: Settings) -> AsyncIterator[tuple[str, Store]]:
+async def open_database(settings: Settings) -> AsyncIterator[tuple[str, "Store"]]:
     """Migrate the database, and yield its DSN and store.
 
     Starts the embedded database if `settings` has no database URL.
@@ -69,9 +68,7 @@ async def open_database(settings: Settings) -> AsyncIterator[tuple[str, Store]]:
         yield dsn, store
 
 
-async def open_store(
-    dsn: str, *, size: int = 10, timeout: timedelta = CONNECT_TIMEOUT
-) -> "PostgresStore":
+async def open_store(dsn: str, *, size: int = 10, timeout: timedelta = CONNECT_TIMEOUT) -> "Store":
     """Return a store with up to `size` connections to the migrated database at `dsn`.
 
     Raises Unavailable if the database doesn't accept connections within `timeout`.
@@ -97,20 +94,22 @@ async def open_store(
     except psycopg.OperationalError as error:
         await pool.close()
         raise Unavailable(f"the database does not respond: {error}") from error
-    return PostgresStore(pool, dsn, clock)
+    return Store(pool, dsn, clock)
 
 
-class PostgresTx(
-    Plans, Invocations, Inventories, Tokens, PullRequests, Installation, Reports, Pages
-):
-    """All database operations of one transaction.
+class Tx(Plans, Invocations, Inventories, Tokens, PullRequests, Installation, Reports, Pages):
+    """All database operations of one transaction. Locks are held until it ends.
 
     Each base class adds the methods of one subject. They share the state of a single `Session`.
     """
 
 
-class PostgresStore:
-    """The `Store` on PostgreSQL 15 or later. `pool` must be open; `close` closes it."""
+class Store:
+    """Stores rows and jobs in PostgreSQL 15 or later. `pool` must be open; `close` closes it.
+
+    Operations raise Unavailable while the database can't be reached. All times in rows come from
+    `clock`, which follows the database's time.
+    """
 
     def __init__(self, pool: Pool, dsn: str, clock: DatabaseClock) -> None:
         self._pool = pool
@@ -126,7 +125,7 @@ class PostgresStore:
         """Yield a transaction. It commits at the end of the block, unless the block raises."""
         try:
             async with translate_errors(), self._pool.connection() as connection:
-                tx = PostgresTx(connection)
+                tx = Tx(connection)
                 yield tx
                 await tx.commit()
         except Unavailable:
@@ -139,6 +138,10 @@ class PostgresStore:
             self._health_check = asyncio.ensure_future(self._pool.check())
 
     def watch(self, plan_id: PlanId) -> AbstractAsyncContextManager[AsyncIterator[None]]:
+        """Open an iterator that yields at once, and then whenever the plan may have changed.
+
+        It also yields periodically, in case a notification was lost.
+        """
         return self._listener.watch(plan_id)
 
     async def close(self) -> None:

@@ -4,21 +4,104 @@ All plans of a pull request update the same comment, and workers can finish them
 worker takes a *lease*, a lock that expires, before it writes. Each comment and check also records
 the newest plan that reported to it, so that a slow plan of an earlier push can't overwrite it.
 
-Implements `ReportTx` of `engine/store/reports.py`, which documents each method and the order of
-calls. The statements are in `sql/report.sql`.
+These records outlive the plans, as the comment does. The statements are in `sql/report.sql`.
+
+The `save_*` methods check no lease. Between `acquire_lease` and `release_lease`, call:
+
+    for the comment    `renew_lease` (stop if False), GitHub, `save_comment`
+    for each check     `claim_check` (stop if None), GitHub, `save_check`
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict
-from datetime import timedelta
+from dataclasses import asdict, astuple, dataclass
+from datetime import UTC, datetime, timedelta
 from typing import Any
+from uuid import UUID
 
-from foretell.engine.store.reports import Head, HeadOwner, Lease, PublishedCheck, ReportLocation
-from foretell.model.plan import Plan, PlanId
+from foretell.forges.comment import ReportLocation
+from foretell.forges.github.checks import PublishedCheck
+from foretell.model.conclusion import Conclusion
+from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
+from foretell.server.store.queue import Job, Step
 from foretell.server.store.session import Session
 
 REPORT_RETENTION = timedelta(days=90)
 """How long the record of a published comment or check is kept after a plan last reported to it."""
+_NO_PLAN_ID = PlanId(str(UUID(int=0)))
+_END_OF_TIME = datetime(9999, 1, 1, tzinfo=UTC)
+
+
+@dataclass(frozen=True, slots=True)
+class CheckNotice:
+    """The content of a check for a commit that has no plan.
+
+    Attributes:
+        title: Self-contained plain text, because a commit status has no summary.
+        summary: Markdown.
+        conclusion: None keeps the check pending.
+    """
+
+    title: str
+    summary: str
+    conclusion: Conclusion | None
+
+
+@dataclass(frozen=True, slots=True)
+class Head:
+    """A commit that the webhook reports on. Several pull requests can share it, and its check."""
+
+    workspace_id: WorkspaceId
+    host: str
+    owner: str
+    repo: str
+    sha: str
+
+    @classmethod
+    def from_pull_request(cls, workspace_id: WorkspaceId, pr_key: str, sha: str) -> "Head":
+        host, owner, repo = pr_key.partition("#")[0].split("/")
+        return cls(workspace_id, host, owner, repo, sha=sha)
+
+    @classmethod
+    def from_job_id(cls, job_id: str) -> "Head | None":
+        """Parse the id of a `report` job. Return None for the id of a plan."""
+        workspace_id, *commit = job_id.split("/")
+        return cls(WorkspaceId(workspace_id), *commit) if commit else None
+
+    def make_report_job(self) -> Job:
+        return Job(Step.REPORT, "/".join(astuple(self)))
+
+
+@dataclass(frozen=True, slots=True)
+class HeadOwner:
+    """The owner of the webhook's comments and checks, which belong to no single plan.
+
+    Their writers read the current state under the lease, so each of them counts as the newest.
+    """
+
+    id: PlanId = _NO_PLAN_ID
+    created_at: datetime = _END_OF_TIME
+
+
+def get_location_id(plan: Plan) -> DeploymentId | WorkspaceId:
+    """Return the `scope_id`. The webhook's plans share one comment per workspace (tenant)."""
+    return plan.workspace_id if plan.request.is_from_webhook else plan.deployment_id
+
+
+@dataclass(frozen=True, slots=True)
+class Lease:
+    """The state of a `ReportLocation` at the time that a worker acquired its lease.
+
+    Attributes:
+        is_newest: False if a newer plan owns the comment.
+        comment_digest: The digest of the comment's last text, or "". If it's set without a
+            `comment_id`, an attempt to create the comment returned no id, so the comment may exist.
+        has_duplicate_name: Whether the workspace has another deployment with the same name.
+    """
+
+    is_newest: bool
+    comment_id: int | None = None
+    comment_digest: str = ""
+    has_duplicate_name: bool = False
 
 
 class Reports(Session):
@@ -27,6 +110,11 @@ class Reports(Session):
     async def acquire_lease(
         self, location: ReportLocation, plan: Plan | HeadOwner, writer_id: str, ttl: timedelta
     ) -> Lease | None:
+        """Lock `location` for `ttl`. Returns None if another writer has the lease.
+
+        Even then, a newer `plan` becomes the owner, which makes the other writer's `renew_lease`
+        return False. Also deletes all records of comments and checks that were unused for 90 days.
+        """
         await self.execute("delete_old_report_locations", {"retention": REPORT_RETENTION})
         await self.execute("delete_old_checks", {"retention": REPORT_RETENTION})
 
@@ -46,6 +134,11 @@ class Reports(Session):
         )
 
     async def get_reported_commit(self, plan: Plan) -> str:
+        """Return the pull request's head commit at the time that the plan was first reported.
+
+        A retry gets the commit of the plan that it repeats. Returns "" if the plan has no pull
+        request, hasn't been reported, or no longer owns its deployment's comment.
+        """
         ref = plan.request.github
         if ref is None or ref.pr_number is None:
             return ""
@@ -59,12 +152,14 @@ class Reports(Session):
         return str(await self.fetch_value("reported_commit", params) or "")
 
     async def list_reported_plans(self, head: Head, pr_number: int) -> Sequence[PlanId]:
+        """Return each deployment's newest requested plan of a pull request's head."""
         params = {**asdict(head), "pr_number": pr_number}
         return [PlanId(row["id"]) for row in await self.fetch_rows("reported_plans", params)]
 
     async def renew_lease(
         self, location: ReportLocation, plan_id: PlanId, writer_id: str, ttl: timedelta
     ) -> bool:
+        """Extend the lease. Returns False if another writer has it, or the plan is outdated."""
         # The statement extends our lease. It returns no row if another writer has the lease.
         newest_plan_id = await self.fetch_value(
             "acquire_lease", _make_lease_params(location, writer_id, ttl)
@@ -85,26 +180,36 @@ class Reports(Session):
     async def claim_check(
         self, location: ReportLocation, plan: Plan | HeadOwner, external_id: str
     ) -> PublishedCheck | None:
+        """Make `plan` the owner of a check, and return the check. None if a newer plan owns it."""
         params = {**_make_plan_params(location, plan), "external_id": external_id}
         row = await self.fetch_first("claim_check", params)
         return PublishedCheck(**row) if row else None
 
     async def save_check(self, location: ReportLocation, check: PublishedCheck) -> None:
+        """Update a check that `claim_check` has returned."""
         await self.execute("save_check", {**_make_location_params(location), **asdict(check)})
 
     async def list_abandoned_checks(
         self, location: ReportLocation, plan: Plan | HeadOwner, *, is_plan_superseded: bool
     ) -> Sequence[PublishedCheck]:
+        """Return the unfinished checks that no plan will complete, sorted by name.
+
+        Args:
+            is_plan_superseded: If False, return the checks of older plans on the pull request's
+                other commits. If True, return those of `plan` itself.
+        """
         params = {**_make_plan_params(location, plan), "is_superseded": is_plan_superseded}
         return [PublishedCheck(**row) for row in await self.fetch_rows("abandoned_checks", params)]
 
     async def list_open_checks(self, location: ReportLocation) -> Sequence[PublishedCheck]:
+        """Return the checks on `location.commit` that are unfinished, or may be."""
         params = {**_make_location_params(location), "commit": location.commit}
         return [PublishedCheck(**row) for row in await self.fetch_rows("open_checks", params)]
 
     async def list_claimable_checks(
         self, location: ReportLocation, plan: Plan | HeadOwner
     ) -> Sequence[PublishedCheck]:
+        """Return the commit's published checks that no newer plan owns, sorted by name."""
         params = _make_plan_params(location, plan)
         rows = await self.fetch_rows("claimable_checks", params)
         return [PublishedCheck(**row) for row in rows]

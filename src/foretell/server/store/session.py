@@ -1,6 +1,6 @@
 """Run the named statements of `sql/*.sql` on one pooled connection.
 
-`PostgresStore.begin` creates a `Session` for each transaction, and calls `commit` at its end. If
+`Store.begin` creates a `Session` for each transaction, and calls `commit` at its end. If
 the caller raises, the pool rolls the transaction back instead.
 """
 
@@ -14,9 +14,8 @@ from psycopg import AsyncCursor, errors
 from psycopg.rows import dict_row
 from psycopg_pool import AsyncConnectionPool
 
-from foretell.engine.store.queue import Job
 from foretell.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
-from foretell.server.store.queue import enqueue
+from foretell.server.store.queue import Job, enqueue
 from foretell.server.store.statements import load_statements
 
 # libpq's buffers grow and never shrink. After a transfer above one of these sizes, the connection

@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from msgspec import inspect
 
-from foretell.engine.store.plans import RepositoryRecord
 from foretell.model.change import ResourceChange
+from foretell.model.commit import RepositoryRecord
 from foretell.model.context import DispatchContext, Side
 from foretell.model.diagnostic import Assumption, Diagnostic
 from foretell.model.evidence import Evidence, SourceUse

@@ -1,28 +1,75 @@
 """Store API tokens, and look up the credentials of an HTTP request.
 
-Implements `TokenTx` of `engine/store/tokens.py`, with `sql/token.sql`. Only a token's digest is
-stored. Lookups also return expired and revoked tokens, so the caller must check both.
+Only a token's digest is stored. Lookups also return expired and revoked tokens, so the caller must
+check both. The statements are in `sql/token.sql`.
 """
 
 from collections.abc import Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from datetime import datetime
 
-from foretell.engine.store.inventory import Workspace
-from foretell.engine.store.tokens import RequestContext, Token, UserIdentity
 from foretell.inventory.identity import parse_uuid
-from foretell.model.plan import WorkspaceId
+from foretell.model.plan import Plan, WorkspaceId
 from foretell.model.roles import Role
 from foretell.server.store.codec import decode
+from foretell.server.store.inventory import Workspace
 from foretell.server.store.rows import decode_plan
 from foretell.server.store.session import Row, Session
+
+
+@dataclass(frozen=True, slots=True)
+class Token:
+    """A bearer token. Only its SHA-256 is stored.
+
+    Without a `workspace_id`, it's valid for all workspaces. Without `expires_at`, it's valid until
+    it's revoked.
+    """
+
+    id: str
+    name: str
+    role: Role
+    digest: str
+    workspace_id: WorkspaceId | None
+    created_at: datetime
+    expires_at: datetime | None = None
+    revoked_at: datetime | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class UserIdentity:
+    """A person who signed in at the identity provider.
+
+    Attributes:
+        id: A UUID that stays the same if the name changes.
+        groups: Only those of the person's groups that have a role in Foretell.
+    """
+
+    id: str
+    name: str
+    groups: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RequestContext:
+    """An HTTP request's token, and the workspace, deployment and plan that its URL names.
+
+    A field is None if there is no such item. A person's session has an `identity` in place of a
+    token, which is valid until `identity_expires_at`.
+    """
+
+    token: Token | None
+    workspace: Workspace | None
+    deployment_slug: str | None
+    plan: Plan | None
+    identity: UserIdentity | None = None
+    identity_expires_at: datetime | None = None
 
 
 class Tokens(Session):
     """Database operations on tokens."""
 
     async def insert_token(self, token: Token) -> None:
-        """Insert the token. Raises Conflict if another token has the same digest."""
+        """Insert a token. Raises Conflict if another token has the same digest."""
         await self.execute("insert_token", asdict(token))
 
     async def find_token(self, digest: str) -> Token | None:
@@ -38,6 +85,17 @@ class Tokens(Session):
         *,
         is_session: bool = False,
     ) -> RequestContext:
+        """Look up an HTTP request's credentials and the items in its URL, in one query.
+
+        This checks neither expiry nor permissions.
+
+        Args:
+            digest: The SHA-256 of an API token or, if `is_session`, of a session cookie. A
+                session's token is returned with the earlier of the two expiry times.
+            workspace: An id or slug.
+            deployment: An id or slug within that workspace, or "" if the URL has none.
+            plan: The id of a plan of that deployment, or "". The plan may have expired.
+        """
         params = {
             # Exactly one is set, so that a session cookie can't pass as an API token or vice versa.
             "digest": None if is_session else digest,
@@ -54,10 +112,12 @@ class Tokens(Session):
         return _decode_request_context(row)
 
     async def list_tokens(self, workspace_id: WorkspaceId | None) -> Sequence[Token]:
+        """Return the workspace's tokens, newest first. If `workspace_id` is None, all tokens."""
         rows = await self.fetch_rows("tokens", {"workspace_id": workspace_id})
         return [_decode_token(row) for row in rows]
 
     async def revoke_token(self, token_id: str, at: datetime) -> bool:
+        """Revoke a token. Returns False if it doesn't exist or is already revoked."""
         return await self.returns_row("revoke_token", {"token_id": token_id, "at": at})
 
 

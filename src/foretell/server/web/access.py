@@ -12,12 +12,12 @@ from datetime import datetime
 import structlog
 from fastapi import Request
 
-from foretell.engine.store.tokens import RequestContext
 from foretell.model.roles import Role
 from foretell.server.api.services import get_services
 from foretell.server.auth.dependencies import Access, Authentication, PathRefs, require_access
 from foretell.server.auth.oidc import OidcCaller
 from foretell.server.auth.tokens import Caller, find_caller, hash_token
+from foretell.server.store.tokens import RequestContext
 
 SESSION_COOKIE = "foretell_session"
 

@@ -10,9 +10,6 @@ from enum import StrEnum
 
 from fastapi import Request, Response
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.inventory import Workspace
-from foretell.engine.store.pull_requests import PullRequestState
 from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.plan import Plan, PlanStatus
 from foretell.model.pull_request import PullRequest
@@ -23,6 +20,9 @@ from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.server.api.services import get_services
 from foretell.server.plans.commit_report import list_current_plans
+from foretell.server.store.inventory import Workspace
+from foretell.server.store.postgres import Tx
+from foretell.server.store.pull_requests import PullRequestState
 from foretell.server.web.access import authenticate
 from foretell.server.web.base import render_response
 

@@ -9,8 +9,6 @@ from typing import NamedTuple
 
 from fastapi import Request, Response
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.pages import DeploymentPlan
 from foretell.errors import InvalidRequest
 from foretell.model.summary import Summary
 from foretell.report.html.paging import select_page
@@ -22,6 +20,8 @@ from foretell.server.api.documents import DeployedTargetDocument
 from foretell.server.api.routes.deployments import load_deployed_targets
 from foretell.server.api.services import Services, get_services, require_deployment, require_uuid
 from foretell.server.auth.dependencies import Access
+from foretell.server.store.pages import DeploymentPlan
+from foretell.server.store.postgres import Tx
 from foretell.server.web.access import authorize
 from foretell.server.web.base import render_response
 from foretell.text.stages import rank_rollout

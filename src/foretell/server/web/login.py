@@ -23,11 +23,11 @@ from urllib.parse import quote, unquote
 import structlog
 from fastapi import Request, Response
 
-from foretell.engine.store.interface import Tx
 from foretell.errors import Forbidden, ForetellError, NotFound
 from foretell.server.api.services import get_services
 from foretell.server.auth.dependencies import Authentication
 from foretell.server.auth.sessions import create_session, exchange_login_code, exchange_token
+from foretell.server.store.postgres import Tx
 from foretell.server.web.access import (
     SESSION_COOKIE,
     SignInRequired,

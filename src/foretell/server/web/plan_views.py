@@ -5,7 +5,6 @@ from collections.abc import Hashable
 
 from fastapi import Request
 
-from foretell.engine.store.interface import Store
 from foretell.errors import NotFound
 from foretell.model.plan import Plan, PlanStatus
 from foretell.model.roles import Role
@@ -13,6 +12,7 @@ from foretell.report.html.plan_view import PlanView
 from foretell.server.api.services import get_services, require_plan
 from foretell.server.auth.dependencies import Access
 from foretell.server.plans.repository_plan import load_commit_report
+from foretell.server.store.postgres import Store
 from foretell.server.web.access import authorize
 
 _MAX_CACHED_VIEWS = 4

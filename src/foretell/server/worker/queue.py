@@ -24,7 +24,7 @@ from uuid import UUID, uuid4
 import structlog
 from pgqueuer.domain.models import Job as DequeuedJob
 
-from foretell.engine.store.queue import Step
+from foretell.server.store.queue import Step
 from foretell.server.worker.groups import GroupDriver, GroupQueueManager
 
 Handler = Callable[[str], Awaitable[None]]

@@ -13,10 +13,7 @@ from datetime import timedelta
 from foretell.engine.agent.interface import Agents
 from foretell.engine.attempts import DEFAULT_PLAN_TTL
 from foretell.engine.outcomes.rules import PolicyGate
-from foretell.engine.store.interface import Store
-from foretell.engine.store.pull_requests import Forge
-from foretell.engine.store.queue import Step
-from foretell.engine.store.reports import Reporter
+from foretell.forges.github.forge import Forge
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
@@ -32,16 +29,18 @@ from foretell.model.plan import (
 from foretell.model.pull_request import PullRequestFilters
 from foretell.policy.validator import Validator
 from foretell.server.plans.repository_deployments import RepositoryDeployments
-from foretell.server.plans.repository_plan import RepositorySteps
+from foretell.server.plans.repository_planner import RepositoryPlanner
 from foretell.server.steps.conclude import conclude
 from foretell.server.steps.fan_out import fan_out
 from foretell.server.steps.invoke import invoke
 from foretell.server.steps.pull_request import PullRequestServices, pull_request
 from foretell.server.steps.refresh import refresh
-from foretell.server.steps.report import report
+from foretell.server.steps.report import Reporter, report
 from foretell.server.steps.settle import settle
 from foretell.server.steps.submit import Submission, submit
 from foretell.server.steps.sweep import sweep
+from foretell.server.store.postgres import Store
+from foretell.server.store.queue import Step
 from foretell.server.worker.queue import Handler
 from foretell.system.clock import Clock
 from foretell.system.isolation.sandbox import Isolation
@@ -57,7 +56,7 @@ class Tasks:
         isolation: The sandbox for functions that process untrusted input.
         forge: The host of the pull requests, such as GitHub. None if none is configured.
         repository_owners: Maps `OWNER/NAME` or `OWNER/*` to the slug of the workspace that owns it.
-        repository_steps: Plans whole repositories. The step `conclude` requires it.
+        repository_planner: Plans whole repositories. The step `conclude` requires it.
     """
 
     store: Store
@@ -74,7 +73,7 @@ class Tasks:
     plan_ttl: timedelta = DEFAULT_PLAN_TTL
     templates: Templates | None = None
     repository_owners: Mapping[str, str] = field(default_factory=dict)
-    repository_steps: RepositorySteps | None = None
+    repository_planner: RepositoryPlanner | None = None
 
     @property
     def repositories(self) -> RepositoryDeployments:
@@ -107,7 +106,7 @@ class Tasks:
             self.selectors,
             self.clock,
             plan_id=PlanId(id),
-            repository=self.repository_steps,
+            repository=self.repository_planner,
             forge=self.forge,
         )
 
@@ -122,8 +121,8 @@ class Tasks:
 
     async def conclude(self, id: str) -> None:
         """Finish the plan of a whole repository."""
-        assert self.repository_steps, "only the plans of whole repositories have this step"
-        await conclude(self.store, self.clock, self.repository_steps, PlanId(id))
+        assert self.repository_planner, "only the plans of whole repositories have this step"
+        await conclude(self.store, self.clock, self.repository_planner, PlanId(id))
 
     async def report(self, id: str) -> None:
         """Send a plan's current state to the reporters, such as the pull request comment."""

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from foretell.model.roles import Role
 from foretell.server.api.app import create_bare_app
 from foretell.server.auth.tokens import Grant, create_token, ensure_first_token, hash_token
-from foretell.server.store.postgres import PostgresStore, PostgresTx, open_store
+from foretell.server.store.postgres import Store, Tx, open_store
 from foretell.system.clock import SystemClock
 from tests.support.server.api_harness import NO_WAIT, PLAN_PATH, ApiHarness
 
@@ -131,7 +131,7 @@ async def test_a_token_that_another_server_revokes_is_rejected_at_once(
         async with idle_api.client("c") as client:
             assert (await client.get(PLAN_PATH + "s")).status_code == 200
             async with other_store.begin() as tx:
-                assert isinstance(tx, PostgresTx)
+                assert isinstance(tx, Tx)
                 # Turn triggers off, so that no notification can tell the first server.
                 connection = await tx.begin_transaction()
                 await connection.execute("SET LOCAL session_replication_role = replica")
@@ -142,7 +142,7 @@ async def test_a_token_that_another_server_revokes_is_rejected_at_once(
 
 
 async def test_the_first_token_is_created_once_and_stored_as_a_digest(
-    store: PostgresStore, idle_api: ApiHarness
+    store: Store, idle_api: ApiHarness
 ) -> None:
     assert await ensure_first_token(store, idle_api.clock) is None
     async with store.begin() as tx:
@@ -152,7 +152,7 @@ async def test_the_first_token_is_created_once_and_stored_as_a_digest(
         assert await tx.find_token(hash_token(idle_api.tokens["root"])) is not None
 
 
-async def test_two_servers_that_start_together_create_one_first_token(store: PostgresStore) -> None:
+async def test_two_servers_that_start_together_create_one_first_token(store: Store) -> None:
     clock = SystemClock()
     tokens = await asyncio.gather(*(ensure_first_token(store, clock) for _ in range(4)))
     texts = [text for text in tokens if text]

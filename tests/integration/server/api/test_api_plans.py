@@ -13,7 +13,6 @@ import msgspec
 import pytest
 from pydantic import SecretStr
 
-from foretell.engine.store.inventory import Workspace
 from foretell.errors import Unavailable
 from foretell.model.inventory import Deployment
 from foretell.model.limits import PlanLimits
@@ -22,7 +21,8 @@ from foretell.model.roles import Role
 from foretell.report.document.schema import PlanDocument, PlanPageDocument
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.setup import open_backend, serve_api
-from foretell.server.store.postgres import PostgresStore
+from foretell.server.store.inventory import Workspace
+from foretell.server.store.postgres import Store
 from foretell.system.ids import new_id
 from foretell.system.settings import Settings
 from tests.support.server.api_harness import (
@@ -192,7 +192,7 @@ async def test_canceling_a_plan_abandons_its_work(api: ApiHarness) -> None:
 class DisconnectingStore:
     """A store whose database becomes unavailable after a number of transactions."""
 
-    def __init__(self, store: PostgresStore, transactions: int) -> None:
+    def __init__(self, store: Store, transactions: int) -> None:
         self._store = store
         self._transactions = transactions
         self.watch = store.watch
@@ -300,7 +300,7 @@ async def test_pages_list_every_plan_once(idle_api: ApiHarness) -> None:
     assert unknown_cursor.json()["errors"][0]["field"] == "cursor"
 
 
-async def test_a_reached_limit_has_retry_after(store: PostgresStore, database: str) -> None:
+async def test_a_reached_limit_has_retry_after(store: Store, database: str) -> None:
     api = await make_api_harness(store, database, PlanLimits(workspace_per_minute=1))
     await api.submit(**NO_WAIT)
     async with api.client() as client:

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.inventory.selectors import Selectors
 from foretell.server.plans.repository_deployments import RepositoryDeployments
-from foretell.server.store.postgres import PostgresStore
+from foretell.server.store.postgres import Store
 from foretell.system.isolation.sandbox import ThreadIsolation
 from tests.support.server.api_harness import NO_WAIT, ApiHarness, make_api_harness
 from tests.support.server.webhook_harness import make_deployment
@@ -18,7 +18,7 @@ RIVAL_PATH = "/v1/workspaces/rival/deployments/web/plan"
 
 
 @pytest.fixture
-async def api(store: PostgresStore, database: str) -> ApiHarness:
+async def api(store: Store, database: str) -> ApiHarness:
     """Return an installation with credentials for GitHub, where shop deploys from acme/shop."""
     api = await make_api_harness(store, database)
     replace_services(api, github_host="github.com")

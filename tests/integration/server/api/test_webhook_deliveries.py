@@ -11,14 +11,14 @@ import pytest
 
 from foretell.errors import InvalidRequest
 from foretell.server.api.webhook import MAX_BYTES
-from foretell.server.store.postgres import PostgresStore
+from foretell.server.store.postgres import Store
 from tests.support.forges.github_events import SECRET, WEBHOOK_PATH, Pull, send_event, sign
 from tests.support.server.api_harness import ApiHarness, make_api_harness
 from tests.support.server.webhook_harness import WebhookHarness, make_webhook_harness
 
 
 @pytest.fixture
-async def webhook(store: PostgresStore, database: str) -> WebhookHarness:
+async def webhook(store: Store, database: str) -> WebhookHarness:
     return await make_webhook_harness(store, database)
 
 
@@ -35,9 +35,7 @@ async def test_without_a_secret_the_webhook_is_404(idle_api: ApiHarness) -> None
 
 
 @pytest.mark.parametrize("secret", [b"", b"  ", b"\n"])
-async def test_an_empty_secret_is_rejected(
-    store: PostgresStore, database: str, secret: bytes
-) -> None:
+async def test_an_empty_secret_is_rejected(store: Store, database: str, secret: bytes) -> None:
     with pytest.raises(InvalidRequest, match="empty"):
         await make_api_harness(store, database, webhook_secret=secret)
 

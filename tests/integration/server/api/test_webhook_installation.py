@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from foretell.engine.store.inventory import Workspace
 from foretell.model.inventory import AgentSpec, Deployment, Environment, InventoryItem, Resource
 from foretell.model.plan import (
     AgentId,
@@ -17,6 +16,7 @@ from foretell.model.plan import (
     WorkspaceId,
 )
 from foretell.server.setup import Backend
+from foretell.server.store.inventory import Workspace
 from foretell.system.ids import new_id
 from tests.support.forges.github_events import Pull, make_sha
 from tests.support.server.github_app import (

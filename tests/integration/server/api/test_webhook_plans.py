@@ -7,9 +7,9 @@ from datetime import timedelta
 import pytest
 from structlog.testing import capture_logs
 
-from foretell.engine.store.pull_requests import Reaction
-from foretell.engine.store.reports import ReportLocation
 from foretell.errors import Forbidden, Unavailable
+from foretell.forges.comment import ReportLocation
+from foretell.forges.github.forge import Reaction
 from foretell.inventory.template import Templates
 from foretell.model.inventory import PlanSettings, Resource
 from foretell.model.limits import PlanLimits
@@ -17,7 +17,7 @@ from foretell.model.plan import CommitRef, DeploymentId, PlanId, PlanRequest, Re
 from foretell.model.pull_request import Forks, PullRequestFilters
 from foretell.server.steps.pull_request.step import _compute_debounce_delay
 from foretell.server.steps.submit import Submission, submit
-from foretell.server.store.postgres import PostgresStore
+from foretell.server.store.postgres import Store
 from tests.support.forges.github_events import Pull, make_sha
 from tests.support.server.api_harness import run_worker
 from tests.support.server.webhook_harness import (
@@ -32,7 +32,7 @@ FRONT = "c0000000-0000-4000-8000-000000000001"
 
 
 @pytest.fixture
-async def webhook(store: PostgresStore, database: str) -> WebhookHarness:
+async def webhook(store: Store, database: str) -> WebhookHarness:
     return await make_webhook_harness(store, database)
 
 

@@ -13,11 +13,11 @@ from datetime import timedelta
 
 import structlog
 
-from foretell.engine.store.reports import Head
 from foretell.model.plan import Plan
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Pending
 from foretell.server.store.queue.driver import PostgresQueue
+from foretell.server.store.reports import Head
 from foretell.server.worker.queue import Queue, QueueOptions
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.support.engine.fakes import FakeAgents

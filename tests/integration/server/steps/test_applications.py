@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from foretell.engine.store.queue import Step
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
 from foretell.model.plan_report import PlanReport
@@ -13,6 +12,7 @@ from foretell.model.summary_text import describe_changes
 from foretell.model.target import PART_OF
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.server.steps.override import OverrideRequest, Person, override
+from foretell.server.store.queue import Step
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, make_result
 from tests.support.engine.fakes import FakeAgents, ScriptedValidator
 from tests.support.engine.harness import (

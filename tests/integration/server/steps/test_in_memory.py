@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.store.queue import Step
 from foretell.errors import AgentRejected
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
@@ -32,6 +31,7 @@ from foretell.model.result import Done, KindChanges, KindResult, Outcome, Pendin
 from foretell.model.state import InvocationState, ResultState
 from foretell.model.verdict import Verdict
 from foretell.report.document.encoding import encode_report
+from foretell.server.store.queue import Step
 from foretell.system.ids import new_id
 from foretell.testing.scripted import ScriptedAgent
 from tests.support.engine.fakes import FakeAgents, ScriptedValidator

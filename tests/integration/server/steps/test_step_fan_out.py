@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 
 from foretell.engine.planned import PlanInputs
-from foretell.engine.store.queue import Step
 from foretell.errors import ForetellError
 from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.context import Checkout, Deployed, DispatchContext, Version
@@ -31,6 +30,7 @@ from foretell.model.plan import (
 )
 from foretell.model.plan_report import PlanReport
 from foretell.model.summary_text import format_summary_line
+from foretell.server.store.queue import Step
 from foretell.system.ids import new_id
 from foretell.testing.scripted import ScriptedAgent
 from tests.support.engine.fakes import FakeAgents

@@ -5,10 +5,10 @@ from datetime import timedelta
 import pytest
 from structlog.testing import capture_logs
 
-from foretell.engine.store.queue import Step
 from foretell.errors import RateLimited, Unavailable
 from foretell.model.plan import CommitRef, PlanRequest, PlanStatus
 from foretell.model.result import Pending
+from foretell.server.store.queue import Step
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.support.engine.fakes import RecordingReporter
 from tests.support.engine.harness import EngineHarness, QueuedJob, make_resources, with_agents

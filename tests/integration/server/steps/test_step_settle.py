@@ -6,7 +6,6 @@ from datetime import datetime
 
 import pytest
 
-from foretell.engine.store.queue import Step
 from foretell.errors import Unavailable
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, PlanReason, PlanRequest, PlanStatus
@@ -14,6 +13,7 @@ from foretell.report.document.decoding import read_report
 from foretell.report.document.encoding import encode_report
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.steps.settle import settle
+from foretell.server.store.queue import Step
 from foretell.system.clock import SystemClock
 from foretell.system.ids import new_id
 from foretell.testing.scripted import UNCHANGED, ScriptedAgent

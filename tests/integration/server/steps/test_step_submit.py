@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from foretell.engine.store.queue import Step
 from foretell.errors import InvalidRequest, OutcomeUnknown, RateLimited, Unavailable
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import CommitRef, Plan, PlanReason, PlanRequest, PlanStatus
+from foretell.server.store.queue import Step
 from tests.support.engine.faulty_store import FaultyStore
 from tests.support.engine.harness import MINUTE, EngineHarness, run_concurrently
 

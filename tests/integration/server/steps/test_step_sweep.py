@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 from foretell.engine.attempts import DEFAULT_PLAN_TTL
-from foretell.engine.store.queue import Step
 from foretell.errors import AgentUnavailable
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.inventory import AgentSpec
@@ -11,6 +10,7 @@ from foretell.model.invocation import Leftovers, Status
 from foretell.model.plan import AgentId, PlanId, PlanReason, PlanStatus
 from foretell.model.result import Pending
 from foretell.server.steps.sweep import sweep
+from foretell.server.store.queue import Step
 from foretell.system.ids import new_id
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.support.engine.fakes import FakeAgents

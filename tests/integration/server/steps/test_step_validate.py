@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from foretell.engine.store.queue import Step
 from foretell.errors import Unavailable
 from foretell.model.change import Action, ResourceChange
 from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code
@@ -15,6 +14,7 @@ from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject, PlanStatus
 from foretell.model.result import Done, KindResult, PolicySides
 from foretell.model.verdict import Denial, Rule, Verdict, VerdictStatus
+from foretell.server.store.queue import Step
 from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.testing.scripted import ScriptedAgent, make_result
 from tests.support.engine.fakes import FakeAgents, ScriptedValidator

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from foretell.engine.store.queue import Step
 from foretell.model.inventory import PlanSettings
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest, PlanStatus
 from foretell.model.verdict import Rule, Verdict
+from foretell.server.store.queue import Step
 from tests.support.engine.fakes import FakeAgents, ScriptedValidator
 from tests.support.engine.harness import EngineHarness, make_policy, make_resources
 from tests.support.services.terraform_cloud.state import Script

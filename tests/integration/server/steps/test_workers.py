@@ -12,7 +12,6 @@ from random import Random
 import pytest
 import structlog
 
-from foretell.engine.store.queue import Step
 from foretell.errors import AgentUnavailable, Unavailable
 from foretell.model.context import DispatchContext
 from foretell.model.invocation import Status
@@ -20,6 +19,7 @@ from foretell.model.limits import PlanLimits
 from foretell.model.plan import JsonObject, Plan, PlanStatus
 from foretell.model.result import Done, Outcome, Pending
 from foretell.model.verdict import VerdictStatus
+from foretell.server.store.queue import Step
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
 from foretell.system.clock import SystemClock

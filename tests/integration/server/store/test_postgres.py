@@ -14,14 +14,14 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from foretell.engine.planned import FinalStatus
-from foretell.engine.store.queue import Job, Step
 from foretell.errors import OutcomeUnknown, Unavailable
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
 from foretell.model.result import Pending
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
-from foretell.server.store.postgres import PostgresStore, open_store
+from foretell.server.store.postgres import Store, open_store
+from foretell.server.store.queue import Job, Step
 from tests.support.store_contract.harness import DONE, NOW, UNCHANGED, StoreHarness
 from tests.support.store_contract.watch import watch_without_polling
 from tests.support.waiting import TIMEOUT
@@ -43,14 +43,14 @@ bodies = st.dictionaries(
 
 
 @pytest.fixture
-async def store(database: str) -> AsyncIterator[PostgresStore]:
+async def store(database: str) -> AsyncIterator[Store]:
     store = await open_store(database, size=3)
     yield store
     await store.close()
 
 
 @pytest.fixture
-async def harness(store: PostgresStore) -> StoreHarness:
+async def harness(store: Store) -> StoreHarness:
     return await StoreHarness(store).save_inventory()
 
 

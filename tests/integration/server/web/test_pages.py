@@ -8,12 +8,12 @@ from hashlib import sha256
 
 import pytest
 
-from foretell.engine.store.inventory import Workspace
 from foretell.errors import OutcomeUnknown
 from foretell.inventory.identity import make_workspace_id
 from foretell.model.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.report.markdown.comment import format_comment
 from foretell.server.steps.submit import cancel
+from foretell.server.store.inventory import Workspace
 from foretell.server.web import lists
 from foretell.server.web.render import render
 from tests.support.engine.faulty_store import FaultyStore

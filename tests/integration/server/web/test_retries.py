@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.engine.store.reports import ReportLocation
+from foretell.forges.comment import ReportLocation
 from foretell.model.finding import Finding, Severity
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, Plan, PlanId
 from foretell.model.result import Done, Unsupported

@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.engine.store.queue import Job, Step
 from foretell.server.store.postgres import open_store
+from foretell.server.store.queue import Job, Step
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
 from tests.support.server.database import execute

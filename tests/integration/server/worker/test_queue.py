@@ -24,10 +24,9 @@ from pgqueuer.domain.types import HealthCheckId, QueueEntrypoint, QueueManagerId
 from pgqueuer.ports.repository import EntrypointExecutionParameter
 from structlog.testing import capture_logs
 
-from foretell.engine.store.queue import Job, Step
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
-from foretell.server.store.queue import enqueue
+from foretell.server.store.queue import Job, Step, enqueue
 from foretell.server.store.queue.driver import PostgresQueue, PostgresQueueDriver
 from foretell.server.worker.groups import GroupQueueManager
 from foretell.server.worker.queue import Handler, Queue, QueueOptions

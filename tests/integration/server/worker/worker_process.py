@@ -4,7 +4,7 @@ import asyncio
 import sys
 from datetime import timedelta
 
-from foretell.engine.store.queue import Step
+from foretell.server.store.queue import Step
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
 

@@ -19,7 +19,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from foretell.engine.store.inventory import Workspace
 from foretell.errors import Forbidden, NotFound, Unavailable
 from foretell.model.plan import WorkspaceId
 from foretell.model.roles import Role
@@ -31,6 +30,7 @@ from foretell.server.auth.issuer import (
     select_usable_keys,
 )
 from foretell.server.auth.oidc import Oidc, is_jwt, matches_pattern
+from foretell.server.store.inventory import Workspace
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.network import Network
 from foretell.system.settings import GITHUB_ISSUER, OidcGrant

@@ -7,11 +7,8 @@ from pathlib import Path
 import pytest
 from msgspec import inspect
 
-from foretell.engine.store.inventory import ObservedTarget
-from foretell.engine.store.plans import RepositoryRecord
-from foretell.engine.store.pull_requests import PullRequestState
-from foretell.engine.store.tokens import UserIdentity
 from foretell.model.change import ResourceChange
+from foretell.model.commit import RepositoryRecord
 from foretell.model.context import Deployed, DispatchContext
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
@@ -22,9 +19,11 @@ from foretell.model.result import PolicySides
 from foretell.model.verdict import Verdict
 from foretell.reasons import Reason
 from foretell.server.store.codec import decode, dump
-from foretell.server.store.pull_requests import _StoredEvent
+from foretell.server.store.inventory import ObservedTarget
+from foretell.server.store.pull_requests import PullRequestState, _StoredEvent
 from foretell.server.store.rows import decode_context
 from foretell.server.store.stored_names import STORED_KEYS, STORED_REASONS
+from foretell.server.store.tokens import UserIdentity
 from foretell.testing.agents import make_context, make_side
 
 STORED_TYPES = {

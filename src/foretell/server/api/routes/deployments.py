@@ -11,7 +11,6 @@ from typing import Annotated
 
 from fastapi import APIRouter, HTTPException, Path, Request, Response
 
-from foretell.engine.store.inventory import ObservedTarget
 from foretell.errors import InvalidRequest
 from foretell.model.inventory import Deployment, Environment, Inventory, InventoryKind, Resource
 from foretell.model.plan import PlanRequest
@@ -45,6 +44,7 @@ from foretell.server.auth.dependencies import Access, Recorder, Viewer
 from foretell.server.plans.outdated import mark_outdated
 from foretell.server.steps.record import Recording, record
 from foretell.server.steps.submit import check_selectors
+from foretell.server.store.inventory import ObservedTarget
 
 router = APIRouter(prefix="/v1/workspaces/{workspaceId}/deployments", tags=["inventory"])
 

@@ -8,12 +8,12 @@ from prometheus_client import CONTENT_TYPE_LATEST
 from foretell.errors import Unavailable
 from foretell.report.document.encoding import encode
 from foretell.server.api.documents import HealthDocument
+from foretell.server.api.metrics_app import export_metrics
 from foretell.server.api.openapi import describe_problems, describe_success
 from foretell.server.api.problems import make_problem_response
 from foretell.server.api.responses import make_json_response
 from foretell.server.api.services import get_services
 from foretell.server.auth.dependencies import AnyViewer
-from foretell.server.metrics import export_metrics
 
 router = APIRouter(tags=["service"])
 

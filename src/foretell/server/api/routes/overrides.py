@@ -16,7 +16,6 @@ from typing import Any
 
 from fastapi import APIRouter, Request, Response
 
-from foretell.engine.store.overrides import OverrideRecord
 from foretell.errors import Forbidden
 from foretell.model.roles import Role
 from foretell.report.document.encoding import encode
@@ -40,6 +39,7 @@ from foretell.server.api.services import get_services, require_plan, require_uui
 from foretell.server.auth.dependencies import Admin, Viewer
 from foretell.server.auth.tokens import Caller, includes_role
 from foretell.server.steps.override import OverrideRequest, OverrideResult, Person, override
+from foretell.server.store.overrides import OverrideRecord
 
 router = APIRouter(prefix="/v1/workspaces/{workspaceId}", tags=["plans"])
 

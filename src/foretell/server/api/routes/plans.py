@@ -21,7 +21,6 @@ import structlog
 from fastapi import APIRouter, Header, Path, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
-from foretell.engine.store.interface import Tx
 from foretell.errors import (
     Conflict,
     ForetellError,
@@ -78,6 +77,7 @@ from foretell.server.api.services import (
 )
 from foretell.server.auth.dependencies import Access, Planner, Viewer, authorize_viewer
 from foretell.server.steps.submit import Submission, cancel
+from foretell.server.store.postgres import Tx
 
 router = APIRouter(prefix="/v1/workspaces/{workspaceId}/deployments/{deploymentId}", tags=["plans"])
 

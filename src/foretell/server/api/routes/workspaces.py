@@ -8,8 +8,6 @@ from typing import Annotated
 
 from fastapi import APIRouter, Path, Request, Response
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.inventory import Workspace
 from foretell.errors import Conflict, Forbidden, InvalidRequest, Problem
 from foretell.inventory.identity import make_workspace_id, parse_uuid
 from foretell.inventory.load.schema import SLUG
@@ -30,6 +28,8 @@ from foretell.server.api.responses import make_json_response
 from foretell.server.api.services import get_services
 from foretell.server.auth.dependencies import AnyAdmin
 from foretell.server.auth.tokens import Caller, require_workspace
+from foretell.server.store.inventory import Workspace
+from foretell.server.store.postgres import Tx
 
 router = APIRouter(prefix="/v1/workspaces")
 

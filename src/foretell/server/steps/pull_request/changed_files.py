@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from pathlib import PurePosixPath
 
-from foretell.engine.store.pull_requests import Forge
+from foretell.forges.github.forge import Forge
 from foretell.inventory.repository import PATHS_LABEL, READS_LABEL
 from foretell.model.inventory import Deployment
 from foretell.model.pull_request import PullRequest, PullRequestFilters

@@ -8,11 +8,11 @@ passing.
 from collections.abc import Sequence
 from dataclasses import replace
 
-from foretell.engine.store.pull_requests import PullRequestState
-from foretell.engine.store.reports import CheckNotice
 from foretell.model.conclusion import Conclusion
 from foretell.model.pull_request import Forks, PullRequestFilters
 from foretell.server.steps.pull_request.notices import COMMENT_HINT
+from foretell.server.store.pull_requests import PullRequestState
+from foretell.server.store.reports import CheckNotice
 
 _DRAFT = CheckNotice(
     "Not planned: mark the pull request as ready for review",

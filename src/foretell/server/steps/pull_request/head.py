@@ -15,9 +15,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import chain
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.pull_requests import NO_COMMIT, Delivery, PullRequestState, Reaction
-from foretell.engine.store.reports import CheckNotice
+from foretell.forges.github.forge import Reaction
 from foretell.model.plan import DeploymentId, PlanRequest
 from foretell.model.pull_request import InputsChanged, PlanComment, PullRequest
 from foretell.server.plans.repository_deployments import Deployments
@@ -46,6 +44,9 @@ from foretell.server.steps.pull_request.submission import (
     log_plans,
     submit_for_head,
 )
+from foretell.server.store.postgres import Tx
+from foretell.server.store.pull_requests import NO_COMMIT, Delivery, PullRequestState
+from foretell.server.store.reports import CheckNotice
 
 
 async def update_pull_request(

@@ -14,9 +14,8 @@ from dataclasses import replace
 
 import structlog
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.pull_requests import Forge, PullRequestState
 from foretell.errors import Forbidden, NotFound
+from foretell.forges.github.forge import Forge
 from foretell.model.pull_request import MergeGroupEvent
 from foretell.server.steps.pull_request.changed_files import (
     fetch_changed_files,
@@ -36,6 +35,8 @@ from foretell.server.steps.pull_request.submission import (
     log_plans,
     submit_for_head,
 )
+from foretell.server.store.postgres import Tx
+from foretell.server.store.pull_requests import PullRequestState
 
 _log = structlog.get_logger()
 

@@ -7,14 +7,14 @@ affected" (ADR 57). It's saved in the pull request's state, from which the `repo
 from collections.abc import Sequence
 from dataclasses import replace
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.pull_requests import PullRequestState
-from foretell.engine.store.queue import Job, Step
-from foretell.engine.store.reports import CheckNotice, Head
 from foretell.model.conclusion import Conclusion
 from foretell.model.plan import Plan
 from foretell.server.plans.repository_deployments import Deployments
 from foretell.server.steps.pull_request.services import PullRequestServices
+from foretell.server.store.postgres import Tx
+from foretell.server.store.pull_requests import PullRequestState
+from foretell.server.store.queue import Job, Step
+from foretell.server.store.reports import CheckNotice, Head
 
 COMMENT_HINT = "Somebody with write access can comment `foretell plan` to plan this commit."
 

@@ -7,8 +7,6 @@ authorization as for its first plan. See `server/plans/outdated.py` for the othe
 from collections.abc import Collection
 from dataclasses import replace
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.pull_requests import NO_COMMIT, PullRequestState
 from foretell.model.plan import DeploymentId, Plan, PlanRequest, Refresh
 from foretell.server.plans.repository_deployments import Deployments
 from foretell.server.steps.pull_request.changed_files import (
@@ -24,6 +22,8 @@ from foretell.server.steps.pull_request.submission import (
     build_plan_request,
     submit_plans,
 )
+from foretell.server.store.postgres import Tx
+from foretell.server.store.pull_requests import NO_COMMIT, PullRequestState
 
 
 async def refresh_head(

@@ -3,13 +3,13 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.reports import get_location_id
 from foretell.model.plan import Plan, PlanRequest
 from foretell.model.pull_request import CheckRerequested, make_pr_key
 from foretell.model.revision import COMMIT_KEYS
 from foretell.server.steps.pull_request.services import PullRequestServices, find_deployments
 from foretell.server.steps.pull_request.submission import PlanToSubmit, submit_plans
+from foretell.server.store.postgres import Tx
+from foretell.server.store.reports import get_location_id
 
 
 async def rerun_plans(

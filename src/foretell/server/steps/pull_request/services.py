@@ -11,9 +11,8 @@ from typing import TypeVar
 
 import structlog
 
-from foretell.engine.store.interface import Store, Tx
-from foretell.engine.store.pull_requests import Forge, Reaction
 from foretell.errors import Forbidden, ForetellError
+from foretell.forges.github.forge import Forge, Reaction
 from foretell.inventory.repository import make_repository
 from foretell.model.context import TargetBranch
 from foretell.model.plan import DeploymentId, Plan, PlanRequest, WorkspaceId
@@ -24,6 +23,7 @@ from foretell.model.pull_request import (
     PullRequestFilters,
 )
 from foretell.server.plans.repository_deployments import Deployments, RepositoryDeployments
+from foretell.server.store.postgres import Store, Tx
 from foretell.system.clock import Clock
 
 SubmitPlan = Callable[[WorkspaceId, DeploymentId, PlanRequest, str], Awaitable[Plan]]

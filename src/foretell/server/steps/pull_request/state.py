@@ -17,7 +17,7 @@ from enum import Enum, auto
 
 import structlog
 
-from foretell.engine.store.pull_requests import NO_COMMIT, Delivery, PullRequestState, Reaction
+from foretell.forges.github.forge import Reaction
 from foretell.model.plan import DeploymentId
 from foretell.model.pull_request import Forks, InputsChanged, PlanComment, PullRequestEvent
 from foretell.server.steps.pull_request.filters import is_trigger_label
@@ -27,6 +27,7 @@ from foretell.server.steps.pull_request.services import (
     fetch_pull_request,
     has_write_access,
 )
+from foretell.server.store.pull_requests import NO_COMMIT, Delivery, PullRequestState
 
 _log = structlog.get_logger()
 

@@ -12,9 +12,6 @@ from datetime import datetime, timedelta
 
 import structlog
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.pull_requests import Delivery
-from foretell.engine.store.queue import Job, Step
 from foretell.errors import RateLimited, Unavailable
 from foretell.model.pull_request import (
     CheckRerequested,
@@ -26,6 +23,9 @@ from foretell.server.steps.pull_request.head import update_pull_request
 from foretell.server.steps.pull_request.merge_group import update_merge_group
 from foretell.server.steps.pull_request.rerun import rerun_plans
 from foretell.server.steps.pull_request.services import PullRequestServices
+from foretell.server.store.postgres import Tx
+from foretell.server.store.pull_requests import Delivery
+from foretell.server.store.queue import Job, Step
 
 DELIVERY_RETENTION = timedelta(days=30)
 """How long webhook deliveries are stored, to detect duplicates. The API ignores older events."""

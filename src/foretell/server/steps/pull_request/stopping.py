@@ -6,10 +6,10 @@ marked as failed. The locks last until the transaction ends.
 
 from collections.abc import Sequence
 
-from foretell.engine.store.interface import Tx
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, Plan, PlanReason, PlanStatus
 from foretell.model.pull_request import PullRequest
 from foretell.server.steps.pull_request.services import PullRequestServices
+from foretell.server.store.postgres import Tx
 
 
 async def supersede_plans_of_earlier_commits(

@@ -11,8 +11,6 @@ from dataclasses import asdict, dataclass, replace
 
 import structlog
 
-from foretell.engine.store.interface import Tx
-from foretell.engine.store.pull_requests import PullRequestState
 from foretell.errors import NotFound, RateLimited, Unavailable
 from foretell.model.digest import digest
 from foretell.model.plan import (
@@ -27,6 +25,8 @@ from foretell.model.pull_request import PullRequest
 from foretell.server.plans.repository_deployments import Deployments
 from foretell.server.steps.pull_request.notices import WAITING, save_state
 from foretell.server.steps.pull_request.services import PullRequestServices, fetch_target_branch
+from foretell.server.store.postgres import Tx
+from foretell.server.store.pull_requests import PullRequestState
 
 _log = structlog.get_logger()
 

@@ -10,16 +10,49 @@ claims the rest at once, with `claim_group.sql`.
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from datetime import timedelta
+from enum import StrEnum
 from importlib.resources import files
 from typing import TYPE_CHECKING, Any
 
 import psycopg
 
-from foretell.engine.store.queue import Job
-
 if TYPE_CHECKING:
     from pgqueuer.domain.settings import DBSettings
+
+
+class Step(StrEnum):
+    """The steps that run from the queue. Each value is the name of the step's module."""
+
+    FAN_OUT = "fan_out"
+    INVOKE = "invoke"
+    SETTLE = "settle"
+    CONCLUDE = "conclude"
+    REPORT = "report"
+    PULL_REQUEST = "pull_request"
+    REFRESH = "refresh"
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """One entry of the queue: a step, and the id of its subject, such as a plan or invocation.
+
+    For each step and id, the queue holds at most one waiting job, though another may be running.
+    If a waiting job is enqueued again, the earlier start time applies.
+
+    Attributes:
+        after: The delay before the job may start.
+        group: Jobs that are enqueued together with the same non-empty group go to one worker.
+        slack: How long after its start time the job lets newer jobs go first, so that a large plan
+            doesn't hold up small ones (ADR 52).
+    """
+
+    step: Step
+    id: str
+    after: timedelta = timedelta(0)
+    group: str = ""
+    slack: timedelta = timedelta(0)
 
 
 def read_statement(name: str) -> bytes:
