@@ -9,7 +9,7 @@ from dataclasses import fields
 from pathlib import Path
 
 from foretell.bugs import unwrap
-from foretell.engine.local import open_runner
+from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import ForetellError, InvalidRequest, MachineFailure
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.conclusion import Conclusion
@@ -96,7 +96,7 @@ async def plan_async(
         change = await read_local_change(
             Path(path), file, settings, LocalRevisions(base, head or WORKTREE), log=_log_line
         )
-        async with open_runner(settings, has_rules=bool(change.policies)) as runner:
+        async with open_runner(settings, TrustedFiles(), has_rules=bool(change.policies)) as runner:
             planner = Planner(runner, change.workspace, PlanRequest(change.tag), change.policies)
             report = await plan_commit(change, planner)
 

@@ -17,7 +17,6 @@ from typing import Final
 from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, format_stack_name
 from foretell.approvals.stacks import MergedRepository, MergedTarget
 from foretell.engine.agent.errors import mask_errors
-from foretell.engine.outcomes.rules import PolicyGate
 from foretell.errors import AgentError, AgentRejected, ForetellError
 from foretell.model.context import DispatchContext
 from foretell.model.inventory import Policy
@@ -143,9 +142,8 @@ class StackApplier:
     async def _evaluate_rules(
         self, context: DispatchContext, result: KindResult, _: StateBackend
     ) -> Sequence[Verdict]:
-        runner = self.repository.runner
-        assert runner.validator is not None, "the runner was opened with rules"
-        gate = PolicyGate(runner.validator, runner.selectors)
+        gate = self.repository.runner.gate
+        assert gate is not None, "the runner was opened with rules"
         return await gate.evaluate(self.policies, context, Done((result,)))
 
 

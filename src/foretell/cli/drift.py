@@ -12,7 +12,7 @@ from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit, Inventor
 from foretell.cli.output import write, write_report
 from foretell.cli.progress import ProgressCallback, run_with_progress
 from foretell.cli.repository import describe_scope
-from foretell.engine.local import find_installed_agents
+from foretell.engine.local import TrustedFiles, find_installed_agents
 from foretell.errors import InvalidRequest
 from foretell.forges.issue import sync_drift_issue
 from foretell.forges.pipeline import retry_request
@@ -98,7 +98,7 @@ async def _check_drift(
 
     change = await read_change(options, settings, is_comparison=False)
     drift_check = make_drift_check(change, find_installed_agents(settings))
-    report = await plan_change(drift_check, options, progress, settings, isolation=None)
+    report = await plan_change(drift_check, options, progress, settings, trust=TrustedFiles())
     result = DriftReport.from_plans(report)
     if not result.report.plans:
         raise InvalidRequest(

@@ -13,7 +13,7 @@ import typer
 
 from foretell.cli.log import print_note, show_warnings
 from foretell.cli.progress import ProgressCallback
-from foretell.engine.local import open_runner
+from foretell.engine.local import Trust, TrustedFiles, open_runner
 from foretell.errors import InvalidRequest, ToolUnusable
 from foretell.model.commit import CommitReport
 from foretell.model.inventory import Policy
@@ -24,7 +24,6 @@ from foretell.planning.commit import plan_commit
 from foretell.planning.local import LocalRevisions, name_version, read_local_change
 from foretell.planning.planner import Planner
 from foretell.policy.validator import Validator
-from foretell.system.isolation.sandbox import Isolation
 from foretell.system.settings import Settings, read_settings
 from foretell.system.tree import WORKTREE
 
@@ -67,7 +66,7 @@ async def plan_locally(
     """
     settings = settings or read_settings()
     change = await read_change(options, settings)
-    return await plan_change(change, options, progress, settings, isolation=None)
+    return await plan_change(change, options, progress, settings, trust=TrustedFiles())
 
 
 async def read_change(
@@ -85,19 +84,15 @@ async def plan_change(
     progress: ProgressCallback,
     settings: Settings,
     *,
-    isolation: Isolation | None,
+    trust: Trust,
 ) -> CommitReport:
-    """Plan the change with the command's options, and print the problems of the rules.
-
-    Args:
-        isolation: The sandbox that parses the repository's files. None trusts them.
-    """
+    """Plan the change with the command's options, and print the problems of the rules."""
     _create_policy_input_directory(options)
     settings = _override_settings(settings, options)
     request = _make_request(change, options)
     policies = change.policies
 
-    async with open_runner(settings, has_rules=bool(policies), isolation=isolation) as runner:
+    async with open_runner(settings, has_rules=bool(policies), trust=trust) as runner:
         planner = Planner(runner, change.workspace, request, policies=policies, progress=progress)
         report = await plan_commit(change, planner, options.deployment)
         if runner.validator:
@@ -119,7 +114,7 @@ async def plan_only_terraform(
     progress: ProgressCallback,
     settings: Settings,
     *,
-    isolation: Isolation,
+    trust: Trust,
 ) -> CommitReport:
     """Run Terraform, but no other agent and no rules. A later CI job completes the report."""
     _create_policy_input_directory(options)
@@ -127,7 +122,7 @@ async def plan_only_terraform(
     request = _make_request(change, options)
 
     async with open_runner(
-        settings, has_rules=False, isolation=isolation, only_agent="terraform"
+        settings, has_rules=False, trust=trust, only_agent="terraform"
     ) as runner:
         planner = Planner(runner, change.workspace, request, policies=(), progress=progress)
         plans = await planner.plan(*change.select_deployments(options.deployment))

@@ -12,7 +12,7 @@ from foretell.cli.log import print_note
 from foretell.cli.options import EXIT_ERROR, CommandExit, InventoryOption
 from foretell.cli.output import write
 from foretell.cli.progress import run_with_progress
-from foretell.engine.local import open_runner
+from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import InvalidRequest
 from foretell.planning.render import RenderedTarget, render_head
 from foretell.system.settings import read_settings
@@ -77,7 +77,7 @@ def render(
 async def _render_targets(options: LocalPlanOptions, name: str) -> list[RenderedTarget]:
     settings = read_settings().model_copy(update={"validate_objects": False})
     change = await read_change(options, settings, is_comparison=False)
-    async with open_runner(settings, has_rules=False) as runner:
+    async with open_runner(settings, TrustedFiles(), has_rules=False) as runner:
         return await render_head(change, runner, name)
 
 

@@ -62,7 +62,7 @@ from foretell.model.rollup import aggregate_targets
 from foretell.model.state import TargetState
 from foretell.policy.validator import Validator
 from foretell.system.clock import Clock
-from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
+from foretell.system.isolation.sandbox import Isolation
 
 ProgressCallback = Callable[[int, int, str], None]
 """Called with the number of finished invocations, their total, and the reason for waiting."""
@@ -114,17 +114,24 @@ class PlanRunner:
     clock: Clock
     secrets: SecretResolver
     concurrency: asyncio.Semaphore
+    isolation: Isolation
     limits: PlanLimits = field(default_factory=PlanLimits)
     plan_ttl: timedelta = DEFAULT_PLAN_TTL
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
-    isolation: Isolation = field(default_factory=ThreadIsolation)
+
+    @property
+    def gate(self) -> PolicyGate | None:
+        """Evaluates rules with this runner's sandbox. None without a `validator`."""
+        if self.validator is None:
+            return None
+        return PolicyGate(self.validator, self.selectors, self.isolation)
 
     async def run(
         self,
         workspace_slug: str,
         request: PlanRequest,
         inputs: PlanInputs,
-        policies: Sequence[Policy] = (),
+        policies: Sequence[Policy],
         *,
         on_progress: ProgressCallback | None = None,
     ) -> FinishedPlan:
@@ -180,7 +187,7 @@ class PlanRunner:
     async def run_prepared(
         self,
         prepared: PreparedPlan,
-        policies: Sequence[Policy] = (),
+        policies: Sequence[Policy],
         on_progress: ProgressCallback | None = None,
     ) -> FinishedPlan:
         """Run the agents and the rules of a prepared plan."""
@@ -289,10 +296,7 @@ class _PlanRun:
         )
         invocation, response = await self._poll_agent(invocation)
 
-        runner = self._runner
-        gate = None
-        if runner.validator:
-            gate = PolicyGate(runner.validator, runner.selectors, runner.isolation)
+        gate = self._runner.gate
         async with self._rule_slots:
             evaluation = await evaluate_response(gate, self._policies, invocation.context, response)
 

@@ -1,19 +1,14 @@
 """Set up a `PlanRunner` with its agents (Helm, Terraform and so on) and the services they use.
 
-How far agents trust the planned files depends on where they run:
-
-              isolation   in_pipeline
-    laptop    None        False         trusted: parsed in this process, with the user's access
-    CI job    a sandbox   True          untrusted: a pull request's files are parsed in the sandbox
-    server    a sandbox   False         also limits secret files to `settings.secret_roots`
-
-`open_runner` sets up the first two. A server calls `make_tools` and `make_runner` itself.
+`Trust` sets how far agents trust the planned files. `open_runner` sets up a laptop or a CI job. A
+server calls `make_tools` and `make_runner` itself.
 """
 
 import asyncio
 import os
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
 
 from foretell.engine.agent.interface import Agents, AgentTools
 from foretell.engine.agent.registry import GROUP, Registry, has_plugin_agents
@@ -36,15 +31,36 @@ from foretell.system.toolchain import Toolchain
 from foretell.system.tree import make_private_directory
 
 
+@dataclass(frozen=True, slots=True)
+class TrustedFiles:
+    """The user trusts the files. They're parsed in this process, and get the user's access."""
+
+
+@dataclass(frozen=True, slots=True)
+class InPipeline:
+    """A CI job plans a pull request, whose files are untrusted and are parsed in the sandbox."""
+
+    sandbox: Isolation
+
+
+@dataclass(frozen=True, slots=True)
+class OnServer:
+    """Like `InPipeline`, and even the inventory can use only what the settings allow."""
+
+    sandbox: Isolation
+
+
+Trust = TrustedFiles | InPipeline | OnServer
+
+
 @asynccontextmanager
 async def open_runner(
-    settings: Settings, *, has_rules: bool, isolation: Isolation | None = None, only_agent: str = ""
+    settings: Settings, trust: Trust, *, has_rules: bool, only_agent: str = ""
 ) -> AsyncIterator[PlanRunner]:
     """Yield a `PlanRunner` that needs no server or database.
 
     Args:
         has_rules: Whether any plan has policies, and so needs OPA.
-        isolation: The sandbox for an untrusted pull request in a CI job. None trusts the files.
         only_agent: An agent type such as "terraform". If set, other agents' targets are skipped.
     """
     make_private_directory(settings.cache_dir)
@@ -53,14 +69,7 @@ async def open_runner(
 
     async with AsyncExitStack() as stack:
         templates = await stack.enter_async_context(Templates())
-        tools = make_tools(
-            settings,
-            templates,
-            InMemoryRateLimiter(),
-            secret_key,
-            isolation=isolation,
-            in_pipeline=isolation is not None,
-        )
+        tools = make_tools(settings, templates, InMemoryRateLimiter(), secret_key, trust=trust)
         stack.push_async_callback(tools.aclose)
 
         validator = None
@@ -76,19 +85,18 @@ async def open_runner(
         yield make_runner(settings, tools, agents, validator)
 
 
-def make_tools(  # noqa: PLR0913
+def make_tools(
     settings: Settings,
     templates: Templates,
     rate_limiter: RateLimiter,
     secret_key: bytes,
     *,
+    trust: Trust,
     clock: Clock | None = None,
-    isolation: Isolation | None = None,
-    in_pipeline: bool = False,
 ) -> AgentTools:
-    """Return the services that agents use. Without `isolation`, they trust the planned files."""
+    """Return the services that agents use."""
     agent_settings = make_agent_settings(
-        settings, trusted=isolation is None, in_pipeline=in_pipeline
+        settings, trusted=isinstance(trust, TrustedFiles), in_pipeline=isinstance(trust, InPipeline)
     )
     is_local = agent_settings.is_local
     toolchain = Toolchain(settings, on_server=not is_local)
@@ -98,7 +106,7 @@ def make_tools(  # noqa: PLR0913
         secrets=SecretResolver(os.environ, None if is_local else settings.secret_roots),
         templates=templates,
         cache=MemoryCache(),
-        isolation=isolation or ThreadIsolation(),
+        isolation=ThreadIsolation() if isinstance(trust, TrustedFiles) else trust.sandbox,
         toolchain=toolchain,
         rate_limiter=rate_limiter,
         secret_key=secret_key,
@@ -127,4 +135,7 @@ def make_runner(
 def find_installed_agents(settings: Settings) -> Agents:
     """Return the installed agents for inspection only: they have no real secret key."""
     placeholder_key = bytes(MIN_KEY_BYTES)
-    return Registry(make_tools(settings, Templates(), InMemoryRateLimiter(), placeholder_key))
+    tools = make_tools(
+        settings, Templates(), InMemoryRateLimiter(), placeholder_key, trust=TrustedFiles()
+    )
+    return Registry(tools)

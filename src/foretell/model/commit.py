@@ -83,7 +83,7 @@ class CommitReport:
         files_url: The prefix of links to files, such as `https://github.com/acme/shop/blob/SHA/`.
         risk: The result of `report/risk.py`, or None if it hasn't been assessed.
         lists_files: False if `files` is empty because the changed files are unknown.
-        is_whole: False if some deployments or targets were left out, as with `--deployment`.
+        is_whole: Whether all targets are known to be planned, unlike with `--deployment`.
         change_digest: In a blocked CI job, a hash of the changed files' contents. Overrides are
             tied to it instead of the commit id, so they survive a squash.
         approvals: The hash that authorizes applying each Terraform result. Never show these: they
@@ -102,7 +102,7 @@ class CommitReport:
     risk: Risk | None = None
     lists_files: bool = field(default=True, compare=False)
     suggestions: InventorySuggestions | None = None
-    is_whole: bool = field(default=True, compare=False)
+    is_whole: bool = field(default=False, compare=False)
     change_digest: str = field(default="", compare=False, repr=False)
     approvals: Mapping[ResultId, str] = field(default_factory=dict, compare=False, repr=False)
     approvers: tuple[ApproverRule, ...] = field(default=(), compare=False)

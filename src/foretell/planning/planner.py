@@ -44,7 +44,7 @@ class Planner:
     runner: PlanRunner
     workspace: str
     request: PlanRequest
-    policies: Sequence[Policy] = ()
+    policies: Sequence[Policy]
     progress: ProgressCallback = ignore_progress
     invocations: dict[InvocationId, Invocation] = field(default_factory=dict, repr=False)
     results: dict[ResultId, KindResult] = field(default_factory=dict, repr=False)

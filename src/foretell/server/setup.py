@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from foretell.engine.agent.interface import Agents
 from foretell.engine.agent.registry import Registry, has_plugin_agents
 from foretell.engine.installation_key import FILE_NAME, read_installation_key
-from foretell.engine.local import make_runner, make_tools
+from foretell.engine.local import OnServer, make_runner, make_tools
 from foretell.errors import Conflict
 from foretell.forges.github.client import Github
 from foretell.forges.github.connection import find_github_host, open_github
@@ -99,7 +99,12 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
     ):
         key = await verify_installation_key(settings, store)
         tools = make_tools(
-            settings, templates, store.rate_limiter, key, clock=store.clock, isolation=isolation
+            settings,
+            templates,
+            store.rate_limiter,
+            key,
+            clock=store.clock,
+            trust=OnServer(isolation),
         )
 
         async with (

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.engine.local import open_runner
+from foretell.engine.local import TrustedFiles, open_runner
 from foretell.system.isolation import scratch
 from foretell.system.isolation.scratch import OWNER_ENV_VAR
 from foretell.system.settings import Settings
@@ -110,6 +110,8 @@ async def test_the_next_start_removes_only_abandoned_staging_directories(tmp_pat
         (tmp_path / name / "lock").touch()
         (tmp_path / name / "link").symlink_to(tmp_path / committed[0])
     with scratch.make_staging_dir(tmp_path / "charts") as in_use:
-        async with open_runner(Settings(cache_dir=tmp_path, data_dir=tmp_path), has_rules=False):
+        async with open_runner(
+            Settings(cache_dir=tmp_path, data_dir=tmp_path), TrustedFiles(), has_rules=False
+        ):
             remaining = {lock.parent for lock in tmp_path.rglob("lock")}
     assert remaining == {in_use, *(tmp_path / name for name in committed)}

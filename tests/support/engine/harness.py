@@ -144,6 +144,7 @@ class EngineHarness:
             clock=clock,
             secrets=SecretResolver({}, None),
             concurrency=asyncio.Semaphore(4),
+            isolation=ThreadIsolation(),
             sleep=sleep,
         )
         request = request or PlanRequest("v2")

@@ -187,7 +187,7 @@ class Fleet:
         await fan_out(store, agents, selectors, clock, plan_id=plan.id)
         async with store.begin() as tx:
             ids = [row.invocations[0].id for row in await tx.get_first_round(plan.id)][:count]
-        gate = PolicyGate(_MemoryLimitValidator(), selectors)
+        gate = PolicyGate(_MemoryLimitValidator(), selectors, ThreadIsolation())
         for id in ids:
             await invoke(store, agents, gate, clock, invocation_id=id)
         await settle(store, clock, plan.id)

@@ -73,6 +73,7 @@ class RunnerHarness:
             clock=self.clock,
             secrets=SecretResolver({}, None),
             concurrency=asyncio.Semaphore(self._concurrency),
+            isolation=ThreadIsolation(),
             sleep=sleep,
         )
         deployment = self._inventory.deployments[0]
@@ -151,7 +152,7 @@ async def test_a_rule_blocks_an_affected_target_that_its_agent_refuses(has_revis
     context = make_context("agent", current=None, proposed=make_side({}))
     revisions = Revisions(Checkout("", "a"), Checkout("", "b")) if has_revisions else None
     verdicts, _ = await PolicyGate(
-        ScriptedValidator(), Selectors(ThreadIsolation())
+        ScriptedValidator(), Selectors(ThreadIsolation()), ThreadIsolation()
     ).evaluate_outcome(
         [POLICY], replace(context, revisions=revisions), FinalStatus(Status.UNSUPPORTED), []
     )

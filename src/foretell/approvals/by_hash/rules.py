@@ -19,7 +19,7 @@ from posixpath import join, normpath
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.revisions import RepositoryRevision, read_inventories
 from foretell.engine.in_memory import PlanRunner
-from foretell.engine.local import open_runner
+from foretell.engine.local import TrustedFiles, open_runner
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.planned import make_plan
 from foretell.engine.targets.builder import build_targets
@@ -134,7 +134,7 @@ async def open_stack_rules(
     revision = RepositoryRevision(WORKTREE, tree, file)
     inventories = read_inventories(revision, revision, await read_origin(root))
     policies = inventories.merge_policies()
-    async with open_runner(settings, has_rules=bool(policies)) as runner:
+    async with open_runner(settings, TrustedFiles(), has_rules=bool(policies)) as runner:
         directory = (tree / module).resolve()
         targets = []
         async for context in _list_terraform_contexts(runner, inventories, tree):
@@ -143,8 +143,7 @@ async def open_stack_rules(
             if config is None or safe_join(tree, config.repository.path) == directory:
                 targets.append(StackTarget(context, config))
 
-        gate = PolicyGate(runner.validator, runner.selectors) if runner.validator else None
-        yield StackRules(targets, policies, gate)
+        yield StackRules(targets, policies, runner.gate)
 
 
 async def _list_terraform_contexts(

@@ -19,7 +19,7 @@ from foretell.cli.log import show_warnings
 from foretell.cli.repository import describe_scope, warn_about_old_name
 from foretell.cli.signals import make_stop_event
 from foretell.cli.terraform.runs import log
-from foretell.engine.local import open_runner
+from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import InvalidRequest
 from foretell.forges.registry import open_repository
 from foretell.planning.local import locate_inventory, read_origin
@@ -59,7 +59,7 @@ async def apply_merged(options: MergedApplyOptions) -> int:
 
     async with (
         open_repository(settings, os.environ) as client,
-        open_runner(settings, has_rules=True) as runner,
+        open_runner(settings, TrustedFiles(), has_rules=True) as runner,
     ):
         repository = MergedRepository(root, await read_origin(root), locator, runner)
         pipeline = ApplyPipeline(client, repository, agent_settings.get(TerraformSettings), log)

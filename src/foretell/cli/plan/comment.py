@@ -22,6 +22,7 @@ from foretell.cli.local_plan import LocalPlanOptions, plan_change, plan_only_ter
 from foretell.cli.log import print_note, show_warnings
 from foretell.cli.progress import ProgressCallback
 from foretell.cli.repository import describe_scope
+from foretell.engine.local import InPipeline
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.forges.pipeline import CiJob
 from foretell.forges.registry import open_pull_request, read_job
@@ -105,7 +106,7 @@ async def save_terraform_plans(
         job = read_job(os.environ)
         job_change, options = await _read_job_change(job, options, settings, sandbox)
         report = await plan_only_terraform(
-            job_change.change, options, progress, settings, isolation=sandbox
+            job_change.change, options, progress, settings, trust=InPipeline(sandbox)
         )
     return _describe_saved_plans(directory, report)
 
@@ -128,7 +129,9 @@ async def plan_job(
 ) -> CommitReport:
     """Plan the job's pull request. Its files are untrusted, and are parsed in `sandbox`."""
     job_change, options = await _read_job_change(job, options, settings, sandbox)
-    report = await plan_change(job_change.change, options, progress, settings, isolation=sandbox)
+    report = await plan_change(
+        job_change.change, options, progress, settings, trust=InPipeline(sandbox)
+    )
     return await complete_job_report(report, job_change, settings)
 
 

@@ -9,7 +9,7 @@ in the same process, and their messages are masked here.
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from foretell.engine.outcomes.rule_selection import make_skipped_verdicts, select_rules
 from foretell.engine.planned import FinalStatus, PlannedApplication
@@ -32,7 +32,7 @@ from foretell.policy.input import make_policy_input
 from foretell.policy.validator import Validator
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
-from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
+from foretell.system.isolation.sandbox import Isolation
 from foretell.text.wording import shorten
 
 _ATTEMPTS = 3
@@ -51,7 +51,7 @@ class PolicyGate:
 
     validator: Validator
     selectors: Selectors
-    isolation: Isolation = field(default_factory=ThreadIsolation)
+    isolation: Isolation
 
     async def evaluate_outcome(
         self,

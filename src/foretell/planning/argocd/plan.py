@@ -7,7 +7,7 @@ the Applications that render it.
 
 from collections.abc import Sequence
 
-from foretell.engine.local import open_runner
+from foretell.engine.local import TrustedFiles, open_runner
 from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, parse_inventory
@@ -63,10 +63,10 @@ async def plan_argo_change(
         return CommitReport(sha, ())
 
     request = PlanRequest(tag=sha, metadata={BASE_BRANCH: change.commit.branch})
-    async with open_runner(settings, has_rules=False) as runner:
+    async with open_runner(settings, TrustedFiles(), has_rules=False) as runner:
         # Pipelines are often killed, so delete the temporary Applications of earlier runs.
         await runner.sweep(proposed.inventory.agents)
-        planner = Planner(runner, proposed.workspace, request, progress=progress)
+        planner = Planner(runner, proposed.workspace, request, policies=(), progress=progress)
         plans = await planner.plan(all_inputs)
     return CommitReport(sha, planner.with_context_lines(plans, context_lines))
 
