@@ -9,14 +9,11 @@ from dataclasses import fields
 from pathlib import Path
 
 from foretell.bugs import unwrap
-from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import ForetellError, InvalidRequest, MachineFailure
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.conclusion import Conclusion
-from foretell.model.plan import PlanRequest
-from foretell.planning.commit import plan_commit
-from foretell.planning.local import LocalRevisions, name_version, read_local_change
-from foretell.planning.planner import Planner
+from foretell.planning.commit import LocalPlanOptions, PlanObserver
+from foretell.planning.local import plan_locally
 from foretell.report.document.encoding import encode, make_commit_document
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.commit import format_commit_comment
@@ -88,19 +85,9 @@ async def plan_async(
         raise InvalidRequest(f"{os.fspath(path)} isn't a directory: pass that of a git repository")
 
     file = None if inventory is None else Path(inventory)
+    options = LocalPlanOptions(file, base or "", head or WORKTREE, validates=validate)
     with keep_quiet(), _convert_errors():
-        settings = read_settings()
-        if not validate:
-            settings = settings.model_copy(update={"validate_objects": False})
-
-        change = await read_local_change(
-            Path(path), file, settings, LocalRevisions(base, head or WORKTREE), log=_log_line
-        )
-        async with open_runner(settings, TrustedFiles(), has_rules=bool(change.policies)) as runner:
-            planner = Planner(runner, change.workspace, PlanRequest(change.tag), change.policies)
-            report = await plan_commit(change, planner)
-
-    report = name_version(report, change.head.revision or WORKTREE)
+        report = await plan_locally(options, read_settings(), PlanObserver(_log_line), Path(path))
     return Report(**{field.name: getattr(report, field.name) for field in fields(report)})
 
 

@@ -27,12 +27,16 @@ from foretell.forges.pipeline import (
     publish_report,
     retry_request,
 )
+from foretell.forges.registry import open_pull_request
 from foretell.model.commit import CommitReport
 from foretell.model.conclusion import EXIT_CHANGES, EXIT_OK
+from foretell.planning.commit import LocalPlanOptions
+from foretell.planning.local import describe_scope, locate_inventory
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import explain_why_no_override_helps, has_errors
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.clock import SystemClock
+from foretell.system.settings import Settings, make_agent_settings
 from foretell.terraform.local.settings import TerraformSettings
 
 ShowReport = Callable[[CommitReport], int]
@@ -169,3 +173,23 @@ def _append_to_job_file(variable: str, text: str) -> None:
     if path := os.environ.get(variable):
         with open(path, "a", encoding="utf-8") as file:
             file.write(text)
+
+
+async def publish_pull_request(
+    report: CommitReport,
+    options: LocalPlanOptions,
+    settings: Settings,
+    *,
+    show: ShowReport,
+    log: Callable[[str], None],
+) -> int:
+    """Show and publish the report, and return the exit code. Raises ForetellError."""
+    agent_settings = make_agent_settings(settings, trusted=False)
+    async with open_pull_request(settings, os.environ) as client:
+        scope = describe_scope(options.inventory, options.deployment)
+        publisher = Publisher(client, scope, show, log=log)
+        if not agent_settings.get(TerraformSettings).plan_key:
+            return await publisher.publish_unsigned(report)
+
+        clone, _ = locate_inventory(options.inventory)
+        return await publisher.publish_signed(report, agent_settings, clone)

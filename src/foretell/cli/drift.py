@@ -7,18 +7,15 @@ from typing import Annotated, Final
 
 import typer
 
-from foretell.cli.local_plan import LocalPlanOptions, plan_change, read_change
+from foretell.cli.local_plan import run_locally
 from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit, InventoryOption, Output
 from foretell.cli.output import write, write_report
-from foretell.cli.progress import ProgressCallback, run_with_progress
-from foretell.cli.repository import describe_scope
-from foretell.engine.local import TrustedFiles, find_installed_agents
-from foretell.errors import InvalidRequest
 from foretell.forges.issue import sync_drift_issue
 from foretell.forges.pipeline import retry_request
 from foretell.forges.registry import open_repository
 from foretell.model.drift import DriftReport, DriftStatus
-from foretell.planning.drift import make_drift_check
+from foretell.planning.drift import check_drift
+from foretell.planning.local import describe_scope
 from foretell.report.markdown.drift import format_drift_issue
 from foretell.system.settings import read_settings
 from foretell.text.invisible import escape_invisible
@@ -57,10 +54,9 @@ def drift(
 
     Exit codes: 1 if a stack can't be checked, 2 for drift (0 with --issue), otherwise 0.
     """
-    options = LocalPlanOptions(
-        file, base="HEAD", head="HEAD", deployment=deployment, plans_all=True, validates=False
-    )
-    result = run_with_progress(partial(_check_drift, options, needs_forge=issue))
+    if issue:
+        asyncio.run(_check_forge_access())
+    result = run_locally(partial(check_drift, file, deployment))
     _print_result(result, output)
 
     scope = describe_scope(file, deployment)
@@ -87,25 +83,10 @@ def _print_result(result: DriftReport, output: Output) -> None:
     typer.echo(escape_invisible(conclusion), err=not is_table)
 
 
-async def _check_drift(
-    options: LocalPlanOptions, progress: ProgressCallback, *, needs_forge: bool
-) -> DriftReport:
-    """Plan every stack. Raises ForetellError."""
-    settings = read_settings()
-    if needs_forge:
-        async with open_repository(settings, os.environ):
-            pass  # a missing token fails the job before the plans start
-
-    change = await read_change(options, settings, is_comparison=False)
-    drift_check = make_drift_check(change, find_installed_agents(settings))
-    report = await plan_change(drift_check, options, progress, settings, trust=TrustedFiles())
-    result = DriftReport.from_plans(report)
-    if not result.report.plans:
-        raise InvalidRequest(
-            "there is nothing to check: Foretell detects drift only for Terraform deployments. To "
-            "turn on their plans, set `plan.enabled` in the inventory that `foretell init` writes"
-        )
-    return result
+async def _check_forge_access() -> None:
+    """Fail a job without a token before the plans start."""
+    async with open_repository(read_settings(), os.environ):
+        pass
 
 
 async def _sync_issue(result: DriftReport, scope: str) -> str:

@@ -1,21 +1,35 @@
 """`--policy-input`: save the input that rules get in a local plan, to write tests with it."""
 
 from collections.abc import Iterable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import typer
 
+from foretell.errors import InvalidRequest
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId
 from foretell.model.plan_report import PlanReport
+from foretell.planning.commit import ResultsCallback
 from foretell.policy.input import make_policy_input
 from foretell.policy.plan_inputs import UnavailableInput, read_report_inputs
 from foretell.text.wording import pluralize
 from foretell.text.yaml import dump
 
 
-async def write_policy_inputs(
+def make_policy_input_writer(directory: Path) -> ResultsCallback:
+    """Create the directory before anything is planned. Raises InvalidRequest if that fails."""
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise InvalidRequest(
+            f"--policy-input: cannot create {directory}: {error.strerror}"
+        ) from error
+    return partial(_write_policy_inputs, directory=directory)
+
+
+async def _write_policy_inputs(
     plans: Iterable[PlanReport], invocations: Mapping[InvocationId, Invocation], directory: Path
 ) -> None:
     """Write each invocation's policy input to a YAML file for `foretell policy test`."""

@@ -1,21 +1,20 @@
 """`foretell render`: print the objects that a revision deploys, or write them to a directory."""
 
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 from urllib.parse import quote
 
 import typer
 
-from foretell.cli.local_plan import LocalPlanOptions, read_change
+from foretell.cli.local_plan import run_locally
 from foretell.cli.log import print_note
 from foretell.cli.options import EXIT_ERROR, CommandExit, InventoryOption
 from foretell.cli.output import write
-from foretell.cli.progress import run_with_progress
-from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import InvalidRequest
+from foretell.planning.commit import LocalPlanOptions
 from foretell.planning.render import RenderedTarget, render_head
-from foretell.system.settings import read_settings
 from foretell.system.tree import WORKTREE
 from foretell.text.invisible import escape_invisible
 from foretell.text.yaml import dump
@@ -52,7 +51,7 @@ def render(
     # Only the head is rendered, but the options also need a base, which must be a commit.
     base = "HEAD" if revision == WORKTREE else revision
     options = LocalPlanOptions(file, base=base, head=revision)
-    targets = run_with_progress(lambda _progress: _render_targets(options, name))
+    targets = run_locally(partial(render_head, options, name))
 
     objects = [
         (target, manifest)
@@ -72,13 +71,6 @@ def render(
     for problem in problems:
         print_note(f"error: {problem}")
     raise CommandExit(EXIT_ERROR if problems else 0)
-
-
-async def _render_targets(options: LocalPlanOptions, name: str) -> list[RenderedTarget]:
-    settings = read_settings().model_copy(update={"validate_objects": False})
-    change = await read_change(options, settings, is_comparison=False)
-    async with open_runner(settings, TrustedFiles(), has_rules=False) as runner:
-        return await render_head(change, runner, name)
 
 
 def _write_files(objects: Sequence[_TargetObject], directory: Path) -> None:

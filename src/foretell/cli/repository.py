@@ -9,34 +9,13 @@ from foretell.discovery.repository import DiscoveredRepository, discover_reposit
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, with_discovered_items
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
-from foretell.inventory.locator import DEFAULT_NAMES, OLD_FILE, InventoryLocator
+from foretell.inventory.locator import InventoryLocator
 from foretell.kubernetes.sources.files import BASE, RepositoryFiles
-from foretell.planning.local import locate_inventory, read_origin
+from foretell.planning.local import read_origin
 from foretell.system.git import Checkouts
 from foretell.system.settings import read_settings
 from foretell.system.tree import find_work_tree
 from foretell.text.invisible import escape_invisible
-
-
-def describe_scope(file: Path | None, deployment: str) -> str:
-    """Name the part of the repository that a CI job plans or applies, or return "" for all of it.
-
-    For example, `--file infra/prod.yaml --deployment web` gives `infra/prod.yaml, web`. The scope
-    depends only on the job's options, so that a pull request's content can't rename its check.
-    """
-    _, locator = locate_inventory(file)
-    path = locator.paths[0]
-    if path.name in DEFAULT_NAMES:
-        # The default file was once called inventory.yaml. Signed comments and the names of required
-        # checks contain the scope, so renaming the file to foretell.yaml must not change it.
-        path = path.with_name(OLD_FILE)
-
-    parts = []
-    if path != Path(OLD_FILE):
-        parts.append(path.as_posix())
-    if deployment:
-        parts.append(deployment)
-    return ", ".join(parts)
 
 
 def warn_about_old_name(locator: InventoryLocator, checkout: Path) -> None:

@@ -1,11 +1,11 @@
 """Plan a commit: choose its targets and its rules, and cover each changed file.
 
-Start reading at `commit.py`. Its `plan_commit` takes a `PlannedChange` (`change.py`), which comes
-from one of these entry points:
+Start reading at `plan_commit` in `commit.py`. These modules read a change and call it:
 
     local.py            two revisions that the user trusts
-    pull_request.py     a pull request, which must not choose the rules that evaluate it
-    job.py              a pull request in a CI job
+    job.py              a pull request in a CI job. Like a server, it uses `pull_request.py`
+    argocd/             the Applications of an Argo CD server, without an inventory
+    drift.py            a commit's Terraform files, against the real infrastructure
 
 After `planner.py` has planned the known targets, these run in order:
 
@@ -15,10 +15,8 @@ After `planner.py` has planned the known targets, these run in order:
     fallback/           renders those files on assumptions
     suggestions.py      proposes the settings that would resolve the warnings
 
-Other commands have their own entry point:
+Two modules plan no commit:
 
-    argocd/             plans on the Applications of an Argo CD server, without an inventory
-    drift.py            compares a commit's Terraform files with the real infrastructure
     render.py           renders one revision
     example_change.py   chooses the first change to plan in a new repository
 """

@@ -20,7 +20,7 @@ from foretell.inventory.load.schema import AppPathModel, DiscoveryModel
 from foretell.model.approvers import ApproverRule
 from foretell.model.context import Checkout
 from foretell.model.diagnostic import Assumption
-from foretell.model.inventory import CompareSettings, Policy
+from foretell.model.inventory import AgentSpec, CompareSettings, Policy
 from foretell.system.reads import Changes
 
 ALL_DEPLOYMENTS = ""
@@ -66,26 +66,52 @@ class InventoryReview:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PlannedChange:
-    """The deployments to plan for a change, and the settings and policies that apply to it."""
+class DeploymentSet:
+    """The deployments to plan, and the policies that apply to them."""
+
+    workspace: str  # the slug of a tenant of the server, not a Terraform workspace
+    all_inputs: Sequence[PlanInputs]  # one for each deployment that either revision has
+    policies: Sequence[Policy]
+    only_agent: str = ""  # a type such as "terraform". If set, other agents' targets are skipped
+    agents_to_sweep: Sequence[AgentSpec] = ()  # trusted ones, whose leftovers are deleted first
+
+    def select_deployments(self, slug: str) -> tuple[list[PlanInputs], list[PlanInputs]]:
+        """Split the inputs into (selected, others), given a deployment's slug or `ALL_DEPLOYMENTS`.
+
+        Raises InvalidRequest if there is no such deployment.
+        """
+        selected = []
+        others = []
+        for inputs in self.all_inputs:
+            if slug in (ALL_DEPLOYMENTS, inputs.deployment.slug):
+                selected.append(inputs)
+            else:
+                others.append(inputs)
+
+        if slug != ALL_DEPLOYMENTS and not selected:
+            available = ", ".join(inputs.deployment.slug for inputs in others) or "none"
+            raise InvalidRequest(f"the inventory has no deployment {slug!r} (it has: {available})")
+        return selected, others
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PlannedChange(DeploymentSet):
+    """The deployments of two checked-out revisions, with their changed files and settings."""
 
     base: Checkout
     head: Checkout
     changes: Changes  # both directories, and the files that differ between them
     origin: RepositoryOrigin
     inventory_paths: Sequence[str]  # relative: the head's, then the base's if that differs
-    workspace: str  # the slug of a tenant of the server, not a Terraform workspace
 
-    all_inputs: Sequence[PlanInputs]  # one for each deployment that either revision has
     is_discovered: bool  # False if the inventory lists the deployments
     guesses: TargetGuesses
     ambiguities: Sequence[Ambiguity]  # open questions to show in the report
 
-    # These come from the base, so that a change can't exclude or ignore itself. `local.py` makes
-    # exceptions for new policies, and for a new or uncommitted inventory.
+    # Like the policies, these come from the base, so that a change can't exclude or ignore itself.
+    # `local.py` makes exceptions for new policies, and for a new or uncommitted inventory.
     packed_discovery: PackedDiscovery  # `discovery` as plain data, which can leave the sandbox
     compare: CompareSettings  # which fields to ignore or mask
-    policies: Sequence[Policy]
 
     inventory_review: InventoryReview = InventoryReview()
 
@@ -110,24 +136,6 @@ class PlannedChange:
     def tag(self) -> str:
         """The version to plan. Uncommitted files reuse the base's, so the tag causes no diff."""
         return self.head.revision or self.base.revision
-
-    def select_deployments(self, slug: str) -> tuple[list[PlanInputs], list[PlanInputs]]:
-        """Split the inputs into (selected, others), given a deployment's slug or `ALL_DEPLOYMENTS`.
-
-        Raises InvalidRequest if there is no such deployment.
-        """
-        selected = []
-        others = []
-        for inputs in self.all_inputs:
-            if slug in (ALL_DEPLOYMENTS, inputs.deployment.slug):
-                selected.append(inputs)
-            else:
-                others.append(inputs)
-
-        if slug != ALL_DEPLOYMENTS and not selected:
-            available = ", ".join(inputs.deployment.slug for inputs in others) or "none"
-            raise InvalidRequest(f"the inventory has no deployment {slug!r} (it has: {available})")
-        return selected, others
 
     def get_inputs(self, slug: str) -> PlanInputs:
         return next(inputs for inputs in self.all_inputs if inputs.deployment.slug == slug)

@@ -8,37 +8,110 @@ A server spreads the first round over its workers, and then calls `conclude_comm
 callers use `plan_commit`. To change a policy's verdict, a round must plan the target again.
 """
 
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
 
+from foretell.engine.local import Trust, open_runner
+from foretell.errors import InvalidRequest, ToolUnusable
 from foretell.model.commit import CommitReport
+from foretell.model.inventory import Policy
+from foretell.model.invocation import Invocation
+from foretell.model.plan import InvocationId, PlanRequest
 from foretell.model.plan_report import PlanReport
-from foretell.planning.change import ALL_DEPLOYMENTS, PlannedChange
+from foretell.model.verdict import list_rules
+from foretell.planning.change import DeploymentSet, PlannedChange
 from foretell.planning.coverage import compute_coverage
 from foretell.planning.fallback.draft import DraftReport
 from foretell.planning.fallback.renderer import render_remaining_files
 from foretell.planning.guessed_targets import remove_unproven_targets, remove_unused_defaults
-from foretell.planning.planner import Planner
+from foretell.planning.planner import Planner, ProgressCallback, ignore_progress
 from foretell.planning.reports import list_targets
 from foretell.planning.reverts import exempt_reverts
 from foretell.planning.suggestions import collect_suggestions
+from foretell.policy.validator import Validator
 from foretell.report.risk import assess_risk
+from foretell.system.settings import Settings
+
+ResultsCallback = Callable[
+    [Sequence[PlanReport], Mapping[InvocationId, Invocation]], Awaitable[None]
+]
+
+
+@dataclass(frozen=True, slots=True)
+class LocalPlanOptions:
+    """The options of a plan on this machine.
+
+    Attributes:
+        inventory: The value of `--file`, or None for the default file, if it exists.
+        base: A revision, or "" for the merge base with the default branch.
+        head: A revision, or `WORKTREE` to include uncommitted changes.
+        deployment: The only deployment to plan, or "" for all.
+        tag: The name of the planned version, or "" for the head's revision.
+        context_lines: The number of unchanged lines around each change, or None for the default.
+        plans_all: Also render the sources that the change can't affect.
+        validates: Validate the changed objects with a local kube-apiserver.
+    """
+
+    inventory: Path | None
+    base: str
+    head: str
+    deployment: str = ""
+    tag: str = ""
+    context_lines: int | None = None
+    plans_all: bool = False
+    validates: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class PlanObserver:
+    """Receives the output of a running plan.
+
+    Attributes:
+        log: Gets notes and warnings for the user.
+        on_results: Gets the finished plans, and their invocations with the whole, masked objects.
+    """
+
+    log: Callable[[str], None]
+    progress: ProgressCallback = ignore_progress
+    on_results: ResultsCallback | None = None
 
 
 async def plan_commit(
-    change: PlannedChange, planner: Planner, deployment: str = ALL_DEPLOYMENTS
+    change: DeploymentSet,
+    request: PlanRequest,
+    options: LocalPlanOptions,
+    settings: Settings,
+    *,
+    trust: Trust,
+    observer: PlanObserver,
 ) -> CommitReport:
-    """Plan all deployments of a change, or only the one whose slug is `deployment`.
+    """Start the agents, and plan the deployments of a change in this process.
 
-    Raises InvalidRequest if there is no such deployment. The errors of targets are in the report.
+    Raises InvalidRequest for an unknown `options.deployment`. Errors of targets are in the report.
     """
-    selected, others = change.select_deployments(deployment)
-    first_round = await planner.plan(selected, peers=others)
-    return await conclude_commit(change, planner, first_round, is_whole=not others)
+    selected, others = change.select_deployments(options.deployment)
+    if not options.validates:
+        settings = settings.model_copy(update={"validate_objects": False})
+
+    policies = change.policies
+    async with open_runner(
+        settings, trust, has_rules=bool(policies), only_agent=change.only_agent
+    ) as runner:
+        await runner.sweep(change.agents_to_sweep)
+        planner = Planner(runner, change.workspace, request, policies, progress=observer.progress)
+        first_round = await planner.plan(selected, peers=others)
+        report = await conclude_commit(change, planner, first_round, is_whole=not others)
+        if runner.validator:
+            await _warn_about_rules(runner.validator, policies, observer.log)
+
+    if observer.on_results:
+        await observer.on_results(report.plans, planner.invocations)
+    return replace(report, plans=planner.with_context_lines(report.plans, options.context_lines))
 
 
 async def conclude_commit(
-    change: PlannedChange, planner: Planner, first_round: Sequence[PlanReport], *, is_whole: bool
+    change: DeploymentSet, planner: Planner, first_round: Sequence[PlanReport], *, is_whole: bool
 ) -> CommitReport:
     """Run the later rounds, and return the report of the commit.
 
@@ -47,6 +120,11 @@ async def conclude_commit(
         is_whole: Whether the first round included all targets. Otherwise, a file that seems unread
             may belong to one of the others, so it gets no fallback render.
     """
+    if not isinstance(change, PlannedChange):
+        # Without checkouts there are no later rounds, and any other file may have changed too.
+        report = CommitReport(planner.request.tag, tuple(first_round), is_whole=is_whole)
+        return replace(report, risk=assess_risk(replace(report, lists_files=False)))
+
     reports = [await exempt_reverts(change, planner, report) for report in first_round]
 
     # Remove wrongly guessed targets before `compute_coverage`, or their files would count as read.
@@ -106,3 +184,20 @@ def _omit_emptied_deployments(
         report for report in reports if report.targets or report.deployment_slug in always_empty
     ]
     return tuple(sorted(kept, key=lambda report: report.deployment_slug))
+
+
+async def _warn_about_rules(
+    validator: Validator, policies: Iterable[Policy], log: Callable[[str], None]
+) -> None:
+    """Log the problems of all rules. The report has errors only for affected targets."""
+    rules = (rule for policy in policies for rule in list_rules(policy))
+    for rule in rules:
+        try:
+            problems = await validator.check([rule])
+        except InvalidRequest as error:
+            problems = error.problems
+        except ToolUnusable:
+            return
+
+        for problem in problems:
+            log(f"warning: {problem}")

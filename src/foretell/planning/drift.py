@@ -6,16 +6,41 @@ falsely report that nothing differs, so they are left out.
 """
 
 from dataclasses import replace
+from pathlib import Path
 
 from foretell.engine.agent.interface import Agents
+from foretell.engine.local import TrustedFiles, find_installed_agents
 from foretell.engine.planned import PlanInputs
-from foretell.planning.change import PlannedChange
+from foretell.errors import InvalidRequest
+from foretell.model.drift import DriftReport
+from foretell.model.plan import PlanRequest
+from foretell.planning.commit import LocalPlanOptions, PlanObserver, plan_commit
+from foretell.planning.local import read_local_change
+from foretell.system.settings import Settings
 
 
-def make_drift_check(change: PlannedChange, agents: Agents) -> PlannedChange:
-    """Keep only the agents that detect drift, and no rules, because nobody proposes a change."""
+async def check_drift(
+    inventory: Path | None, deployment: str, settings: Settings, observer: PlanObserver
+) -> DriftReport:
+    """Plan every stack at HEAD, or those of one `deployment`. Raises ForetellError."""
+    options = LocalPlanOptions(inventory, "HEAD", "HEAD", deployment, validates=False)
+    change = await read_local_change(options, settings, observer.log, is_comparison=False)
+
+    agents = find_installed_agents(settings)
     all_inputs = [_keep_drift_agents(inputs, agents) for inputs in change.all_inputs]
-    return replace(change, all_inputs=all_inputs, policies=())
+    change = replace(change, all_inputs=all_inputs, policies=())  # nobody proposes a change
+    request = PlanRequest(change.tag, plans_all=True)
+    report = await plan_commit(
+        change, request, options, settings, trust=TrustedFiles(), observer=observer
+    )
+
+    result = DriftReport.from_plans(report)
+    if not result.report.plans:
+        raise InvalidRequest(
+            "there is nothing to check: Foretell detects drift only for Terraform deployments. To "
+            "turn on their plans, set `plan.enabled` in the inventory that `foretell init` writes"
+        )
+    return result
 
 
 def _keep_drift_agents(inputs: PlanInputs, agents: Agents) -> PlanInputs:

@@ -1,11 +1,11 @@
-"""Read the change of a CI job's pull request, and add to its report what only a job needs.
+"""Plan the pull request of a CI job.
 
-As on a server, the job compares the tip of the target branch with the result of the merge, and
-doesn't trust the pull request's files. A caller plans between the two functions here:
+As on a server, the job compares the tip of the target branch with the result of the merge. The pull
+request's files are untrusted, so they are parsed in a sandbox.
 
-    job_change = await read_job_change(job, settings, sandbox, inventory=inventory, ...)
-    report = await plan_commit(job_change.change, planner)
-    report = await complete_job_report(report, job_change, settings)
+Planning with Terraform runs the pull request's code, so a pipeline can leave it to an earlier job
+that has none of Foretell's credentials for the forge (such as GitHub or GitLab). That job calls
+only `save_terraform_plans`, and passes the directory with the plans to the job that comments.
 """
 
 import os
@@ -13,32 +13,144 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import structlog
+
+from foretell.bugs import BUG_NOTICE, format_stack, name_type, unwrap
 from foretell.engine.agent.registry import has_plugin_agents
-from foretell.errors import InvalidRequest
+from foretell.engine.local import InPipeline
+from foretell.errors import ForetellError, InvalidRequest
 from foretell.forges.pipeline import CiJob
+from foretell.forges.registry import open_pull_request, read_job
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.context import Revisions
 from foretell.model.digest import digest
 from foretell.model.inventory import Policy
-from foretell.model.plan import PlanId, PlanReason, PlanStatus
+from foretell.model.plan import PlanId, PlanReason, PlanRequest, PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import list_rules
-from foretell.planning.change import PlannedChange
+from foretell.planning.change import DeploymentSet, PlannedChange
+from foretell.planning.commit import LocalPlanOptions, PlanObserver, plan_commit
 from foretell.planning.job_revisions import find_job_revisions
-from foretell.planning.local import locate_inventory, make_missing_inventory_error, read_origin
+from foretell.planning.local import (
+    locate_inventory,
+    make_missing_inventory_error,
+    name_version,
+    read_origin,
+)
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request
 from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts
 from foretell.system.ids import new_id
-from foretell.system.isolation.sandbox import Isolation, reject_expensive_input
+from foretell.system.isolation.sandbox import FunctionSandbox, Isolation, reject_expensive_input
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.reads import Changes
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.toolchain import Toolchain
+from foretell.terraform.local.settings import TerraformSettings
+from foretell.text.wording import pluralize
+
+
+async def plan_pull_request(
+    options: LocalPlanOptions, settings: Settings, observer: PlanObserver
+) -> CommitReport:
+    """Plan the pull request of this CI job. Raises ForetellError if the job can't comment.
+
+    An internal error isn't raised, but returned as a report with one failed plan. Without a report
+    to publish, the pull request would keep the comment of an earlier commit.
+    """
+    async with open_pull_request(settings, os.environ) as client:
+        job = client.job
+
+    try:
+        async with _make_sandbox() as sandbox:
+            return await plan_job(job, options, settings, observer, sandbox=sandbox)
+    except Exception as error:
+        if isinstance(unwrap(error), ForetellError | OSError):
+            raise
+
+        structlog.get_logger().error("plan.crashed", stack_trace=format_stack(error))
+        message = f"internal error ({name_type(error)}). {BUG_NOTICE}"
+        failed = make_failed_plan(job, message, PlanReason.INTERNAL)
+        return CommitReport(failed.tag, (failed,), risk=Risk.BLOCKED)
+
+
+async def plan_job(
+    job: CiJob,
+    options: LocalPlanOptions,
+    settings: Settings,
+    observer: PlanObserver,
+    *,
+    sandbox: Isolation,
+) -> CommitReport:
+    """Plan the job's pull request. Its files are untrusted, and are parsed in `sandbox`."""
+    job_change = await _read_job_change(job, options, settings, sandbox, log=observer.log)
+    request = job_change.request
+    report = await plan_commit(
+        job_change.change, request, options, settings, trust=InPipeline(sandbox), observer=observer
+    )
+    return await _complete_report(name_version(report, request.tag), job_change, settings)
+
+
+def find_directory_for_terraform_plans(settings: Settings) -> Path | None:
+    """Return where this job saves Terraform's plans, if it runs Terraform for a later job."""
+    return make_agent_settings(settings, trusted=False).get(TerraformSettings).save_terraform
+
+
+async def save_terraform_plans(
+    options: LocalPlanOptions, directory: Path, settings: Settings, observer: PlanObserver
+) -> str:
+    """Run only Terraform for the job's pull request, and return a summary for the log.
+
+    The later job reports the errors of targets. Raises ForetellError for other errors.
+    """
+    if any((settings.github_token, settings.github_app_id, settings.gitlab_token)):
+        raise InvalidRequest(
+            "this job runs Terraform, but has Foretell's credentials for the forge: pass them only "
+            "to the job that comments"
+        )
+
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / "saved").touch()  # CI systems don't upload an empty directory
+    except OSError as error:
+        raise InvalidRequest(f"cannot write to {directory}: {error.strerror}") from error
+
+    async with _make_sandbox() as sandbox:
+        job = read_job(os.environ)
+        job_change = await _read_job_change(job, options, settings, sandbox, log=observer.log)
+        # The later job evaluates the rules, and covers the changed files.
+        stacks = DeploymentSet(
+            workspace=job_change.change.workspace,
+            all_inputs=job_change.change.all_inputs,
+            policies=(),
+            only_agent="terraform",
+        )
+        report = await plan_commit(
+            stacks,
+            job_change.request,
+            options,
+            settings,
+            trust=InPipeline(sandbox),
+            observer=observer,
+        )
+    return _describe_saved_plans(directory, report)
+
+
+def _describe_saved_plans(directory: Path, report: CommitReport) -> str:
+    saved = pluralize(len(list(directory.glob("plan-*"))), "Terraform target")
+    summary = f"Saved {saved} for the job that comments."
+    if report.summary.errored:
+        summary += f" {pluralize(report.summary.errored, 'target')} failed."
+    return summary
+
+
+def _make_sandbox() -> FunctionSandbox:
+    """Return a sandbox that leaves half of the CPU cores to helm and kustomize."""
+    return FunctionSandbox(max_processes=max((os.cpu_count() or 1) // 2, 1))
 
 
 @dataclass(frozen=True, slots=True)
-class JobChange:
+class _JobChange:
     """The pull request of a CI job.
 
     Attributes:
@@ -50,29 +162,28 @@ class JobChange:
     revisions: Revisions
     files: Changes
     change: PlannedChange
+    request: PlanRequest
 
 
-async def read_job_change(  # noqa: PLR0913 - three of them are the command's options
+async def _read_job_change(
     job: CiJob,
+    options: LocalPlanOptions,
     settings: Settings,
     sandbox: Isolation,
     *,
-    inventory: Path | None,
-    base_option: str,
-    head_option: str,
     log: Callable[[str], None],
-) -> JobChange:
+) -> _JobChange:
     """Merge the pull request with its target branch, and read both inventories in the sandbox.
 
     Raises ForetellError if the revisions can't be found or merged, or the inventory is missing.
     """
-    root, locator = locate_inventory(inventory)
+    root, locator = locate_inventory(options.inventory)
     revisions = await find_job_revisions(
         job,
         Checkouts(settings.cache_dir / "checkouts"),
         root,
-        base_option=base_option,
-        head_option=head_option,
+        base_option=options.base,
+        head_option=options.head,
         log=log,
     )
 
@@ -99,13 +210,16 @@ async def read_job_change(  # noqa: PLR0913 - three of them are the command's op
                 f"{uncommitted} isn't committed, but a pull request is planned with the inventory "
                 "of its target branch: commit it"
             )
-        if inventory:
-            raise make_missing_inventory_error(inventory)
-    return JobChange(job, revisions, files, change)
+        if options.inventory:
+            raise make_missing_inventory_error(options.inventory)
+
+    tag = options.tag or revisions.head.revision
+    request = PlanRequest(tag, github=job.ref, plans_all=options.plans_all)
+    return _JobChange(job, revisions, files, change, request=request)
 
 
-async def complete_job_report(
-    report: CommitReport, job_change: JobChange, settings: Settings
+async def _complete_report(
+    report: CommitReport, job_change: _JobChange, settings: Settings
 ) -> CommitReport:
     """Block the change if it breaks a rule's code, and add the data for overrides and approvals."""
     job = job_change.job

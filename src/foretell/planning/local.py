@@ -1,4 +1,4 @@
-"""Read the change between two revisions that the user trusts, for a local plan.
+"""Read and plan the change between two revisions that the user trusts.
 
 The inventory (`foretell.yaml`) is read at both revisions, so a plan also shows added and removed
 applications. A change must not weaken its own check, so the settings come from:
@@ -24,13 +24,15 @@ from foretell.discovery.revisions import (
     differ_in_more_than_stacks,
     read_inventories,
 )
-from foretell.engine.local import find_installed_agents
+from foretell.engine.local import TrustedFiles, find_installed_agents
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import DEFAULT_FILE
-from foretell.inventory.locator import InventoryLocator
+from foretell.inventory.locator import DEFAULT_NAMES, OLD_FILE, InventoryLocator
 from foretell.model.commit import CommitReport
+from foretell.model.plan import PlanRequest
 from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import PlannedChange, TargetGuesses
+from foretell.planning.commit import LocalPlanOptions, PlanObserver, plan_commit
 from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out, choose_base
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import (
@@ -45,61 +47,61 @@ from foretell.system.settings.schema import Settings
 from foretell.system.tree import WORKTREE, find_work_tree
 
 
-@dataclass(frozen=True, slots=True)
-class LocalRevisions:
-    """The revisions that a command reads.
+async def plan_locally(
+    options: LocalPlanOptions, settings: Settings, observer: PlanObserver, start: Path = Path()
+) -> CommitReport:
+    """Plan two revisions of the repository that contains the directory `start`.
 
-    Attributes:
-        base: Defaults to the head's merge base with the default branch.
-        head: A git revision, or `WORKTREE` for the files as they are now.
-        is_comparison: False for a command that shows only the head, such as `render`.
+    Raises ForetellError if the inventory or a revision can't be read.
     """
-
-    base: str | None
-    head: str
-    is_comparison: bool = True
+    change = await read_local_change(options, settings, observer.log, start=start)
+    request = PlanRequest(options.tag or change.tag, plans_all=options.plans_all)
+    report = await plan_commit(
+        change, request, options, settings, trust=TrustedFiles(), observer=observer
+    )
+    return name_version(report, options.tag or change.head.revision or WORKTREE)
 
 
 async def read_local_change(
-    start: Path,
-    file: Path | None,
+    options: LocalPlanOptions,
     settings: Settings,
-    revisions: LocalRevisions,
-    *,
     log: Callable[[str], None],
+    *,
+    start: Path = Path(),
+    is_comparison: bool = True,
 ) -> PlannedChange:
     """Check out two revisions, and read or discover their inventories.
 
     Args:
-        start: A directory in the repository.
-        file: The inventory, relative to `start`. Defaults to `foretell.yaml`.
         log: Receives notes and warnings for the user.
+        start: A directory in the repository. A relative `options.inventory` starts there.
+        is_comparison: False for a command that shows only the head, such as `render`.
 
     Raises:
         ForetellError: A revision or an inventory can't be read.
     """
     checkouts = Checkouts(settings.cache_dir / "checkouts")
-    root, locator = locate_inventory(file, start)
-    if revisions.base:
-        chosen = ChosenBase(revisions.base, description=revisions.base)
+    root, locator = locate_inventory(options.inventory, start)
+    if options.base:
+        chosen = ChosenBase(options.base, description=options.base)
     else:
-        chosen = await choose_base(checkouts, root, locator, revisions.head)
+        chosen = await choose_base(checkouts, root, locator, options.head)
 
     base, head, branch_warning, origin = await asyncio.gather(
         check_out(checkouts, root, chosen.revision),
-        check_out(checkouts, root, revisions.head),
-        get_outdated_branch_warning(root, chosen.revision, revisions.head),
+        check_out(checkouts, root, options.head),
+        get_outdated_branch_warning(root, chosen.revision, options.head),
         read_origin(root),
     )
-    if revisions.is_comparison:
+    if is_comparison:
         subject = "your files" if head.revision == WORKTREE else head.revision
         log(f"Comparing {subject} with {chosen.description}")
     if branch_warning:
         log(f"warning: {branch_warning}")
 
     files = await _find_inventory_files(locator, root, base, head)
-    if file and files.base is None and files.head is None:
-        raise make_missing_inventory_error(file)
+    if options.inventory and files.base is None and files.head is None:
+        raise make_missing_inventory_error(options.inventory)
     for warning in files.warnings:
         log(f"warning: {warning}")
 
@@ -230,3 +232,24 @@ def make_missing_inventory_error(file: Path) -> InvalidRequest:
     return InvalidRequest(
         f"no inventory at {file}: write one with `foretell init`, or leave out --file"
     )
+
+
+def describe_scope(file: Path | None, deployment: str) -> str:
+    """Name the part of the repository that a CI job plans or applies, or return "" for all of it.
+
+    For example, `--file infra/prod.yaml --deployment web` gives `infra/prod.yaml, web`. The scope
+    depends only on the job's options, so that a pull request's content can't rename its check.
+    """
+    _, locator = locate_inventory(file)
+    path = locator.paths[0]
+    if path.name in DEFAULT_NAMES:
+        # The default file was once called inventory.yaml. Signed comments and the names of required
+        # checks contain the scope, so renaming the file to foretell.yaml must not change it.
+        path = path.with_name(OLD_FILE)
+
+    parts = []
+    if path != Path(OLD_FILE):
+        parts.append(path.as_posix())
+    if deployment:
+        parts.append(deployment)
+    return ", ".join(parts)

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from foretell.engine.in_memory import PlanRunner
+from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.kubernetes.agent.base import KubernetesAgent
 from foretell.kubernetes.agent.manifests import MANIFEST
@@ -17,7 +18,10 @@ from foretell.model.context import DispatchContext
 from foretell.model.plan import PlanRequest
 from foretell.model.result import Done
 from foretell.planning.change import PlannedChange
+from foretell.planning.commit import LocalPlanOptions, PlanObserver
+from foretell.planning.local import read_local_change
 from foretell.reasons import Reason
+from foretell.system.settings import Settings
 from foretell.text.wording import join_names
 
 _MAX_LISTED_NAMES = 20
@@ -61,8 +65,10 @@ class RenderedTarget:
                 yield f"no render{subject}: {diagnostic.detail}"
 
 
-async def render_head(change: PlannedChange, runner: PlanRunner, name: str) -> list[RenderedTarget]:
-    """Render the Kubernetes targets of the change's head revision.
+async def render_head(
+    options: LocalPlanOptions, name: str, settings: Settings, observer: PlanObserver
+) -> list[RenderedTarget]:
+    """Render the Kubernetes targets of the revision `options.head`.
 
     Args:
         name: Selects targets by consecutive parts of their `full_name`, or all if it's "".
@@ -70,11 +76,14 @@ async def render_head(change: PlannedChange, runner: PlanRunner, name: str) -> l
     Raises:
         InvalidRequest: The targets can't be listed, or none matches `name`.
     """
-    contexts = await _list_contexts(change, runner)
-    matching = [context for context in contexts if _matches(_name_target(context), name)]
-    # If no cluster matches, the name may be an application's. Only a render lists those.
-    candidates = matching or contexts
-    groups = await asyncio.gather(*(_render_target(runner, context) for context in candidates))
+    settings = settings.model_copy(update={"validate_objects": False})
+    change = await read_local_change(options, settings, observer.log, is_comparison=False)
+    async with open_runner(settings, TrustedFiles(), has_rules=False) as runner:
+        contexts = await _list_contexts(change, runner)
+        matching = [context for context in contexts if _matches(_name_target(context), name)]
+        # If no cluster matches, the name may be an application's. Only a render lists those.
+        candidates = matching or contexts
+        groups = await asyncio.gather(*(_render_target(runner, context) for context in candidates))
 
     targets = [target for group in groups for target in group]
     selected = [target for target in targets if _matches(target.names, name)]

@@ -9,7 +9,8 @@ import pytest
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.planning.change import PlannedChange
-from foretell.planning.local import LocalRevisions, read_local_change
+from foretell.planning.commit import LocalPlanOptions
+from foretell.planning.local import read_local_change
 from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, find_work_tree
 from tests.support.git import commit_files, run_git, write_files
@@ -40,13 +41,8 @@ async def load_sides(
         Settings(cache_dir=repository.parent / "cache"),
         partial(print, file=sys.stderr),
     )
-    return await read_local_change(
-        repository,
-        Path("foretell.yaml"),
-        settings,
-        LocalRevisions(base, head),
-        log=tell,
-    )
+    options = LocalPlanOptions(Path("foretell.yaml"), base, head)
+    return await read_local_change(options, settings, tell, start=repository)
 
 
 async def test_the_first_inventory_also_describes_the_base(
@@ -168,7 +164,7 @@ async def discover_sides(directory: Path, base: str = "") -> PlannedChange:
     """Read the revisions as `foretell plan` without options does in `directory`."""
     settings = Settings(cache_dir=find_work_tree(directory).parent / "cache")
     return await read_local_change(
-        directory, None, settings, LocalRevisions(base, WORKTREE), log=print
+        LocalPlanOptions(None, base or "", WORKTREE), settings, print, start=directory
     )
 
 

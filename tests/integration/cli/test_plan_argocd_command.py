@@ -108,6 +108,7 @@ def test_the_commit_and_repository_come_from_the_clone(
     assert run(["plan", "--argocd", address, "--base", "main", "--output", "json"]) == 0
     output = capsys.readouterr()
     (plan,) = json.loads(output.out)["plans"]
+    assert json.loads(output.out)["risk"] == "review"
     assert plan["version"]["tag"] == run_git(clone, "rev-parse", "topic")
     assert [(target["resourceName"], target["hasChanges"]) for target in plan["targets"]] == [
         ("web", True)

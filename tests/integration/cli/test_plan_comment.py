@@ -13,11 +13,12 @@ import structlog
 from fastapi import Response
 
 from foretell.cli.app import run
-from foretell.cli.local_plan import LocalPlanOptions, plan_locally
-from foretell.cli.plan import comment as plan_comment
 from foretell.forges.pipeline import publish_report
 from foretell.forges.registry import open_pull_request
 from foretell.model.changed_file import ChangedFile, Coverage
+from foretell.planning import job as planning_job
+from foretell.planning.commit import LocalPlanOptions, PlanObserver
+from foretell.planning.local import plan_locally
 from foretell.system.http_server import serve_app
 from foretell.system.settings import read_settings
 from foretell.testing.agents import agent_tools
@@ -60,7 +61,7 @@ def branches(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Branch
 async def sandbox(monkeypatch: pytest.MonkeyPatch) -> None:
     """Skip the second that a sandbox takes to start. `test_untrusted_head.py` uses one."""
     async with agent_tools() as tools:
-        monkeypatch.setattr(plan_comment, "_make_sandbox", lambda: nullcontext(tools.isolation))
+        monkeypatch.setattr(planning_job, "_make_sandbox", lambda: nullcontext(tools.isolation))
 
 
 @pytest.fixture
@@ -112,7 +113,9 @@ async def test_a_job_on_another_machine_updates_the_comment(github, tmp_path, mo
 
 
 async def test_the_same_plan_leaves_the_comment_and_its_approvals_alone(github) -> None:
-    report = await plan_locally(LocalPlanOptions(None, "main", "merge"), lambda *_: None)
+    report = await plan_locally(
+        LocalPlanOptions(None, "main", "merge"), read_settings(), PlanObserver(print)
+    )
     async with open_pull_request(read_settings(), os.environ) as client:
         for _ in range(2):
             await publish_report(client, report, passed=True)
@@ -126,7 +129,7 @@ async def test_without_changes_the_comment_is_only_updated(github, branches) -> 
     branches.git("tag", "repaired")
     branches.git("reset", "--hard", "HEAD^")
     unchanged = LocalPlanOptions(Path("foretell.yaml"), "repaired", "repaired")
-    report = await plan_locally(unchanged, lambda *_: None)
+    report = await plan_locally(unchanged, read_settings(), PlanObserver(print))
     async with open_pull_request(read_settings(), os.environ) as client:
         await publish_report(client, report, passed=True)
         assert list_comments(github) == []
@@ -316,7 +319,7 @@ async def test_a_wrong_pipeline_is_explained(
 
 async def test_a_file_that_is_not_covered_gets_a_comment_and_no_success(github, branches) -> None:
     options = LocalPlanOptions(Path("foretell.yaml"), "HEAD", "HEAD", "web")
-    report = await plan_locally(options, lambda *_: None)
+    report = await plan_locally(options, read_settings(), PlanObserver(print))
     file = ChangedFile("main.jsonnet", Coverage.NOT_COVERED, note="Jsonnet")
     report = replace(report, plans=report.plans * 2, files=(file,))
     async with open_pull_request(read_settings(), os.environ) as client:

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.app import run
-from foretell.cli.repository import describe_scope
 from foretell.errors import InvalidRequest
 from foretell.inventory.locator import InventoryLocator
+from foretell.planning.local import describe_scope
 from tests.support.git import run_git, write_files
 
 NEW = "foretell.yaml"

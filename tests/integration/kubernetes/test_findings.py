@@ -8,11 +8,12 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
-from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.collect import collect_findings
-from foretell.model.plan import CommitRef
+from foretell.planning.commit import LocalPlanOptions, PlanObserver
+from foretell.planning.local import plan_locally
 from foretell.report.markdown.check import make_commit_check
+from foretell.system.settings import read_settings
 from foretell.system.tree import WORKTREE
 from tests.support.argocd.small_fleet import INVENTORY, application
 from tests.support.git import GitRepository, run_git
@@ -147,12 +148,11 @@ async def test_a_finding_is_annotated_at_its_field() -> None:
     Path("shop/service.yaml").write_text(
         "apiVersion: v1\nkind: Service\nmetadata: {name: cart}\nspec:\n  clusterIP: 10.0.0.2\n"
     )
-    deployer, repo = URL.removesuffix(".git").split("/")[-2:]
     run_git(Path.cwd(), "remote", "add", "origin", URL)
-    options = LocalPlanOptions(
-        None, "HEAD", WORKTREE, pull_request=CommitRef(deployer, repo, "a" * 40)
-    )
-    first = make_commit_check(await plan_locally(options, lambda *_: None)).annotations[0]
+    options = LocalPlanOptions(None, "HEAD", WORKTREE)
+    first = make_commit_check(
+        await plan_locally(options, read_settings(), PlanObserver(print))
+    ).annotations[0]
     assert (first.path, first.line) == ("shop/service.yaml", 5)
 
 

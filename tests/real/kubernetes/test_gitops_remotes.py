@@ -14,11 +14,12 @@ from threading import Lock
 
 import pytest
 
-from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.result import Done
+from foretell.planning.commit import LocalPlanOptions, PlanObserver
+from foretell.planning.local import plan_locally
 from foretell.reasons import Reason
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings
@@ -294,7 +295,7 @@ async def test_the_risk_has_the_versions_of_charts_that_no_object_shows(
     ):
         (directory / KUSTOMIZATION).write_text(charts % (url, version))
         options = LocalPlanOptions(None, "HEAD", WORKTREE, validates=False)
-        assert (await plan_locally(options, lambda *_: None, settings)).risk == risk, version
+        assert (await plan_locally(options, settings, PlanObserver(print))).risk == risk, version
 
 
 async def test_a_kustomization_reads_an_oci_artifact(planner: Planner, remote: FakeRemote) -> None:

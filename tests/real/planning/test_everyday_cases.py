@@ -50,7 +50,7 @@ async def test_a_crash_outside_of_a_target_replaces_the_comment(shop: Shop) -> N
     run = await shop.plan_pull_request(shop.propose(write_helm(APPS), write_helm(SCALED)))
     assert (run.code, run.risk) == (1, "blocked")
     assert BUG_NOTICE in run.comment
-    assert ", in plan_change\n" in run.log
+    assert ", in plan_commit\n" in run.log
     assert_absent(CANARY, run.text)
 
 

@@ -13,8 +13,6 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
-from foretell.cli.local_plan import LocalPlanOptions
-from foretell.cli.plan.comment import plan_job
 from foretell.errors import ForetellError
 from foretell.forges.pipeline import CiJob
 from foretell.model.changed_file import Coverage
@@ -23,6 +21,8 @@ from foretell.model.conclusion import Conclusion
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef
 from foretell.model.verdict import Rule, make_skipped_verdict
+from foretell.planning.commit import LocalPlanOptions, PlanObserver
+from foretell.planning.job import plan_job
 from foretell.reasons import Reason
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.isolation.sandbox import FunctionSandbox, ThreadIsolation
@@ -584,7 +584,7 @@ def plan(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
         job = CiJob(CommitRef("acme", "shop", branches.head, 7), "refs/remotes/origin/main", "")
         options = LocalPlanOptions(case.file, "", "HEAD")
         report = await plan_job(
-            job, options, lambda *_: None, read_settings(), sandbox=ThreadIsolation()
+            job, options, read_settings(), PlanObserver(print), sandbox=ThreadIsolation()
         )
         comment = format_commit_comment(report).replace("\\", "")
         assert [text for text in case.texts if text not in comment] == [], comment
@@ -696,7 +696,9 @@ async def test_a_tag_cannot_pose_as_the_target_branch(tmp_path, monkeypatch) -> 
     job = CiJob(CommitRef("acme", "shop", branches.head, 7), ref, "")
     options = LocalPlanOptions(None, "", "HEAD")
     with pytest.raises(ForetellError, match="doesn't contain the base"):
-        await plan_job(job, options, print, read_settings(), sandbox=ThreadIsolation())
+        await plan_job(
+            job, options, read_settings(), PlanObserver(print), sandbox=ThreadIsolation()
+        )
 
 
 async def test_a_conflict_with_the_target_branch_is_an_error(tmp_path, monkeypatch) -> None:
@@ -709,7 +711,11 @@ async def test_a_conflict_with_the_target_branch_is_an_error(tmp_path, monkeypat
     options = LocalPlanOptions(None, "", "HEAD")
     with pytest.raises(ForetellError, match=r"conflicts in app/web/pod\.yaml"):
         await plan_job(
-            CiJob(ref, "", ""), options, print, read_settings(), sandbox=ThreadIsolation()
+            CiJob(ref, "", ""),
+            options,
+            read_settings(),
+            PlanObserver(print),
+            sandbox=ThreadIsolation(),
         )
 
 
@@ -717,7 +723,7 @@ async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
     tmp_path, monkeypatch
 ) -> None:
     # `make coverage` replaces the sandbox with a thread, which has no memory limit.
-    monkeypatch.setattr("foretell.cli.plan.comment.FunctionSandbox", FunctionSandbox)
+    monkeypatch.setattr("foretell.planning.job.FunctionSandbox", FunctionSandbox)
     module = f"open({str(tmp_path / 'ran')!r}, 'w')"
     changes = {
         **ATTACK,

@@ -16,13 +16,13 @@ from foretell.approvals.comments import summarize_outcomes
 from foretell.approvals.merged import AppliedMerges, ApplyPipeline
 from foretell.approvals.stacks import MergedRepository
 from foretell.cli.log import show_warnings
-from foretell.cli.repository import describe_scope, warn_about_old_name
+from foretell.cli.repository import warn_about_old_name
 from foretell.cli.signals import make_stop_event
 from foretell.cli.terraform.runs import log
 from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import InvalidRequest
 from foretell.forges.registry import open_repository
-from foretell.planning.local import locate_inventory, read_origin
+from foretell.planning.local import describe_scope, locate_inventory, read_origin
 from foretell.system.settings import make_agent_settings, read_settings
 from foretell.terraform.execution.operations import RunControl
 from foretell.terraform.local.settings import TerraformSettings

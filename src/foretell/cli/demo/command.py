@@ -11,13 +11,14 @@ import typer
 
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.cli.demo.tools import ensure_opentofu, find_demo_helm
-from foretell.cli.local_plan import LocalPlanOptions, plan_locally
-from foretell.cli.log import print_note
+from foretell.cli.log import print_note, show_warnings
 from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_name
 from foretell.cli.output import write_report
 from foretell.cli.progress import show_progress
 from foretell.errors import AgentError
 from foretell.model.commit import CommitReport
+from foretell.planning.commit import LocalPlanOptions, PlanObserver
+from foretell.planning.local import plan_locally
 from foretell.system.settings import Settings, read_settings
 
 _INTRODUCTION = f"""\
@@ -109,8 +110,10 @@ async def _plan_example(settings: Settings, directory: Path) -> CommitReport:
     has_opentofu = await _prepare_opentofu(settings)
     repository = await make_repository(directory, with_terraform=has_opentofu)
     options = LocalPlanOptions(repository.path / "foretell.yaml", base=BASE_TAG, head=HEAD_TAG)
+    settings = settings.model_copy(update={"helm": helm})
+    show_warnings(settings)
     with show_progress() as progress:
-        return await plan_locally(options, progress, settings.model_copy(update={"helm": helm}))
+        return await plan_locally(options, settings, PlanObserver(print_note, progress))
 
 
 async def _prepare_opentofu(settings: Settings) -> bool:

@@ -3,16 +3,16 @@
 import asyncio
 import os
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from foretell.cli.editor_schema import SCHEMA_FILE, format_schema
-from foretell.cli.local_plan import LocalPlanOptions, plan_locally
+from foretell.cli.local_plan import run_locally
 from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_name
 from foretell.cli.output import write_report
-from foretell.cli.progress import show_progress
 from foretell.cli.repository import discover_work_tree
 from foretell.cli.target_tables import print_deployments
 from foretell.discovery.overrides import is_enabled
@@ -25,7 +25,9 @@ from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport
 from foretell.model.summary_text import format_target_name
+from foretell.planning.commit import LocalPlanOptions
 from foretell.planning.example_change import choose_example_change
+from foretell.planning.local import plan_locally
 from foretell.reasons import Reason
 from foretell.system.tree import WORKTREE, find_work_tree
 from foretell.text.invisible import escape_invisible
@@ -133,8 +135,7 @@ def _show_first_plan(root: Path, file: Path, targets: Sequence[DiscoveredTarget]
 
     typer.echo(f"\nPlanning {escape_invisible(example.description)}\n")
     options = LocalPlanOptions(file, base=example.base, head=WORKTREE, plans_all=example.is_empty)
-    with show_progress() as progress:
-        report = asyncio.run(plan_locally(options, progress))
+    report = run_locally(partial(plan_locally, options))
 
     # A plan doesn't fail for an error that its base has too. But the purpose of planning unchanged
     # files is to check that they render, so these errors count here.

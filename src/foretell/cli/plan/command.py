@@ -30,9 +30,9 @@ from foretell.cli.plan.modes import PlanMode, select_mode
 from foretell.system.tree import WORKTREE
 
 if TYPE_CHECKING:
-    from foretell.cli.local_plan import LocalPlanOptions
     from foretell.cli.plan.remote import RemotePlanOptions
     from foretell.model.commit import CommitReport
+    from foretell.planning.commit import LocalPlanOptions
 
 
 BaseOption = Annotated[
@@ -161,14 +161,12 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 
       foretell plan --argocd argocd.example.com --base origin/main
     """
-    from foretell.cli.progress import run_with_progress
-
     mode = select_mode(ctx, local=local, argocd=argocd)
     printer = _ReportPrinter(output, detailed_exitcode=detailed_exitcode, allow_empty=allow_empty)
 
     match mode:
         case PlanMode.LOCAL:
-            from foretell.cli.local_plan import LocalPlanOptions, plan_locally
+            from foretell.planning.commit import LocalPlanOptions
 
             default_head = "HEAD" if comment else WORKTREE
             local_options = LocalPlanOptions(
@@ -178,30 +176,28 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 deployment=deployment,
                 tag=tag,
                 context_lines=context_lines,
-                policy_input_directory=policy_input,
                 plans_all=all,
                 validates=validate,
             )
-            if comment:
-                exit_code = _plan_in_ci_job(local_options, printer)
-            else:
-                exit_code = printer.show(run_with_progress(partial(plan_locally, local_options)))
+            exit_code = _plan_revisions(local_options, policy_input, printer, comments=comment)
 
         case PlanMode.ARGO_CD:
-            from foretell.cli.plan.argocd import ArgoPlanOptions, plan_argo_cd
+            from foretell.cli.local_plan import run_locally
+            from foretell.planning.argocd.plan import ArgoPlanOptions, plan_argo_cd
+            from foretell.planning.commit import LocalPlanOptions
 
-            argo_options = ArgoPlanOptions(
-                server=argocd,
-                repository=repo,
-                sha=sha,
+            argo = ArgoPlanOptions(
+                server=argocd, repository=repo, branch=target_branch, ca_file=ca_file
+            )
+            options = LocalPlanOptions(
+                inventory=None,
                 base=base,
-                branch=target_branch,
+                head=sha,
                 deployment=deployment,
-                ca_file=ca_file,
                 context_lines=context_lines,
                 validates=validate,
             )
-            exit_code = printer.show(run_with_progress(partial(plan_argo_cd, argo_options)))
+            exit_code = printer.show(run_locally(partial(plan_argo_cd, argo, options)))
 
         case PlanMode.SERVER:
             from foretell.cli.plan.remote import RemotePlanOptions, make_github_ref
@@ -242,17 +238,37 @@ class _ReportPrinter:
         )
 
 
-def _plan_in_ci_job(options: "LocalPlanOptions", printer: _ReportPrinter) -> int:
-    """Plan and publish the pull request of a CI job, and return the exit code."""
-    from foretell.cli.plan import comment
-    from foretell.cli.progress import run_with_progress
+def _plan_revisions(
+    options: "LocalPlanOptions",
+    policy_input: Path | None,
+    printer: _ReportPrinter,
+    *,
+    comments: bool,
+) -> int:
+    """Plan two revisions, or plan and publish a CI job's pull request. Return the exit code."""
+    from foretell.cli.local_plan import run_locally
+    from foretell.planning.local import plan_locally
 
-    if directory := comment.find_directory_for_terraform_plans():
-        typer.echo(run_with_progress(partial(comment.save_terraform_plans, options, directory)))
+    on_results = None
+    if policy_input:
+        from foretell.cli.policy_input import make_policy_input_writer
+
+        on_results = make_policy_input_writer(policy_input)
+    if not comments:
+        return printer.show(run_locally(partial(plan_locally, options), on_results))
+
+    from foretell.approvals.publish import publish_pull_request
+    from foretell.planning import job
+    from foretell.system.settings import read_settings
+
+    settings = read_settings()
+    if directory := job.find_directory_for_terraform_plans(settings):
+        typer.echo(run_locally(partial(job.save_terraform_plans, options, directory)))
         return 0
 
-    report = run_with_progress(partial(comment.plan_pull_request, options))
-    return asyncio.run(comment.publish_pull_request(report, options, printer.show))
+    report = run_locally(partial(job.plan_pull_request, options), on_results)
+    log = partial(typer.echo, err=True)
+    return asyncio.run(publish_pull_request(report, options, settings, show=printer.show, log=log))
 
 
 def _plan_on_server(server: Server, options: "RemotePlanOptions", printer: _ReportPrinter) -> int:

@@ -6,34 +6,66 @@ the Applications that render it.
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
-from foretell.engine.local import TrustedFiles, open_runner
+from foretell.engine.local import TrustedFiles
 from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.inventory import BASE_BRANCH, build_inventory
 from foretell.model.commit import CommitReport
-from foretell.model.inventory import Deployment, Inventory
+from foretell.model.inventory import Inventory
 from foretell.model.plan import PlanRequest
-from foretell.planning.argocd.change import ArgoChange
-from foretell.planning.planner import Planner, ProgressCallback
+from foretell.planning.argocd.applications import make_argo_server
+from foretell.planning.argocd.change import ArgoChange, read_argo_change, resolve_commit
+from foretell.planning.change import DeploymentSet
+from foretell.planning.commit import LocalPlanOptions, PlanObserver, plan_commit
+from foretell.system.git import Checkouts
 from foretell.system.settings import Settings
 from foretell.text.yaml import dump
 
 
-async def plan_argo_change(
-    change: ArgoChange,
-    settings: Settings,
-    progress: ProgressCallback,
-    *,
-    only_deployment: str = "",
-    context_lines: int | None = None,
-) -> CommitReport:
-    """Return a report with one plan for each deployment, sorted by slug.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ArgoPlanOptions:
+    """The options that only `foretell plan --argocd` has. One that wasn't passed is "".
 
-    Args:
-        context_lines: The number of unchanged lines around each change, or None for the default.
+    `repository` defaults to the clone in the current directory. Without `branch`, Applications that
+    track any branch are planned.
+    """
+
+    server: str
+    repository: str
+    branch: str
+    ca_file: str
+
+
+async def plan_argo_cd(
+    argo: ArgoPlanOptions, options: LocalPlanOptions, settings: Settings, observer: PlanObserver
+) -> CommitReport:
+    """Plan the commit `options.head`. Without `options.base`, all Applications are planned.
+
+    Raises ForetellError if Argo CD or the repository can't be read.
+    """
+    commit = await resolve_commit(
+        Checkouts(settings.cache_dir / "checkouts"),
+        repository=argo.repository,
+        revision=options.head,
+        branch=argo.branch,
+        base=options.base,
+    )
+    server = make_argo_server(argo.server, argo.ca_file)
+    change = await read_argo_change(server, commit, base=options.base, log=observer.log)
+
+    deployments = _list_deployments(change, options.deployment)
+    request = PlanRequest(tag=commit.commit, metadata={BASE_BRANCH: commit.branch})
+    return await plan_commit(
+        deployments, request, options, settings, trust=TrustedFiles(), observer=observer
+    )
+
+
+def _list_deployments(change: ArgoChange, only_deployment: str) -> DeploymentSet:
+    """Return the affected deployments, including removed ones, sorted by slug.
 
     Raises:
         InvalidRequest: The change doesn't affect `only_deployment`, or its effect on that
@@ -47,8 +79,17 @@ async def plan_argo_change(
 
     current = _make_inventory(change, change.current)
     proposed = _make_inventory(change, change.proposed)
+    # The proposed definition comes last, so it replaces the current one.
+    definitions = (*current.inventory.deployments, *proposed.inventory.deployments)
+    by_slug = {deployment.slug: deployment for deployment in definitions}
+    if only_deployment and only_deployment not in by_slug:
+        affected = ", ".join(sorted(by_slug)) or "none"
+        raise InvalidRequest(
+            f"the change doesn't affect deployment {only_deployment!r}. Affected: {affected}"
+        )
+
     all_inputs = []
-    for deployment in _select_deployments(current.inventory, proposed.inventory, only_deployment):
+    for _, deployment in sorted(by_slug.items()):
         is_removed = deployment not in proposed.inventory.deployments
         inputs = PlanInputs(
             deployment=deployment,
@@ -58,17 +99,13 @@ async def plan_argo_change(
         )
         all_inputs.append(inputs)
 
-    sha = change.commit.commit
-    if not all_inputs:
-        return CommitReport(sha, ())
-
-    request = PlanRequest(tag=sha, metadata={BASE_BRANCH: change.commit.branch})
-    async with open_runner(settings, TrustedFiles(), has_rules=False) as runner:
+    return DeploymentSet(
+        workspace=proposed.workspace,
+        all_inputs=all_inputs,
+        policies=(),
         # Pipelines are often killed, so delete the temporary Applications of earlier runs.
-        await runner.sweep(proposed.inventory.agents)
-        planner = Planner(runner, proposed.workspace, request, policies=(), progress=progress)
-        plans = await planner.plan(all_inputs)
-    return CommitReport(sha, planner.with_context_lines(plans, context_lines))
+        agents_to_sweep=proposed.inventory.agents,
+    )
 
 
 def _make_inventory(
@@ -81,18 +118,3 @@ def _make_inventory(
         ca_file=change.server.ca_file,
     )
     return parse_inventory({"argo-cd.yaml": dump(document)})
-
-
-def _select_deployments(current: Inventory, proposed: Inventory, slug: str) -> list[Deployment]:
-    """Return the deployment `slug`, or all if `slug` is "". Includes removed deployments."""
-    # The proposed definition comes last, so it replaces the current one.
-    by_slug = {
-        deployment.slug: deployment for deployment in (*current.deployments, *proposed.deployments)
-    }
-    if not slug:
-        return [by_slug[name] for name in sorted(by_slug)]
-
-    if slug not in by_slug:
-        affected = ", ".join(sorted(by_slug)) or "none"
-        raise InvalidRequest(f"the change doesn't affect deployment {slug!r}. Affected: {affected}")
-    return [by_slug[slug]]

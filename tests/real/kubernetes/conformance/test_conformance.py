@@ -10,12 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from foretell.cli.local_plan import LocalPlanOptions, plan_locally
 from foretell.model.change import Effect, ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.result import UNRENDERED
+from foretell.planning.commit import LocalPlanOptions, PlanObserver
+from foretell.planning.local import plan_locally
 from foretell.system.settings import Settings, make_settings
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.nested import get_map
@@ -178,7 +179,7 @@ async def test_the_controllers_do_what_the_plan_says(
     run = runs[name].result()
     monkeypatch.chdir(run.directory)
     options = LocalPlanOptions(None, run.base, run.head)
-    report = await plan_locally(options, lambda *progress: None, settings)
+    report = await plan_locally(options, settings, PlanObserver(print))
 
     observed, errors = run.observation, list_errors(report)
     assert bool(errors) == bool(observed.errors), (errors, observed.errors)
