@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
-from foretell.kubernetes.diff.identity import Identity, KubeObject
+from foretell.kubernetes.diff.identity import Identity, KubeObject, ObjectKey
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
@@ -104,7 +104,7 @@ def release(name: str) -> ReleaseObjects:
     """Return a Helm release that deploys `CONFIG`."""
     member = Identity("", "ConfigMap", "app", "flags")
     return ReleaseObjects(
-        HELM, name=f"app/{name}", deployer=f"HelmRelease/app/{name}", members=(member,)
+        HELM, name=f"app/{name}", deployer=ObjectKey("HelmRelease", "app", name), members=(member,)
     )
 
 

@@ -25,6 +25,7 @@ from foretell.kubernetes.diff import (
 )
 from foretell.kubernetes.diff.comparison import are_all_deleted
 from foretell.kubernetes.diff.deployers import Deployers
+from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.ignored_fields import JqFilters
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
@@ -187,7 +188,7 @@ def _find_jq_expressions(releases: Sequence[ReleaseObjects]) -> dict[str, str]:
     for release in releases:
         for entry in release.deployer_rules.ignored:
             for expression in entry.jq:
-                expressions[expression] = release.deployer
+                expressions[expression] = format_title(release.deployer)
     return expressions
 
 

@@ -11,8 +11,8 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
-from foretell.kubernetes.diff.helm_objects import ObjectKey, remove_objects
-from foretell.kubernetes.diff.identity import Identity
+from foretell.kubernetes.diff.helm_objects import remove_objects
+from foretell.kubernetes.diff.identity import Identity, ObjectKey
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.inputs import encode
 from foretell.model.diagnostic import Diagnostic

@@ -29,10 +29,10 @@ JsonMap = Mapping[str, Any]
 def read_application_rules(
     deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
-    """Return an Application's title and `DeployerRules`."""
+    """Return an Application's key and `DeployerRules`."""
     manifest = deployer.value
     deployer_rules = make_application_rules(get_map(manifest, "spec"), _list_finalizers(manifest))
-    return ReleaseObjects(deployer_rules, deployer=deployer.title)
+    return ReleaseObjects(deployer_rules, deployer=deployer.object_key)
 
 
 def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> DeployerRules:
@@ -62,7 +62,7 @@ def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> Deployer
 def read_application_set_rules(
     deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> ReleaseObjects:
-    """Return an ApplicationSet's title and `DeployerRules`.
+    """Return an ApplicationSet's key and `DeployerRules`.
 
     Assumes that its controller runs without `--policy`. Mirrors `AllowUpdate` and `AllowDelete` in
     pkg/apis/application/v1alpha1/applicationset_types.go (Argo CD 3.5.13).
@@ -87,7 +87,7 @@ def read_application_set_rules(
             for rule in get_maps(spec, "ignoreApplicationDifferences")
         ),
     )
-    return ReleaseObjects(deployer_rules, deployer=deployer.title)
+    return ReleaseObjects(deployer_rules, deployer=deployer.object_key)
 
 
 def _read_ignore_rule(rule: JsonMap) -> IgnoredFields:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from foretell.kubernetes.diff.chart_versions import ChartVersion, ValueDependency, ValuesFingerprint
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
+from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic, make_suggestion
@@ -66,10 +67,11 @@ def assess_chart_updates(
         if has_earlier_edits or len(base.charts) != len(head.charts):
             has_unassessed_changes = True
 
+        title = format_title(head.deployer)
         release_changes = [
             change
             for change in changes
-            if change.deployer == head.deployer and change.action is not Action.NO_OP
+            if change.deployer == title and change.action is not Action.NO_OP
         ]
         for old, new in zip(base.charts, head.charts, strict=False):
             updates.append(
@@ -217,7 +219,8 @@ def _diagnose_empty_diff(
         return None
 
     detail = f"{subject}, and no object does. But {reason}"
-    return Diagnostic(Reason.UNSEEN_CHANGE, detail, release.deployer, suggestion=suggestion)
+    title = format_title(release.deployer)
+    return Diagnostic(Reason.UNSEEN_CHANGE, detail, title, suggestion=suggestion)
 
 
 def _changes_values(old: ChartVersion, new: ChartVersion) -> bool:

@@ -13,8 +13,8 @@ from typing import NamedTuple
 from foretell.kubernetes.diff.changes import ObjectDiff
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.effects import Claim
-from foretell.kubernetes.diff.helm_objects import ObjectKey, find_unmanaged_crds
-from foretell.kubernetes.diff.identity import CRD, Identity
+from foretell.kubernetes.diff.helm_objects import find_unmanaged_crds
+from foretell.kubernetes.diff.identity import CRD, Identity, ObjectKey
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.diff.sides import Sides

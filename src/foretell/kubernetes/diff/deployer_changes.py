@@ -8,6 +8,7 @@ another `storageNamespace`, Flux uninstalls the release and installs it again.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects, ReleaseSetting
 from foretell.model.change import Effect
 
@@ -34,7 +35,7 @@ class DeployerChange:
     @property
     def title(self) -> str:
         """Such as `HelmRelease/shop/web`."""
-        return self.latest.deployer
+        return format_title(self.latest.deployer)
 
     @property
     def is_direct(self) -> bool:
@@ -173,16 +174,16 @@ class DeployerChange:
 def pair_deployers(
     current: Sequence[ReleaseObjects], proposed: Sequence[ReleaseObjects]
 ) -> list[DeployerChange]:
-    """Pair the deployers of one cluster by their titles.
+    """Pair the deployers of one cluster by kind, namespace and name.
 
     A suspended HelmRelease that is deleted leaves its Helm release installed (`reconcileDelete`,
     helm-controller 1.7.3). A new HelmRelease for that release upgrades it, so the two are paired.
     """
     unpaired = {release.deployer: release for release in current}
-    new_titles = {release.deployer for release in proposed}
-    abandoned_by = {}  # (Helm release, storage namespace): title of its removed deployer
+    in_head = {release.deployer for release in proposed}
+    abandoned_by = {}  # (Helm release, storage namespace): its removed deployer
     for release in current:
-        is_removed = release.deployer not in new_titles
+        is_removed = release.deployer not in in_head
         stays_installed = release.name and release.deployer_rules.no_cascade
         if is_removed and stays_installed:
             abandoned_by[release.name, release.storage_namespace] = release.deployer

@@ -11,7 +11,13 @@ from dataclasses import dataclass
 from foretell.kubernetes.diff.changes import ObjectDiff
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction, waits_for_deployer
-from foretell.kubernetes.diff.identity import Identity, read_hook_phases, summarize_titles
+from foretell.kubernetes.diff.identity import (
+    Identity,
+    ObjectKey,
+    format_title,
+    read_hook_phases,
+    summarize_titles,
+)
 from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, ReleaseSetting
 from foretell.model.change import Impact
 from foretell.text.wording import join_names
@@ -90,8 +96,8 @@ def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]
     identities_by_warning = defaultdict[str, list[Identity]](list)
     for obj in objects:
         move = obj.prediction.move
-        if move and move.old_title not in deployers_with_finding:
-            warning = _describe_move(move.old_title, obj.case.new_claims)
+        if move and move.old not in deployers_with_finding:
+            warning = _describe_move(move.old, obj.case.new_claims)
             identities_by_warning[warning].append(obj.diff.identity)
         if conflict := _describe_existing_conflict(obj.case):
             identities_by_warning[conflict].append(obj.diff.identity)
@@ -100,22 +106,22 @@ def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]
         yield f"{summarize_titles(identities)}: {warning}"
 
 
-def _find_deployers_that_lose_data(objects: Sequence[PredictedObject]) -> set[str]:
-    """Return the titles of the deployers that may delete data while it moves to another one.
+def _find_deployers_that_lose_data(objects: Sequence[PredictedObject]) -> set[ObjectKey | None]:
+    """Return the deployers that may delete data while it moves to another one.
 
     If a PVC and a ConfigMap leave one Kustomization, `check_recreated_data` (findings/releases.py)
     reports the PVC, and advises to turn off pruning. A warning for either object would repeat that.
     """
     return {
-        obj.prediction.move.old_title
+        obj.prediction.move.old
         for obj in objects
         if obj.prediction.move and obj.diff.change and obj.diff.change.impact is Impact.DATA_LOSS
     }
 
 
-def _describe_move(old_title: str, new_claims: Sequence[Claim]) -> str:
+def _describe_move(old_deployer: ObjectKey | None, new_claims: Sequence[Claim]) -> str:
     # A path that the user deploys directly has no title.
-    old = old_title or "the old deployer"
+    old = format_title(old_deployer) or "the old deployer"
     new = join_names(_list_titles(new_claims)) or "the new deployer"
     return (
         f"{old} can delete this before {new} adopts it. "

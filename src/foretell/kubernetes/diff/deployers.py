@@ -26,8 +26,7 @@ from foretell.kubernetes.diff.deployer_warnings import (
     list_ownership_warnings,
 )
 from foretell.kubernetes.diff.effects import ObjectCase, Prediction, decide_effect
-from foretell.kubernetes.diff.helm_objects import ObjectKey
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, read_hook_phases
+from foretell.kubernetes.diff.identity import CRD, NAMESPACE, ObjectKey, read_hook_phases
 from foretell.kubernetes.diff.ignored_fields import (
     JqFilters,
     remove_ignored_fields,

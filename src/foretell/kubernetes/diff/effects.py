@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.diff.identity import KubeObject, ObjectKey, format_title
 from foretell.kubernetes.diff.ignored_fields import respects_ignored_fields
 from foretell.kubernetes.diff.object_rules import ObjectRules, read_object_rules
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
@@ -30,9 +30,9 @@ _SELECTIVE_SYNC = "ApplyOutOfSyncOnly=true"
 
 @dataclass(frozen=True, slots=True)
 class DeployerMove:
-    """An object leaves its deployer for another. `old_title` is "" for a direct deployment."""
+    """An object leaves its deployer for another. `old` is None for a direct deployment."""
 
-    old_title: str
+    old: ObjectKey | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,7 +176,7 @@ def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Pred
     is_moved = new_deployers and deployer not in new_deployers
     if is_moved and removal.effect is Effect.DELETED:
         # A finding quotes this text, so rewording it voids signed overrides.
-        reason = f"its old owner {base.deployer}".rstrip() + " can delete it first"
+        reason = f"its old owner {format_title(base.deployer)}".rstrip() + " can delete it first"
         return Prediction(Effect.DELETED, reason, DeployerMove(base.deployer))
     return removal
 

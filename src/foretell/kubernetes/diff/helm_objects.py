@@ -7,10 +7,9 @@ The hook rules mirror `execHook` and `deleteHookByPolicy` in pkg/action/hooks.go
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, Self
 
 from foretell.errors import InvalidRequest
-from foretell.kubernetes.diff.identity import Identity
+from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.diff.source_comments import split_crds_directory
@@ -21,19 +20,6 @@ _DELETE_POLICY = "helm.sh/hook-delete-policy"
 _RESOURCE_POLICY = "helm.sh/resource-policy"
 _UPGRADE_PHASES = frozenset({"pre-upgrade", "post-upgrade"})
 _DOCUMENT_START = re.compile(r"^(?=---(?:\s|$))", re.MULTILINE)
-
-
-class ObjectKey(NamedTuple):
-    """Identifies an object of a release."""
-
-    kind: str
-    namespace: str
-    name: str
-
-    @classmethod
-    def from_identity(cls, identity: Identity) -> Self:
-        """Return the identity's key, which omits the API group."""
-        return cls(identity.kind, identity.namespace, identity.name)
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ object. A different group means a different object, unless Kubernetes itself mov
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 from foretell.model.change import format_object_title
 from foretell.text.nested import get_map
@@ -52,7 +52,25 @@ class Identity(NamedTuple):
         return format_object_title(self.kind, self.namespace, self.name)
 
 
+class ObjectKey(NamedTuple):
+    """Identifies a deployer, or an object of a Helm release."""
+
+    kind: str
+    namespace: str
+    name: str
+
+    @classmethod
+    def from_identity(cls, identity: Identity) -> Self:
+        """Return the identity's key, which omits the API group."""
+        return cls(identity.kind, identity.namespace, identity.name)
+
+
 Objects = dict[Identity, KubeObject]
+
+
+def format_title(key: ObjectKey | None) -> str:
+    """Return `KIND/NAMESPACE/NAME` for display, or "" for an absent deployer."""
+    return "/".join(filter(None, key)) if key else ""
 
 
 def has_random_name(identity: Identity) -> bool:

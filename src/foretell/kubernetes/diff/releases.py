@@ -2,14 +2,14 @@
 
 A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects.
 ResourceSets and ApplicationSets count too. So does a directory or chart that the user deploys
-directly, which has no title.
+directly, whose `deployer` is None.
 
 flux/deployer.py and argocd/deployer.py translate manifests to these types, and effects.py evaluates
 them. For example, a Kustomization with `prune: false` becomes:
 
     ReleaseObjects(
         DeployerRules(DeployTool.FLUX, no_prune="its Kustomization has prune: false", ...),
-        deployer="Kustomization/flux-system/web",
+        deployer=ObjectKey("Kustomization", "flux-system", "web"),
     )
 """
 
@@ -20,7 +20,7 @@ from enum import StrEnum
 from typing import Literal
 
 from foretell.kubernetes.diff.chart_versions import ChartVersion
-from foretell.kubernetes.diff.identity import Identity
+from foretell.kubernetes.diff.identity import Identity, ObjectKey
 
 _NO_CHART = ChartVersion()
 
@@ -142,7 +142,7 @@ class ReleaseObjects:
         crds_directory: The YAML of `crds/`, unless `# Source:` comments mark it in `text`.
         namespace: The default for objects that set none.
         name: `NAMESPACE/NAME` of the Helm release, or "" if there is none or it's unknown.
-        deployer: A title such as `HelmRelease/shop/web`, by which the revisions are paired.
+        deployer: The key by which the revisions are paired.
         members: The identities of the objects, which saves parsing `text`.
         chart: The chart that Helm installs. Empty for other tools.
         charts: All rendered charts, including those that Argo CD or Kustomize render.
@@ -160,7 +160,7 @@ class ReleaseObjects:
     crds_directory: str = field(default="", repr=False)
     namespace: str = ""
     name: str = ""
-    deployer: str = ""
+    deployer: ObjectKey | None = None
     members: tuple[Identity, ...] | None = field(default=None, repr=False)
     storage_namespace: str = ""
     chart: ChartVersion = _NO_CHART
@@ -176,14 +176,13 @@ class ReleaseObjects:
     @property
     def is_direct(self) -> bool:
         """Whether the user deploys this directory or chart, without a Flux or Argo CD object."""
-        return not self.deployer
+        return self.deployer is None
 
     @property
     def kind(self) -> str:
         """The deployer's kind, for messages."""
-        kind, separator, _ = self.deployer.partition("/")
-        if separator:
-            return kind
+        if self.deployer:
+            return self.deployer.kind
         return "release" if self.deployer_rules.runs_helm else "deployment"
 
     @property

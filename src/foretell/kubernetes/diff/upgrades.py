@@ -23,10 +23,10 @@ from foretell.kubernetes.diff.helm_objects import (
     CRD_KIND,
     HelmDocument,
     HelmObject,
-    ObjectKey,
     find_managed,
     split_release,
 )
+from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
 from foretell.model.change import format_object_title
 

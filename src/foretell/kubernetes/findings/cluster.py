@@ -23,6 +23,7 @@ from foretell.kubernetes.diff.identity import (
     GroupKind,
     Identity,
     KubeObject,
+    ObjectKey,
     read_group_kind,
     read_hook_phases,
 )
@@ -101,7 +102,7 @@ class ClusterInput:
         lacks_related_sources: The plan skipped such a render on purpose, to limit chart downloads.
         kube_version: Empty if unknown.
         placeholders: Strings that the render used in place of secret values.
-        rendered_deployers: The titles of the deployers whose objects are included, at least
+        rendered_deployers: The deployers whose objects are included, at least
             those objects that can matter to the change.
         argo_objects: The proposed Applications and AppProjects, which can be in another cluster.
         catalog_crds: Substitutes for missing CRDs, built from a schema catalog. They may describe
@@ -115,7 +116,7 @@ class ClusterInput:
     lacks_related_sources: bool = False
     kube_version: str = ""
     placeholders: frozenset[str] = frozenset()
-    rendered_deployers: Collection[str] = ()
+    rendered_deployers: Collection[ObjectKey | None] = ()
     argo_objects: Sequence[KubeObject] = field(default=(), repr=False)
     catalog_crds: Sequence[KubeObject] = field(default=(), repr=False)
 

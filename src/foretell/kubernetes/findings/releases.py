@@ -14,8 +14,8 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from foretell.kubernetes.diff.deployer_changes import pair_deployers
-from foretell.kubernetes.diff.helm_objects import ObjectKey, find_unmanaged_crds
-from foretell.kubernetes.diff.identity import CRD, Identity
+from foretell.kubernetes.diff.helm_objects import find_unmanaged_crds
+from foretell.kubernetes.diff.identity import CRD, Identity, ObjectKey, format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects, find_release_moves
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
@@ -78,13 +78,13 @@ def check_several_deployers(cluster: Transition) -> Iterator[RawFinding]:
                 continue
             resource = cluster.head.objects.get(identity)
             if resource and not resource.is_hook:
-                names = " and ".join(sorted(deployers))
+                names = " and ".join(sorted(map(format_title, deployers)))
                 message = f"{resource} is deployed by {names}, which overwrite each other"
                 yield resource.report(Severity.NOTE, Check.SEVERAL_OWNERS, (), message)
 
 
-def _map_deployers(releases: Sequence[ReleaseObjects]) -> Mapping[Identity, set[str]]:
-    """Map each object to the titles of its deployers."""
+def _map_deployers(releases: Sequence[ReleaseObjects]) -> Mapping[Identity, set[ObjectKey]]:
+    """Map each object to its deployers."""
     deployers = defaultdict(set)
     for release in releases:
         if not release.deployer:  # the directory at which the plan starts, such as `clusters/prod`

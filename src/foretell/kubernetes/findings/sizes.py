@@ -8,8 +8,9 @@ import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from enum import IntEnum, auto
+from typing import Literal
 
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.diff.identity import KubeObject, ObjectKey
 from foretell.kubernetes.findings.cluster import ApplyMethod, ClusterObject, RawFinding
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
@@ -85,7 +86,7 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
     Example: a chart gets a fourth ConfigMap with 210 kB of incompressible data. Each is valid, but
     the encoded release exceeds 1 MiB, so the upgrade fails.
     """
-    for deployer, objects in _group_by_helm_release(cluster.declared).items():
+    for objects in _group_by_helm_release(cluster.declared):
         changed = next(filter(cluster.is_changed, objects), None)
         if changed is None:
             continue
@@ -96,7 +97,7 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
         if _classify_release(old_objects) >= size:
             continue  # pre-existing
 
-        is_known_release = deployer is not None
+        is_known_release = changed.release is not None
         is_certain = is_known_release and size is _ReleaseSize.TOO_LARGE
         subject = "The Helm release" if is_known_release else "A Helm release"
         verb = "exceeds" if is_certain else "may exceed"
@@ -105,11 +106,9 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
         yield changed.report(severity, Check.TOO_LARGE, (), message)
 
 
-def _group_by_helm_release(
-    objects: Iterable[ClusterObject],
-) -> dict[str | None, list[ClusterObject]]:
-    """Group objects by their deployer, such as a HelmRelease. None stands for an unknown one."""
-    groups = defaultdict[str | None, list[ClusterObject]](list)
+def _group_by_helm_release(objects: Iterable[ClusterObject]) -> Iterable[list[ClusterObject]]:
+    """Group objects by their deployer, such as a HelmRelease. Unknown ones form one group."""
+    groups = defaultdict[ObjectKey | Literal["unknown"] | None, list[ClusterObject]](list)
     for resource in objects:
         if resource.application is None:
             continue  # rendered only as context for the checks
@@ -118,10 +117,10 @@ def _group_by_helm_release(
 
         release = resource.release
         if release is None:
-            groups[None].append(resource)
+            groups["unknown"].append(resource)
         elif release.deployer_rules.runs_helm:
             groups[release.deployer].append(resource)
-    return groups
+    return groups.values()
 
 
 def _classify_release(objects: Iterable[ClusterObject]) -> _ReleaseSize:

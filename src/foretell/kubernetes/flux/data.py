@@ -15,7 +15,7 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.flux.references import SECRET_KINDS
 from foretell.kubernetes.flux.resolver import ReferenceResolver
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.objects import ROOT_TITLE, RenderedObject
+from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import Placeholder, find_placeholders
 from foretell.model.digest import digest
 
@@ -81,7 +81,7 @@ def list_own_placeholders(deployer: RenderedObject) -> Iterator[Placeholder]:
         yield Placeholder(text, deployer.title, is_defined=True)
 
     # A Kustomization outside the plan may substitute `${NAME}` in the directory where it starts.
-    if deployer.deployers == (ROOT_TITLE,):
+    if deployer.deployed_by is None:
         for text in sorted(set(_VARIABLE.findall(deployer.text))):
             yield Placeholder(text, "the Kustomization that applies this path", is_defined=True)
 

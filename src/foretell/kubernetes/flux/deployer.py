@@ -60,7 +60,7 @@ def read_kustomization_rules(
         force="its Kustomization has force: true" if spec.get("force") is True else "",
         ignored=tuple(map(_read_ignore_rule, get_maps(spec, "ignore"))),
     )
-    return ReleaseObjects(deployer_rules, deployer=deployer.title)
+    return ReleaseObjects(deployer_rules, deployer=deployer.object_key)
 
 
 def _read_ignore_rule(rule: Spec) -> IgnoredFields:
@@ -90,7 +90,7 @@ def read_resource_set_rules(
     deployer_rules = DeployerRules(
         DeployTool.FLUX_OPERATOR, suspension=suspension, no_cascade=suspension, force=force
     )
-    return ReleaseObjects(deployer_rules, deployer=deployer.title)
+    return ReleaseObjects(deployer_rules, deployer=deployer.object_key)
 
 
 def read_helm_release_rules(
@@ -133,7 +133,7 @@ def read_helm_release_rules(
     return ReleaseObjects(
         deployer_rules,
         name=f"{namespace}/{read_release_name(deployer, spec)}",
-        deployer=deployer.title,
+        deployer=deployer.object_key,
         storage_namespace=str(spec.get("storageNamespace") or deployer.namespace),
     )
 

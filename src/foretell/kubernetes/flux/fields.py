@@ -144,9 +144,9 @@ def read_spec(flux_object: RenderedObject, prefix: str = "") -> Fields:
 
     # Predict a failure only if it's certain. An older API version may have the field, and if
     # Argo CD or Helm 3 applies this object, the field is only dropped.
-    applied_by = flux_object.deployed_by  # a title, such as `HelmRelease/shop/web`
-    is_applied_strictly = not applied_by.startswith(("Application", "HelmRelease"))
-    if is_current and is_applied_strictly:
+    applied_by = flux_object.deployed_by
+    drops_field = applied_by and applied_by.kind in ("Application", "ApplicationSet", "HelmRelease")
+    if is_current and not drops_field:
         raise UndeclaredField(
             f"{undeclared[0]}: field not declared in schema of Flux 2.9. Check its name and place"
         )

@@ -19,7 +19,7 @@ from foretell.kubernetes.flux.resolver import (
     normalize_path,
 )
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.objects import ROOT_TITLE, RenderedObject
+from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.text.nested import find_maps, find_strings, get_field, get_map, get_maps
 
@@ -89,7 +89,6 @@ def make_own_source(reference: FluxReference) -> RenderedObject:
         text=f"{reference.namespace}/{reference.name}",
         value={"apiVersion": f"{group}/v1", "kind": "GitRepository", "spec": {}},
         cluster=reference.cluster,
-        deployers=(ROOT_TITLE,),
     )
 
 

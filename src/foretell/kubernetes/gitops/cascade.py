@@ -101,7 +101,7 @@ def _compute_cascade(pairs: SourcePairs) -> Cascade:
     sources = {render.source.key: render.source for render in pairs.renders if render.source.rules}
     declared = _read_deployers(pairs, objects.find_changes_compared_elsewhere(sources.values()))
     parents_first = sorted(sources.values(), key=lambda source: len(source.deployers))
-    head_titles = {title for (_, title), deployer in declared.items() if deployer.new}
+    in_head = {key for (_, key), deployer in declared.items() if deployer.new}
 
     state = CascadeState(declared, deleted_scopes={})
     for _ in range(_MAX_ROUNDS):
@@ -115,7 +115,7 @@ def _compute_cascade(pairs: SourcePairs) -> Cascade:
                     source.deployer,
                     objects,
                     CascadeState(deployers, state.deleted_scopes),
-                    is_in_head=source.title in head_titles,
+                    is_in_head=source.deployed_by in in_head,
                 )
         deleted_scopes = objects.find_deleted_scopes(CascadeState(deployers, state.deleted_scopes))
 
@@ -134,7 +134,9 @@ def _read_deployers(
     head = {render.source.key: render for render in pairs.head if render.source.rules}
     non_empty = {get_deployer_key(obj) for obj in list_objects(pairs.head) if not obj.is_hook}
     with_changed_files = {
-        pair.source.title for pair in pairs.pairs if pair.changed_files or not pairs.tracks_files
+        pair.source.deployed_by
+        for pair in pairs.pairs
+        if pair.changed_files or not pairs.tracks_files
     }
 
     deployers = {}
@@ -145,7 +147,7 @@ def _read_deployers(
             new = replace(
                 _read_release(render),
                 is_empty=key not in non_empty and not render.problems,
-                has_changed_files=render.source.title in with_changed_files,
+                has_changed_files=render.source.deployed_by in with_changed_files,
                 has_other_changes=key in with_other_changes,
             )
         deployers[key] = DeployerChange(old, new)

@@ -157,12 +157,12 @@ def _index_objects(
     return dict(definitions)
 
 
-def _fingerprint(definitions: Sequence[RenderedObject]) -> set[tuple[str, str, bool]]:
+def _fingerprint(definitions: Sequence[RenderedObject]) -> set[tuple[object, ...]]:
     return {(obj.text, obj.deployed_by, obj.is_in_crds) for obj in definitions}
 
 
 def get_deployer_key(obj: RenderedObject) -> DeployerKey:
-    """Return the cluster and the title of the deployer that applies an object."""
+    """Return the cluster and the deployer that applies an object."""
     return obj.cluster, obj.deployed_by
 
 

@@ -14,16 +14,15 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
+from foretell.kubernetes.diff.identity import ObjectKey, format_title
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
-from foretell.kubernetes.sources.objects import ROOT_TITLE, RenderedObject, join_documents
+from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.text.wording import join_names
 
 _MAX_NAMED_OBJECTS = 10
-_Chain = tuple[str, ...]
-"""The titles of the deployers from the planned path down to an object."""
 
 
 def find_overwritten_objects(
@@ -107,15 +106,16 @@ def diagnose_shared_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[D
             f"the diff merges several definitions of {join_names(titles, limit=_MAX_NAMED_OBJECTS)}"
             f": {edits.describe()}"
         )
-        yield Diagnostic(Reason.SHARED_OBJECT, detail, min(edits.old or edits.new)[-1])
+        first_chain = min(map(_list_titles, edits.old or edits.new))
+        yield Diagnostic(Reason.SHARED_OBJECT, detail, first_chain[-1])
 
 
 class _Edits(NamedTuple):
     """The deployers of an object's definitions: of those in only one revision, and in both."""
 
-    old: frozenset[_Chain]
-    new: frozenset[_Chain]
-    unchanged: frozenset[_Chain]
+    old: frozenset[DeployerChain]
+    new: frozenset[DeployerChain]
+    unchanged: frozenset[DeployerChain]
 
     def describe(self) -> str:
         groups = {
@@ -124,23 +124,24 @@ class _Edits(NamedTuple):
             "changed in": self.old & self.new,
             "unchanged in": self.unchanged,
         }
-        all_chains = self.old | self.new | self.unchanged
+        all_chains = set(map(_list_titles, self.old | self.new | self.unchanged))
         clauses = []
         for verb, chains in groups.items():
-            if names := [_name_deployer(chain, all_chains) for chain in sorted(chains)]:
+            ordered = sorted(map(_list_titles, chains))
+            if names := [_name_deployer(chain, all_chains) for chain in ordered]:
                 clauses.append(f"{verb} {join_names(names)}")
         return "; ".join(clauses)
 
 
 def _find_merged_edits(
-    old: Sequence[RenderedObject], new: Sequence[RenderedObject], namesakes: Set[str]
+    old: Sequence[RenderedObject], new: Sequence[RenderedObject], namesakes: Set[ObjectKey | None]
 ) -> _Edits | None:
     """Return the edits of one object's definitions, or None if its diff accounts for them."""
     old_texts = Counter((obj.deployers, obj.text) for obj in old)
     new_texts = Counter((obj.deployers, obj.text) for obj in new)
     removed = _list_chains(old_texts - new_texts)
     added = _list_chains(new_texts - old_texts)
-    has_application = any(obj.deployed_by != ROOT_TITLE for obj in (*old, *new))
+    has_application = any(obj.deployed_by for obj in (*old, *new))
     if old_texts == new_texts or not has_application:
         return None
 
@@ -157,22 +158,26 @@ def _find_merged_edits(
     return _Edits(frozenset(removed), frozenset(added), unchanged)
 
 
-def _list_chains(definitions: Counter[tuple[_Chain, str]]) -> list[_Chain]:
+def _list_chains(definitions: Counter[tuple[DeployerChain, str]]) -> list[DeployerChain]:
     """Omit the planned path's copy of an object that a deployer takes from the same directory."""
-    root = (ROOT_TITLE,)
+    root = (None,)
     deployed = {text for chain, text in definitions if chain != root}
     return [
         chain for chain, text in definitions.elements() if chain != root or text not in deployed
     ]
 
 
-def _find_namesakes(renders: Iterable[Render]) -> set[str]:
-    """Return the titles of the deployers that one revision has below several parents."""
+def _find_namesakes(renders: Iterable[Render]) -> set[ObjectKey | None]:
+    """Return the deployers that one revision has below several parents."""
     chains = {render.source.deployers for render in renders}
-    return {title for title, count in Counter(chain[-1] for chain in chains).items() if count > 1}
+    return {key for key, count in Counter(chain[-1] for chain in chains).items() if count > 1}
 
 
-def _name_deployer(chain: _Chain, all_chains: Set[_Chain]) -> str:
+def _list_titles(chain: DeployerChain) -> tuple[str, ...]:
+    return tuple(map(format_title, chain))
+
+
+def _name_deployer(chain: tuple[str, ...], all_chains: Set[tuple[str, ...]]) -> str:
     """Name the last deployer of a chain, with a parent if another one has the same title.
 
     >>> _name_deployer(("", "dev", "web"), {("", "dev", "web"), ("", "prod", "web")})
@@ -201,7 +206,7 @@ def _have_separate_deployers(definitions: Sequence[RenderedObject]) -> bool:
     A definition without a deployer comes from the `path` in the agent's config. It's tolerated if
     it equals a deployer's definition, because that deployer then deploys the same path.
     """
-    deployed = [obj for obj in definitions if obj.deployed_by != ROOT_TITLE]
+    deployed = [obj for obj in definitions if obj.deployed_by]
     deployed_texts = {obj.text for obj in deployed}
     if any(obj.text not in deployed_texts for obj in definitions):
         return False

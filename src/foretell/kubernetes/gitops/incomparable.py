@@ -4,8 +4,7 @@ Suppose that a pull request bumps the chart of `HelmRelease/shop/web` to a versi
 downloaded. The head then has none of the chart's objects, and a plain diff would show them all as
 deleted. So they're left out, and a diagnostic makes the result Unknown.
 
-A *deployer* is the Flux or Argo CD object that deploys other objects, here the HelmRelease. It's
-identified by its *title*, `KIND/NAMESPACE/NAME`.
+A *deployer* is the Flux or Argo CD object that deploys other objects, here the HelmRelease.
 """
 
 from collections import Counter
@@ -14,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import CLUSTER_SCOPED
+from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, ObjectKey
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.problem_changes import (
     is_repaired,
@@ -39,7 +38,7 @@ class LeftOut:
 class _Generator(NamedTuple):
     """An entry of Kustomize's `configMapGenerator` or `secretGenerator`."""
 
-    deployer: str
+    deployer: ObjectKey | None
     name: str
 
     def may_generate(self, obj: RenderedObject) -> bool:
@@ -55,17 +54,19 @@ def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
 
     affected = pairs.affected
     new_problems = [
-        (pair.source.title, problem)
+        (pair.source.deployed_by, problem)
         for pair in affected
         for problem in list_new_problems(pair, pairs)
     ]
-    refused_by_flux = {title for title, problem in new_problems if problem.flux_check}
-    lacking_objects = {title for title, problem in new_problems if problem.lacks_objects}
+    refused_by_flux = {deployer for deployer, problem in new_problems if problem.flux_check}
+    lacking_objects = {deployer for deployer, problem in new_problems if problem.lacks_objects}
     incomplete_in_head = refused_by_flux | lacking_objects
-    incomplete_in_base = {pair.source.title for pair in affected if _is_incomplete_in_base(pair)}
+    incomplete_in_base = {
+        pair.source.deployed_by for pair in affected if _is_incomplete_in_base(pair)
+    }
 
     generators = {
-        _Generator(pair.source.title, name)
+        _Generator(pair.source.deployed_by, name)
         for pair in affected
         for name in _find_replaced_generators(pair)
     }
@@ -90,14 +91,16 @@ def _is_incomplete_in_base(pair: SourcePair) -> bool:
 
 def diagnose_left_out_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[Diagnostic]:
     """Yield a diagnostic for each object that is left out, unless an error explains its absence."""
-    repaired_deployers = {pair.source.title for pair in pairs.affected if only_repairs_yaml(pair)}
+    repaired_deployers = {
+        pair.source.deployed_by for pair in pairs.affected if only_repairs_yaml(pair)
+    }
     repaired = {obj for obj in left_out.head if repaired_deployers.intersection(obj.deployers)}
     describe_new = partial(_describe_objects, other_revision=pairs.base, action_if_missing="added")
     yield from describe_new(repaired, Reason.UNREADABLE_BASE)
     yield from describe_new(left_out.head - repaired, Reason.ONE_SIDE)
 
     failing_deployers = {
-        render.source.title
+        render.source.deployed_by
         for render in pairs.head
         if any(problem.is_error and not problem.flux_check for problem in render.problems)
     }
@@ -129,7 +132,8 @@ def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, 
     Both are the same object if their kind is cluster-scoped, such as cert-manager's ClusterIssuer.
     But the scope of a custom kind is in its CRD, which may exist only in the cluster.
     """
-    is_applied_by_flux = pair.source.title.startswith(("Kustomization/", "ResourceSet/"))
+    deployer = pair.source.deployer
+    is_applied_by_flux = deployer and deployer.kind in ("Kustomization", "ResourceSet")
     if not (pair.base and pair.head and is_applied_by_flux):
         return
 
@@ -150,8 +154,8 @@ def _select_incomparable(
     revision: Sequence[Render],
     other_revision: Sequence[Render],
     *,
-    incomplete_in_other: set[str],
-    refused_by_flux: set[str],
+    incomplete_in_other: set[ObjectKey | None],
+    refused_by_flux: set[ObjectKey | None],
     generators: Collection[_Generator],
 ) -> frozenset[RenderedObject]:
     """Return the objects that the other revision may only seem to lack, or to define differently.

@@ -1,9 +1,8 @@
 """The result of the walk: each source of a target, with its render in the base and the head.
 
 A *source* is the directories or charts that are deployed together. Its *deployer* is the Flux
-Kustomization, HelmRelease, Argo CD Application or helmfile release that deploys it, identified by a
-*title* such as `HelmRelease/shop/web`. The *root* is the source that the target's config names. It
-has no deployer, and its title is `ROOT_TITLE`.
+Kustomization, HelmRelease, Argo CD Application or helmfile release that deploys it. The *root* is
+the source that the target's config names. It has no deployer.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -12,17 +11,18 @@ from functools import cached_property
 from typing import Any, Self
 
 from foretell.kubernetes.diff.chart_versions import ChartVersion
+from foretell.kubernetes.diff.identity import ObjectKey, format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.inputs import Inputs
-from foretell.kubernetes.sources.objects import OWN_CLUSTER, ROOT_TITLE, RenderedObject
+from foretell.kubernetes.sources.objects import OWN_CLUSTER, DeployerChain, RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, Release
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import RemoteVersion
 
-DeployerKey = tuple[str, str]
-"""The cluster of a deployer's objects, and the deployer's title."""
+DeployerKey = tuple[str, ObjectKey | None]
+"""The cluster of a deployer's objects, and the deployer, which is None for the root."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -48,13 +48,17 @@ class ObjectSource:
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
     @property
-    def title(self) -> str:
-        return self.deployer.title if self.deployer else ROOT_TITLE
+    def deployed_by(self) -> ObjectKey | None:
+        return self.deployer.object_key if self.deployer else None
 
     @property
-    def deployers(self) -> tuple[str, ...]:
-        """The titles from the root down to this source: `("", "HelmRelease/shop/web")`."""
-        return (*self.deployer.deployers, self.title) if self.deployer else (ROOT_TITLE,)
+    def title(self) -> str:
+        return format_title(self.deployed_by)
+
+    @property
+    def deployers(self) -> DeployerChain:
+        """The chain from the root down to this source."""
+        return (*self.deployer.deployers, self.deployed_by) if self.deployer else (None,)
 
     @property
     def cluster(self) -> str:
@@ -65,12 +69,12 @@ class ObjectSource:
 
     @property
     def key(self) -> DeployerKey:
-        return self.cluster, self.title
+        return self.cluster, self.deployed_by
 
     @property
     def sort_key(self) -> tuple[int, tuple[str, ...]]:
         """Sorts the outermost sources first, and then by title."""
-        return len(self.deployers), self.deployers
+        return len(self.deployers), tuple(map(format_title, self.deployers))
 
     @property
     def has_manifest(self) -> bool:

@@ -31,7 +31,7 @@ from foretell.kubernetes.flux.translate import read_kustomization
 from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.allow_lists import UndeclaredField
-from foretell.kubernetes.sources.objects import ROOT_TITLE, RenderedObject
+from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import FluxCheck, RaisedError, RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, find_placeholders
 from foretell.reasons import Reason
@@ -135,7 +135,7 @@ def _read_deployer(deployer: RenderedObject, objects: Sequence[RenderedObject]) 
     is_argo = deployer.group == "argoproj.io"
     placeholders = deployer.placeholders if is_argo else tuple(list_own_placeholders(deployer))
 
-    rules = ReleaseObjects(APPLY, deployer=deployer.title)  # the fallback if they're unreadable
+    rules = ReleaseObjects(APPLY, deployer=deployer.object_key)  # used if they're unreadable
     try:
         if deployer.kind in _RULE_READERS:
             rules = _RULE_READERS[deployer.kind](deployer, objects)
@@ -172,7 +172,7 @@ def make_problem(
 
     # A Kustomization outside of git may apply the configured path, and substitute its variables.
     may_have_variables = (
-        deployer is not None and deployer.deployers == (ROOT_TITLE,) and "${" in deployer.text
+        deployer is not None and deployer.deployed_by is None and "${" in deployer.text
     )
     # Flux and Argo CD read git, but a job may generate an ignored file before it deploys.
     may_be_generated = deployer is None and isinstance(error, MissingPath) and error.is_ignored

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
+from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -46,15 +47,15 @@ class HelmfileRelease:
     unevaluated_steps: tuple[UnevaluatedStep, ...] = ()
 
     @property
-    def key(self) -> tuple[str, str]:
+    def key(self) -> tuple[str, ObjectKey]:
         """Identifies the release in both revisions."""
-        return self.kube_context, self.deployer.title
+        return self.kube_context, self.deployer.object_key
 
     @property
     def rules(self) -> ReleaseObjects:
         """How its objects are deployed."""
         name = f"{self.deployer.namespace}/{self.deployer.name}"
-        return ReleaseObjects(self.deployer_rules, name=name, deployer=self.deployer.title)
+        return ReleaseObjects(self.deployer_rules, name=name, deployer=self.deployer.object_key)
 
     def abandon(self) -> Self:
         """Return the release as one that helmfile leaves in the cluster."""

@@ -216,7 +216,6 @@ class _Translator:
             text="",
             value={},
             file=self.state.file,
-            deployers=("",),  # no other object deploys it
         )
         return HelmfileRelease(deployer, kube_context, _read_deployer_rules(fields))
 

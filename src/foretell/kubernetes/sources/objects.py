@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, Self
 
 from foretell.kubernetes.diff.chart_versions import ChartVersion
-from foretell.kubernetes.diff.identity import Identity, KubeObject
+from foretell.kubernetes.diff.identity import Identity, KubeObject, ObjectKey, format_title
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -18,8 +18,8 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import RemoteVersion
 from foretell.text.yaml import dump
 
-ROOT_TITLE = ""
-"""The first entry of each chain of `deployers`: the *root*, or the path in the agent's config."""
+DeployerChain = tuple[ObjectKey | None, ...]
+"""Deployers, the outermost first. It starts with None for the *root*, the path in the config."""
 OWN_CLUSTER = ""
 """The `cluster` of the objects that stay in the planned cluster."""
 
@@ -84,8 +84,7 @@ class RenderedObject:
     Attributes:
         text: The canonical YAML of `value`, which is faster to compare.
         value: The parsed object. Never change it in place, as `text` would no longer match.
-        deployers: The chain of Flux and Argo CD objects that deploy it, such as
-            `(ROOT_TITLE, "Kustomization/flux-system/apps", "HelmRelease/shop/web")`.
+        deployers: The chain of Flux and Argo CD objects that deploy it.
         name_affixes: The prefixes and suffixes that kustomize may have added to the name.
         placeholders: The texts in it that stand for unreadable or secret values.
         has_implicit_namespace: The namespace in `value` is a default, which the render lacks.
@@ -101,7 +100,7 @@ class RenderedObject:
     is_hook: bool = False
     is_in_crds: bool = False
     cluster: str = OWN_CLUSTER
-    deployers: tuple[str, ...] = ()
+    deployers: DeployerChain = (None,)
     name_affixes: tuple[str, ...] = ()
     placeholders: tuple[Placeholder, ...] = ()
     has_implicit_namespace: bool = field(default=False, compare=False)
@@ -117,13 +116,18 @@ class RenderedObject:
         return Identity(self.group, self.kind, self.namespace, self.name)
 
     @property
-    def title(self) -> str:
-        """Return `KIND/NAMESPACE/NAME`."""
-        return "/".join(filter(None, (self.kind, self.namespace, self.name)))
+    def object_key(self) -> ObjectKey:
+        """Return the key that identifies it as a deployer."""
+        return ObjectKey(self.kind, self.namespace, self.name)
 
     @property
-    def deployed_by(self) -> str:
-        """Return the title of its direct deployer, or `ROOT_TITLE` if the root renders it."""
+    def title(self) -> str:
+        """Return `KIND/NAMESPACE/NAME`."""
+        return format_title(self.object_key)
+
+    @property
+    def deployed_by(self) -> ObjectKey | None:
+        """Return its direct deployer, or None if the root renders it."""
         return self.deployers[-1]
 
     @property

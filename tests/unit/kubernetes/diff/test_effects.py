@@ -11,6 +11,7 @@ from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.diff import Comparison, compare
 from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
 from foretell.kubernetes.diff.deployers import Deployers
+from foretell.kubernetes.diff.identity import ObjectKey, format_title
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.flux import deployer as flux_rules
 from foretell.kubernetes.sources.objects import RenderedObject
@@ -186,14 +187,15 @@ def test_a_deleted_or_renamed_deployer(
     objects = [claim(annotations)]
     assert describe(plan([(deployer, objects)], [])) == expected
     renamed = plan(
-        [(deployer, objects)], [(replace(deployer, deployer="Deployer/ci/new"), objects)]
+        [(deployer, objects)],
+        [(replace(deployer, deployer=ObjectKey("Deployer", "ci", "new")), objects)],
     )
     if expected.startswith("kept"):
         assert (renamed.changes, renamed.warnings) == ((), ())
     else:
         (change,) = renamed.changes
         assert (change.effect, change.impact) == ("recreated", Impact.DATA_LOSS)
-        assert f"{deployer.deployer} can delete it first" in change.reason
+        assert f"{format_title(deployer.deployer)} can delete it first" in change.reason
 
 
 def test_argo_cd_never_deletes_a_crd() -> None:

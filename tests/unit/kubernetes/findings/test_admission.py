@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.diff.identity import KubeObject, ObjectKey
 from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
@@ -81,7 +81,9 @@ def test_an_empty_project_only_adopts_the_one_of_argo_cd() -> None:
     ],
 )
 def test_new_object(added: KubeObject, spec: KubeObject, expected: list[str]) -> None:
-    release = ReleaseObjects(DeployerRules(DeployTool.ARGO_CD), deployer="Application/shop")
+    release = ReleaseObjects(
+        DeployerRules(DeployTool.ARGO_CD), deployer=ObjectKey("Application", "", "shop")
+    )
     compared = compare_application([], [added], new_releases=[release])
     cluster = ClusterInput([compared], argo_objects=[project("app", **spec), application()])
     assert summarize(run_checks(cluster).get("", ())) == expected

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import Identity, KubeObject, read_group_kind
+from foretell.kubernetes.diff.identity import Identity, KubeObject, ObjectKey, read_group_kind
 from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
@@ -31,7 +31,7 @@ def check(
 
 
 def owning(
-    deployer_rules: DeployerRules, deployer: str, *objects: KubeObject, **fields: Any
+    deployer_rules: DeployerRules, deployer: ObjectKey, *objects: KubeObject, **fields: Any
 ) -> ReleaseObjects:
     members = (
         Identity(*read_group_kind(item), "" if item is CRD else "app", item["metadata"]["name"])
@@ -66,8 +66,8 @@ def test_hook(deployer_rules: DeployerRules, job: Any, account: Any, expected: l
 
 
 def test_custom_resource_beside_the_release_of_its_operator() -> None:
-    parent = owning(FLUX, "Kustomization/app/infra", OPERATOR, CAGE)
-    chart = owning(HELM, "HelmRelease/app/zoo-operator", CRD)
+    parent = owning(FLUX, ObjectKey("Kustomization", "app", "infra"), OPERATOR, CAGE)
+    chart = owning(HELM, ObjectKey("HelmRelease", "app", "zoo-operator"), CRD)
     assert check([], [OPERATOR, CAGE, CRD], parent, chart) == BREAKS
     assert check([OPERATOR, CRD], [OPERATOR, CAGE, CRD], parent, chart) == []
     assert check([], [OPERATOR, CAGE], parent) == ["note wrong-order"]

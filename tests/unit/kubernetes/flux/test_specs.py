@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.flux.references import list_paths
 from foretell.kubernetes.flux.releases import read_helm_release
 from foretell.kubernetes.flux.translate import read_kustomization
@@ -23,7 +24,8 @@ ENCRYPTED = "ENC[AES256_GCM,data:YQ==,type:str]"
 
 def parse(text: str) -> list[RenderedObject]:
     objects = read_objects([YamlDocument(text)], DeploySpec((), "shop")).objects
-    return [replace(item, deployers=("", "Kustomization/shop/parent")) for item in objects]
+    parent = ObjectKey("Kustomization", "shop", "parent")
+    return [replace(item, deployers=(None, parent)) for item in objects]
 
 
 def read_release(others: str = "", **spec: Any) -> DeploySpec:

@@ -57,6 +57,7 @@ from foretell.kubernetes.argocd.server.temporary_application import (
     TemporaryApplication,
 )
 from foretell.kubernetes.argocd.spec import ApplicationSource
+from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.model.context import DispatchContext
 from foretell.model.result import Done, Unsupported
@@ -279,9 +280,8 @@ def _attach_sync_rules(
         desired = target.desired
         finalizers = find_strings(get_field(desired.document, "metadata", "finalizers"))
         rules = make_application_rules(desired.spec.fields, finalizers)
-        release = ReleaseObjects(
-            rules, deployer=f"Application/{desired.name}", is_empty=not proposed.text
-        )
+        deployer = ObjectKey("Application", "", desired.name)
+        release = ReleaseObjects(rules, deployer=deployer, is_empty=not proposed.text)
         new = replace(proposed, releases=(release,))
 
     # If both sides had the same query, they must remain one object. `compare_manifests` can then
@@ -293,7 +293,7 @@ def _attach_sync_rules(
     live_app = target.live_app
     if current and live_app:
         rules = make_application_rules(live_app.spec.fields, live_app.metadata.finalizers)
-        release = ReleaseObjects(rules, deployer=f"Application/{live_app.name}")
+        release = ReleaseObjects(rules, deployer=ObjectKey("Application", "", live_app.name))
         old = replace(current, releases=(release,))
     return _Renders(old, new)
 

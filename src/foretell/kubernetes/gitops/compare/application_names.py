@@ -1,13 +1,14 @@
 """Choose the applications that get a diff of their own, and their names in the report.
 
-An *application* is an Argo CD Application or a Flux Kustomization. It's identified by its *title*,
-such as `Application/argocd/web`, so equal titles in several clusters count as one application.
+An *application* is an Argo CD Application or a Flux Kustomization. It's identified by its kind,
+namespace and name, so namesakes in several clusters count as one application.
 """
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.gitops.compare.target import ComparedTarget, Mask
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
@@ -20,6 +21,7 @@ _MAX_NAME_LENGTH = 253
 _APPLICATION_TYPES = frozenset(
     {("argoproj.io", "Application"), ("kustomize.toolkit.fluxcd.io", "Kustomization")}
 )
+APPLICATION_KINDS = frozenset(kind for _, kind in _APPLICATION_TYPES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,11 +29,11 @@ class ApplicationNames:
     """The applications to show.
 
     Attributes:
-        by_title: The name of each one that a manifest defines.
+        by_key: The name of each one that a manifest defines.
         listed: The names in the inventory or the request. They get a diff even without a manifest.
     """
 
-    by_title: Mapping[str, str]
+    by_key: Mapping[ObjectKey, str]
     listed: Collection[str] = ()
 
 
@@ -45,15 +47,15 @@ def choose_application_names(
     names = [context.application, *(application.name for application in context.applications)]
     listed = {name for name in names if name}
     if listed:
-        by_title = {obj.title: obj.name for obj in manifests if obj.name in listed}
-        return ApplicationNames(by_title, listed)
+        by_key = {obj.object_key: obj.name for obj in manifests if obj.name in listed}
+        return ApplicationNames(by_key, listed)
     if not target.config.application_rows:
         return ApplicationNames({})
 
     # If an app of apps fails to render, it's unknown whether its children remain. They stay in the
     # parent's diff.
     incomparable = left_out.base | left_out.head
-    comparable = {obj.title: obj for obj in manifests if obj not in incomparable}
+    comparable = {obj.object_key: obj for obj in manifests if obj not in incomparable}
     if len(comparable) > _MAX_APPLICATIONS:
         return ApplicationNames({})
 
@@ -65,21 +67,17 @@ def is_application(obj: RenderedObject) -> bool:
     return (obj.group, obj.kind) in _APPLICATION_TYPES
 
 
-def is_application_title(title: str) -> bool:
-    return any(title.startswith(f"{kind}/") for _, kind in _APPLICATION_TYPES)
-
-
-def _choose_unique_names(manifests: Iterable[RenderedObject], mask: Mask) -> dict[str, str]:
-    """Map each title to its shortest unique form: `web`, `argocd/web` or the title itself."""
-    candidates: dict[str, list[str]] = {}
+def _choose_unique_names(manifests: Iterable[RenderedObject], mask: Mask) -> dict[ObjectKey, str]:
+    """Map each application to its shortest unique name: `web`, `argocd/web` or its title."""
+    candidates: dict[ObjectKey, list[str]] = {}
     counts = Counter[str]()
     for manifest in manifests:
         forms = manifest.name, f"{manifest.namespace}/{manifest.name}", manifest.title
-        candidates[manifest.title] = [shorten(mask(form), _MAX_NAME_LENGTH) for form in forms]
-        counts.update(candidates[manifest.title])
+        candidates[manifest.object_key] = [shorten(mask(form), _MAX_NAME_LENGTH) for form in forms]
+        counts.update(candidates[manifest.object_key])
 
-    names_by_title = {}
-    for title, names in candidates.items():
+    names_by_key = {}
+    for key, names in candidates.items():
         unique = [name for name in names if counts[name] == 1]
-        names_by_title[title] = unique[0] if unique else names[-1]
-    return names_by_title
+        names_by_key[key] = unique[0] if unique else names[-1]
+    return names_by_key

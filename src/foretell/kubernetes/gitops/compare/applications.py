@@ -21,6 +21,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any
 
+from foretell.kubernetes.diff.identity import ObjectKey, format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.compare.application_names import ApplicationNames, is_application
@@ -31,7 +32,7 @@ from foretell.kubernetes.gitops.pairs import (
     SourcePairs,
     list_objects,
 )
-from foretell.kubernetes.sources.objects import ROOT_TITLE, RenderedObject
+from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.diagnostic import Diagnostic
 
 NO_APPLICATION = ""
@@ -157,18 +158,20 @@ def _create_applications(
     names: ApplicationNames,
 ) -> dict[str, ApplicationObjects]:
     """Return the applications with only their `titles` and `deployers`."""
-    all_names = [NO_APPLICATION, *sorted({*names.by_title.values(), *names.listed})]
+    all_names = [NO_APPLICATION, *sorted({*names.by_key.values(), *names.listed})]
     applications = {name: ApplicationObjects(name) for name in all_names}
-    applications[NO_APPLICATION].titles.add(ROOT_TITLE)
+    applications[NO_APPLICATION].titles.add("")  # the root source
     for obj in objects:
         application = applications[name_by_key[obj.key]]
         application.titles.add(obj.title)
-        application.deployers.update(obj.deployers)
+        application.deployers.update(map(format_title, obj.deployers))
     return applications
 
 
 class _ApplicationIndex:
     """Looks up the names of the applications that an object, deployer or diagnostic belongs to.
+
+    The keys are titles, because a diagnostic has only the title of its subject.
 
     Attributes:
         containing: By title, the applications that contain the object.
@@ -213,9 +216,9 @@ class _ApplicationIndex:
         shares = {name: ApplicationRevision() for name in self._all}
         self._add_objects(shares, renders)
         self._add_values(shares, renders)
-        for (cluster, title), rules in deployer_rules.items():
-            for name in self.at_or_below[title]:
-                shares[name].deployer_rules[cluster, title] = rules
+        for (cluster, deployer), rules in deployer_rules.items():
+            for name in self.at_or_below[format_title(deployer)]:
+                shares[name].deployer_rules[cluster, deployer] = rules
         return shares
 
     def _add_objects(
@@ -239,12 +242,12 @@ class _ApplicationIndex:
         self, shares: Mapping[str, ApplicationRevision], renders: Sequence[Render]
     ) -> None:
         """Give the values of each source to every application around its deployer."""
-        enclosing_by_title = defaultdict(set)
+        enclosing = defaultdict[ObjectKey | None, set[str]](set)
         for obj in list_objects(renders):
-            enclosing_by_title[obj.title].update(_list_enclosing_applications(obj, self._names))
+            enclosing[obj.object_key].update(_list_enclosing_applications(obj, self._names))
 
         for render in renders:
-            for name in enclosing_by_title[render.source.title] or [NO_APPLICATION]:
+            for name in enclosing[render.source.deployed_by] or [NO_APPLICATION]:
                 shares[name].values += (*render.values, render.source.settings)
 
 
@@ -254,8 +257,8 @@ def _find_innermost_application(obj: RenderedObject, names: ApplicationNames) ->
 
 def _list_enclosing_applications(obj: RenderedObject, names: ApplicationNames) -> list[str]:
     """Return the names from the outermost to the innermost: `[NO_APPLICATION, "apps", "web"]`."""
-    titles = (*obj.deployers, obj.title) if is_application(obj) else obj.deployers
-    return [NO_APPLICATION, *(names.by_title[title] for title in titles if title in names.by_title)]
+    keys = (*obj.deployers, obj.object_key) if is_application(obj) else obj.deployers
+    return [NO_APPLICATION, *(names.by_key[key] for key in keys if key and key in names.by_key)]
 
 
 def _list_changed_definitions(pairs: SourcePairs) -> list[RenderedObject]:
@@ -263,7 +266,7 @@ def _list_changed_definitions(pairs: SourcePairs) -> list[RenderedObject]:
     if not (pairs.has_base and pairs.has_head):
         return []
     old_definitions = set(map(_identify_definition, list_objects(pairs.base)))
-    deployed = (obj for obj in list_objects(pairs.head) if obj.deployed_by != ROOT_TITLE)
+    deployed = (obj for obj in list_objects(pairs.head) if obj.deployed_by)
     return [obj for obj in deployed if _identify_definition(obj) not in old_definitions]
 
 

@@ -14,6 +14,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.diff.chart_updates import assess_chart_updates
+from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import ComparedApplication
 from foretell.kubernetes.gitops.cascade import Cascade
@@ -93,7 +94,7 @@ class ClusterComparer:
             result = _attach_source_files(result, application.head.objects, cluster)
 
         # The releases include those of parent applications, which report their own chart updates.
-        own_deployers = {pair.source.title for pair in application.pairs}
+        own_deployers = {pair.source.deployed_by for pair in application.pairs}
         updates = assess_chart_updates(
             [release for release in old_releases if release.deployer in own_deployers],
             [release for release in new_releases if release.deployer in own_deployers],
@@ -221,7 +222,7 @@ def _list_releases(
     revision: ApplicationRevision, objects: Iterable[RenderedObject], cluster: str
 ) -> Iterator[ReleaseObjects]:
     """Yield the rules of each Helm release, Kustomization or Application, with its `objects`."""
-    by_deployer = defaultdict[str, list[RenderedObject]](list)
+    by_deployer = defaultdict[ObjectKey | None, list[RenderedObject]](list)
     for obj in objects:
         by_deployer[obj.deployed_by].append(obj)
 

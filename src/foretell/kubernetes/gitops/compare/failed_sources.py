@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
+from foretell.kubernetes.diff.identity import ObjectKey, format_title
 from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.gitops.compare.applications import ApplicationObjects
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
@@ -90,7 +91,7 @@ class FailedSources:
 
     def _list_input_titles(self, pairs: Iterable[SourcePair]) -> frozenset[str]:
         """Return the Flux and Argo CD objects above these sources, and the ConfigMaps they read."""
-        deployers = set[str]()
+        deployers = set[ObjectKey | None]()
         for pair in pairs:
             for render in pair.renders:
                 deployers.update(render.source.deployers)
@@ -98,11 +99,11 @@ class FailedSources:
         config_maps = set[str]()
         for render in self.pairs.renders:
             deployer = render.source.deployer
-            if deployer and deployer.title in deployers:
+            if deployer and deployer.object_key in deployers:
                 for reference in list_references(deployer, ()):
                     if reference.kind == "ConfigMap":
                         config_maps.add(f"ConfigMap/{reference.namespace}/{reference.name}")
-        return frozenset(deployers | config_maps)
+        return frozenset(map(format_title, deployers)) | config_maps
 
     def _collect_changed_inputs(
         self, pairs: Sequence[SourcePair], secrets: frozenset[str]

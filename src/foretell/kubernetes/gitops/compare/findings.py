@@ -46,7 +46,9 @@ async def add_findings(
 
     # Only affected sources count, so that `--all`, which renders the others too, finds the same.
     lacks_objects = any(pair.head and pair.head.lacks_objects for pair in pairs.affected)
-    fully_rendered = {render.source.title for render in pairs.head if not render.lacks_objects}
+    fully_rendered = {
+        render.source.deployed_by for render in pairs.head if not render.lacks_objects
+    }
     argo_objects = [
         obj.value
         for obj in list_objects(pairs.head)

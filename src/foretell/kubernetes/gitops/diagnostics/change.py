@@ -4,8 +4,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objects
-from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject
 
 
 @dataclass(frozen=True)
@@ -46,12 +47,12 @@ class TargetChange:
         return {obj.title for obj in self.edited_objects}
 
     @cached_property
-    def deployers_with_edits(self) -> set[str]:
-        """The titles of the Flux and Argo CD objects that directly deploy an edited object."""
+    def deployers_with_edits(self) -> set[ObjectKey | None]:
+        """The Flux and Argo CD objects that directly deploy an edited object."""
         return {obj.deployed_by for obj in self.edited_objects}
 
     @cached_property
-    def _pairs_by_deployers(self) -> dict[tuple[str, ...], SourcePair]:
+    def _pairs_by_deployers(self) -> dict[DeployerChain, SourcePair]:
         return {pair.source.deployers: pair for pair in self.pairs.pairs}
 
     def find_ancestors(self, pair: SourcePair) -> list[SourcePair]:

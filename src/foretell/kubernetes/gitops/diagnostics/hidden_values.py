@@ -72,7 +72,9 @@ def _diagnose_chart_values(
 
     # Equal objects don't prove that an edit of the chart or its values has no effect: with the real
     # value, a template may take another branch, as in `{{ if eq .Values.tier "gold" }}`.
-    if base is None or not old_placeholders or title in change.deployers_with_edits:
+    if base is None or not old_placeholders:
+        return
+    if head.source.deployed_by in change.deployers_with_edits:
         return
     changes_templates = base.charts[0].templates_digest != head.charts[0].templates_digest
     if changes_templates or base.values != head.values:

@@ -108,7 +108,8 @@ def _uses_guessed_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
     See `KubernetesInClusterName` (Argo CD 3.5.13).
     """
     deployer = pair.source.deployer
-    if change.knows_clusters or not (deployer and "ApplicationSet/" in deployer.deployed_by):
+    parent = deployer.deployed_by if deployer else None
+    if change.knows_clusters or not (deployer and parent and parent.kind == "ApplicationSet"):
         return False
     sources = [get_field(deployer.value, "spec", key) for key in ("source", "sources")]
     return any(LOCAL_CLUSTER.name in text for text in find_strings(sources))

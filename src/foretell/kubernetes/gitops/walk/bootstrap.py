@@ -24,7 +24,7 @@ def replaces_parent(child: ObjectSource, parent: ObjectSource, context: RenderCo
     parent_path = posixpath.normpath(directory.location.path)
     if location.path != parent_path or child.cluster != parent.cluster:
         return False
-    if parent.deployer and parent.title != child.title:
+    if parent.deployer and parent.deployed_by != child.deployed_by:
         return False  # two different Kustomizations deploy the directory
     has_variables = isinstance(parent.spec, DeploySpec) and parent.spec.variables
     if not parent.deployer and (directory.overrides or directory.exclude or has_variables):

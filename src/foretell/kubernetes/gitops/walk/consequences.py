@@ -14,10 +14,11 @@ from collections.abc import Sequence
 from functools import partial
 
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
+from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, list_references_to
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
-from foretell.kubernetes.gitops.compare.application_names import is_application_title
+from foretell.kubernetes.gitops.compare.application_names import APPLICATION_KINDS
 from foretell.kubernetes.gitops.pairs import list_objects
 from foretell.kubernetes.gitops.walk.cluster_facts import reads_cluster_apis
 from foretell.kubernetes.gitops.walk.pairing import make_pairs
@@ -128,9 +129,9 @@ def _may_need_project(objects: RevisionObjects) -> bool:
     base_keys = {manifest.key for manifest in objects.base}
     for manifest in objects.changed:
         is_new = manifest.key not in base_keys
-        if is_new and manifest.deployed_by.startswith("Application/"):
+        if is_new and manifest.deployed_by and manifest.deployed_by.kind == "Application":
             return True
-        if not is_new and manifest.title.startswith("Application/"):
+        if not is_new and manifest.kind == "Application":
             return True
     return False
 
@@ -143,13 +144,13 @@ def _select_whole_applications(selection: SourceSelection) -> None:
     selection.select(fingerprints, RenderReason.RULES)
 
 
-def _find_application(entry: SourceEntry) -> str | None:
+def _find_application(entry: SourceEntry) -> ObjectKey | None:
     """Return the Application or Kustomization under which the report lists an entry's objects.
 
     None stands for the target itself, which has all objects outside of any application.
     """
     if entry.side.context.config.application_rows:
-        for title in reversed(entry.source.deployers):
-            if is_application_title(title):
-                return title
+        for deployer in reversed(entry.source.deployers):
+            if deployer and deployer.kind in APPLICATION_KINDS:
+                return deployer
     return None

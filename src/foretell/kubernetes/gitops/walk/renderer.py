@@ -12,6 +12,7 @@ from foretell.kubernetes.gitops.pairs import DeployerKey, ObjectSource, Render
 from foretell.kubernetes.gitops.render import render_source
 from foretell.kubernetes.gitops.walk.selection import RenderReason, SourceEntry, SourceSelection
 from foretell.kubernetes.inputs import Inputs
+from foretell.kubernetes.sources.objects import DeployerChain
 from foretell.model.context import DispatchContext
 from foretell.system.tool_log import explain_tools, report_activity
 
@@ -20,7 +21,7 @@ class _RenderKey(NamedTuple):
     """Rendered objects record their deployers and file, so a shared render must agree on those."""
 
     fingerprint: str
-    deployers: tuple[str, ...]
+    deployers: DeployerChain
     deployer_file: str
 
 
@@ -34,7 +35,7 @@ class EntryRenderer:
         self._has_mandatory_rules = context.has_mandatory_rules
         self._renders_all = renders_all
         self._shared_renders: dict[_RenderKey, Render] = {}
-        self._inputs_by_deployers: dict[tuple[str, ...], Inputs] = {}
+        self._inputs_by_deployers: dict[DeployerChain, Inputs] = {}
         self._origin_choices: dict[DeployerKey, bool] = {}
 
     async def render(self, entry: SourceEntry) -> Render:

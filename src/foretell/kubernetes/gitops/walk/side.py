@@ -218,7 +218,7 @@ class WalkedSide:
                 parent.replaced_by = node.source.title
 
 
-def _make_cache_key(objects: Iterable[RenderedObject]) -> list[tuple[str, ...]]:
+def _make_cache_key(objects: Iterable[RenderedObject]) -> list[tuple[object, ...]]:
     """Besides the YAML, a spec depends on each object's placeholders and direct deployer."""
     return [
         (manifest.cluster, manifest.text, manifest.deployed_by, encode(manifest.placeholders))
