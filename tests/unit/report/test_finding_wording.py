@@ -104,7 +104,10 @@ def release(name: str) -> ReleaseObjects:
     """Return a Helm release that deploys `CONFIG`."""
     member = Identity("", "ConfigMap", "app", "flags")
     return ReleaseObjects(
-        HELM, name=f"app/{name}", deployer=ObjectKey("HelmRelease", "app", name), members=(member,)
+        HELM,
+        helm_release=("app", name),
+        deployer=ObjectKey("HelmRelease", "app", name),
+        members=(member,),
     )
 
 
@@ -291,7 +294,7 @@ SCENARIOS: dict[Check, dict[str, Cluster | Terraform]] = {
             [CONFIG],
             [CONFIG],
             old_releases=[release("web")],
-            new_releases=[replace(release("web"), name="app/shop")],
+            new_releases=[replace(release("web"), helm_release=("app", "shop"))],
         ),
     },
     Check.UNKNOWN_VALUES: {

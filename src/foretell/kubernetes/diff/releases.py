@@ -141,7 +141,7 @@ class ReleaseObjects:
             several deployers if `members` is None.
         crds_directory: The YAML of `crds/`, unless `# Source:` comments mark it in `text`.
         namespace: The default for objects that set none.
-        name: `NAMESPACE/NAME` of the Helm release, or "" if there is none or it's unknown.
+        helm_release: Its namespace and name, or None if there is no release or it's unknown.
         deployer: The key by which the revisions are paired.
         members: The identities of the objects, which saves parsing `text`.
         chart: The chart that Helm installs. Empty for other tools.
@@ -159,7 +159,7 @@ class ReleaseObjects:
     text: str = field(default="", repr=False)
     crds_directory: str = field(default="", repr=False)
     namespace: str = ""
-    name: str = ""
+    helm_release: tuple[str, str] | None = None
     deployer: ObjectKey | None = None
     members: tuple[Identity, ...] | None = field(default=None, repr=False)
     storage_namespace: str = ""
@@ -172,6 +172,11 @@ class ReleaseObjects:
     is_empty: bool = False
     has_changed_files: bool = True
     has_other_changes: bool = False
+
+    @property
+    def name(self) -> str:
+        """`NAMESPACE/NAME` of the Helm release, or "" if there is none."""
+        return "/".join(self.helm_release or ())
 
     @property
     def is_direct(self) -> bool:
@@ -188,7 +193,7 @@ class ReleaseObjects:
     @property
     def release_settings(self) -> dict[ReleaseSetting, str]:
         """The settings that identify a Helm release, with "" if unknown."""
-        namespace, _, name = self.name.rpartition("/")
+        namespace, name = self.helm_release or ("", "")
         return {
             "namespace": namespace,
             "name": name,

@@ -132,7 +132,7 @@ def read_helm_release_rules(
     namespace = spec.get("targetNamespace") or deployer.namespace
     return ReleaseObjects(
         deployer_rules,
-        name=f"{namespace}/{read_release_name(deployer, spec)}",
+        helm_release=(str(namespace), read_release_name(deployer, spec)),
         deployer=deployer.object_key,
         storage_namespace=str(spec.get("storageNamespace") or deployer.namespace),
     )

@@ -171,7 +171,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
             has_variants=side.context.has_mandatory_rules,
             pulls_dependencies=self.tools.settings.allows_unlisted_sources,
         )
-        rules = ReleaseObjects(HELM, name=f"{release.namespace}/{release.name}")
+        rules = ReleaseObjects(HELM, helm_release=(release.namespace, release.name))
         spec = DeploySpec((release,), config.namespace)
         return ObjectSource(None, spec, rules, settings=_describe_config(config, reference))
 

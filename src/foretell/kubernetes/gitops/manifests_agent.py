@@ -102,7 +102,7 @@ class ManifestsAgent(SourceAgent[DirectoryConfig]):
 
         rules = ReleaseObjects(APPLY)
         if config.helm:
-            rules = ReleaseObjects(HELM, name=f"{config.namespace}/{config.helm.release_name}")
+            rules = ReleaseObjects(HELM, helm_release=(config.namespace, config.helm.release_name))
         settings = config.model_dump(
             include=set(config.source_fields), by_alias=True, exclude_defaults=True
         )

@@ -54,8 +54,10 @@ class HelmfileRelease:
     @property
     def rules(self) -> ReleaseObjects:
         """How its objects are deployed."""
-        name = f"{self.deployer.namespace}/{self.deployer.name}"
-        return ReleaseObjects(self.deployer_rules, name=name, deployer=self.deployer.object_key)
+        key = self.deployer.object_key
+        return ReleaseObjects(
+            self.deployer_rules, helm_release=(key.namespace, key.name), deployer=key
+        )
 
     def abandon(self) -> Self:
         """Return the release as one that helmfile leaves in the cluster."""

@@ -23,7 +23,7 @@ KEPT_BY_POLICY = ("kept", "resource-policy: keep")
 
 
 def make_render(text: str, release: str = "web") -> Manifests:
-    objects = ReleaseObjects(HELM, text, namespace="shop", name=f"shop/{release}")
+    objects = ReleaseObjects(HELM, text, namespace="shop", helm_release=("shop", release))
     return Manifests(text, namespace="shop", releases=(objects,))
 
 
