@@ -28,7 +28,7 @@ from foretell.terraform.driver import EXIT_CODE_CHANGES
 from foretell.terraform.execution.apply_inputs import ApplyPermit, ApprovedApply, MergedStack
 from foretell.terraform.execution.approved import ApplyOutcome, apply_approved
 from foretell.terraform.execution.masking import Masker
-from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
+from foretell.terraform.execution.operations import RunControl, RunOptions
 from foretell.terraform.execution.progress import LOCK_ERROR
 from foretell.terraform.execution.result import ErrorKind, RunnerStep, RunResult
 from foretell.terraform.execution.review import UnapprovedPlan
@@ -103,8 +103,7 @@ class StackApplier:
 
         cli = environment.cli
         options = config.variable_options
-        request = RunRequest(
-            Operation.APPLY,
+        run_options = RunOptions(
             self.lock_timeout,
             plan_options=(*options, "-destroy") if target.is_removed else options,
             apply_options=options if cli.needs_var_files_on_apply else (),
@@ -117,7 +116,7 @@ class StackApplier:
             directory=directory,
             stack=stack,
             environment={"GIT_SSH_COMMAND": "ssh -o BatchMode=yes", **prepared.variables},
-            request=request,
+            options=run_options,
             evaluate_rules=partial(self._evaluate_rules, context),
             private_files=prepared.secret_files,
             allows_provisioners=self.allows_provisioners,

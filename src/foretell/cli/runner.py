@@ -19,7 +19,16 @@ from foretell.cli.options import EXIT_ERROR, CommandExit
 from foretell.cli.signals import make_stop_event
 from foretell.cli.terraform.runs import BackendConfig, LockTimeout, StopTimeout, describe_error, log
 from foretell.terraform.execution.job import Pod, run_job
-from foretell.terraform.execution.operations import Operation, RunControl, RunRequest
+from foretell.terraform.execution.operations import (
+    ApplyCheck,
+    ExpectPlan,
+    GuardDeletes,
+    Operation,
+    RunControl,
+    RunOptions,
+    RunRequest,
+    Unchecked,
+)
 from foretell.terraform.execution.result import (
     ErrorKind,
     RunError,
@@ -158,16 +167,16 @@ def runner(  # noqa: PLR0913 - a command's options are its parameters
 
     Example:  foretell runner --op apply --guard-deletes --expect-plan p2:…
     """
-    request = RunRequest(
-        op,
-        lock_timeout,
-        backend_config=tuple(backend_config or ()),
-        force_unlock=force_unlock,
-        expect_plan=expect_plan or "",
-        guard_deletes=guard_deletes,
-        inputs_hash=inputs_hash,
-        allow_deletes_hash=allow_deletes_hash,
-    )
+    check: ApplyCheck
+    if expect_plan is not None:
+        check = ExpectPlan(expect_plan)
+    elif guard_deletes:
+        check = GuardDeletes(inputs_hash, approved_hash=allow_deletes_hash)
+    else:
+        check = Unchecked()
+
+    options = RunOptions(lock_timeout, tuple(backend_config or ()), force_unlock=force_unlock)
+    request = RunRequest(op, check, options)
     pod = Pod(
         image=image,
         command=tuple(command or [_RUNTIME]),

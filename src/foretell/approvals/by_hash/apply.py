@@ -25,7 +25,7 @@ from foretell.system.tree import make_private_directory
 from foretell.terraform.cli import choose_executable, find_terraform, find_terragrunt
 from foretell.terraform.execution.apply_inputs import ApprovedApply
 from foretell.terraform.execution.masking import Masker
-from foretell.terraform.execution.operations import Operation, RunRequest
+from foretell.terraform.execution.operations import RunOptions
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
@@ -57,17 +57,17 @@ class HashApplyRequest:
     allows_provisioners: bool
     lock_timeout: timedelta
 
-    def make_run_request(self) -> RunRequest:
+    def make_run_options(self) -> RunOptions:
         """Return the options of the run that don't depend on the inventory or the executable."""
         backend_config = tuple(
             entry if "=" in entry else str(self.directory / entry) for entry in self.backend_config
         )
-        return RunRequest(Operation.APPLY, self.lock_timeout, backend_config=backend_config)
+        return RunOptions(self.lock_timeout, backend_config=backend_config)
 
 
 def make_masker(request: HashApplyRequest, rules: MaskingRules) -> Masker:
     """Return a masker with the secrets of the environment, the backend and the variables files."""
-    run = request.make_run_request()
+    run = request.make_run_options()
     masker = Masker(_select_environment(request.plan_key) | run.backend_values, rules)
     for text in _read_input_files(request.directory, [*request.var_files, *run.backend_config]):
         masker.add_input_file(text)
@@ -85,7 +85,7 @@ async def prepare_apply(
     make_private_directory(settings.cache_dir)
     environment = _select_environment(request.plan_key)
     workspace = environment.get("TF_WORKSPACE") or DEFAULT_WORKSPACE
-    backend = StateBackend("", request.make_run_request().backend_values, workspace)
+    backend = StateBackend("", request.make_run_options().backend_values, workspace)
 
     async with open_source(
         settings,
@@ -112,7 +112,7 @@ async def _build_apply(
 
     options = source.variable_options
     run = replace(
-        request.make_run_request(),
+        request.make_run_options(),
         plan_options=(*options, "-destroy") if request.destroys else options,
         apply_options=options if cli.needs_var_files_on_apply else (),
         early_variables=options if cli.evaluates_variables_early else (),
@@ -124,7 +124,7 @@ async def _build_apply(
         directory=request.directory,
         stack=source.stack,
         environment={**environment, **source.environment},
-        request=run,
+        options=run,
         evaluate_rules=partial(source.rules.evaluate, source.stack),
         private_files=(request.key_file,) if request.key_file else (),
         allows_provisioners=request.allows_provisioners,

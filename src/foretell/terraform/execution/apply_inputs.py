@@ -15,7 +15,7 @@ from typing import Any
 from foretell.model.result import KindResult
 from foretell.model.verdict import Verdict
 from foretell.terraform.cli import TerraformCli
-from foretell.terraform.execution.operations import RunRequest
+from foretell.terraform.execution.operations import RunOptions
 from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.plan.remainder import ChangePattern
@@ -92,7 +92,7 @@ class ApprovedApply:
     directory: Path
     stack: Stack | None
     environment: Mapping[str, str]
-    request: RunRequest
+    options: RunOptions
     evaluate_rules: RuleEvaluator
     private_files: tuple[Path, ...] = ()
     allows_provisioners: bool = False

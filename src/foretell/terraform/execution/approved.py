@@ -34,7 +34,15 @@ from foretell.terraform.driver import Terraform
 from foretell.terraform.execution.after_init import finish_setup
 from foretell.terraform.execution.apply_inputs import ApprovedApply
 from foretell.terraform.execution.masking import Masker
-from foretell.terraform.execution.operations import RootModule, RunControl, Runner, RunRequest
+from foretell.terraform.execution.operations import (
+    Operation,
+    RequireReview,
+    RootModule,
+    RunControl,
+    Runner,
+    RunOptions,
+    RunRequest,
+)
 from foretell.terraform.execution.result import ErrorKind, RunError, RunResult, make_result
 from foretell.terraform.execution.review import (
     ApprovalMissing,
@@ -100,7 +108,7 @@ async def apply_approved(
     if changed_files := list_changed_files(apply, settings.cache_dir):
         # Don't even plan: that would run the changed code with the credentials of an apply.
         error = RunError(ErrorKind.PLAN_CHANGED, None, "the stack's files changed")
-        return ApplyOutcome(make_result(apply.request.operation, error), changed_files)
+        return ApplyOutcome(make_result(Operation.APPLY, error), changed_files)
 
     with ExitStack() as cleanup:
         staging = cleanup.enter_context(make_staging_dir(settings.cache_dir / "terraform/applies"))
@@ -136,7 +144,9 @@ async def apply_approved(
                 cache_dir=settings.cache_dir,
             )
 
-        request = replace(_prepare_request(apply, work), start_review=start_review)
+        request = RunRequest(
+            Operation.APPLY, RequireReview(start_review), _prepare_options(apply, work)
+        )
         runner = Runner(
             request, root, masker, control, plan_key=apply.plan_key, plan_directory=work
         )
@@ -204,15 +214,14 @@ def _confine(apply: ApprovedApply, settings: AgentSettings, work: Path, tmp: Pat
     return allow_writing(confinement, [apply.directory, data_dir.resolve()])
 
 
-def _prepare_request(apply: ApprovedApply, work: Path) -> RunRequest:
-    """Return the request for `Runner`, and write a merged stack's backend file to `work`."""
-    request = replace(apply.request, verify_empty_plan=True)
+def _prepare_options(apply: ApprovedApply, work: Path) -> RunOptions:
+    """Return the options for `Runner`, and write a merged stack's backend file to `work`."""
     if not (apply.merged and apply.merged.backend_config):
-        return request
+        return apply.options
 
     file = work / "backendConfig"  # In an argument, `ps` would show the values.
     file.write_text(format_backend_config(apply.merged.backend_config), encoding="utf-8")
-    return replace(request, backend_config=(str(file),))
+    return replace(apply.options, backend_config=(str(file),))
 
 
 def _correct_unit_result(result: RunResult, unit: UnitCopy, masker: Masker) -> RunResult:

@@ -96,13 +96,14 @@ def _make_runner(
         plan_key = read_key_file(pod.plan_key_file) if needs_key else b""
         _copy_config(pod.config, root)
         rules = MaskingRules(secrets=frozenset(_find_sensitive_inputs(root)))
-        masker = Masker({**parent_env, **request.backend_values}, rules)
+        masker = Masker({**parent_env, **request.options.backend_values}, rules)
         environment = _filter_environment(parent_env, control) | _configure_runtime(pod)
     except (InvalidRequest, OSError) as error:
         raise RunFailed(ErrorKind.STEP, str(error), "prepare") from error
 
     if (root / _TFVARS_FILE).exists():
-        request = replace(request, plan_options=(f"-var-file={_TFVARS_FILE}",))
+        options = replace(request.options, plan_options=(f"-var-file={_TFVARS_FILE}",))
+        request = replace(request, options=options)
     module = RootModule(command, root, environment)
     return Runner(request, module, masker, control, plan_key=plan_key, plan_directory=pod.workdir)
 

@@ -1,14 +1,14 @@
 """Run the Terraform commands of one operation, with the checks between plan and apply.
 
     plan       init, validate, plan
-    apply      init, validate, apply -auto-approve              if the request has no check
+    apply      init, validate, apply -auto-approve              if the request is `Unchecked`
                init, validate, plan, CHECK, apply PLAN_FILE     otherwise
     destroy    init, destroy -auto-approve
     refresh    init, apply -refresh-only
     drift      init, apply -refresh-only, plan -refresh=false
 
-The check is a `PlanReview` (for `foretell apply`), or else an expected plan hash, or else a guard
-against deletions (both for the operator's Jobs). Two invariants hold:
+The check is a review (for `foretell apply`), an expected plan hash, or a guard against deletions
+(both for the operator's Jobs). Two invariants hold:
 
 - With a check, `apply` gets only the plan file that passed it. Terraform doesn't plan again, and
   refuses that file if the state has changed since. See `Runner._check_plan_and_apply`.
@@ -98,7 +98,7 @@ class RootModule:
 
 
 class PlanReview(Protocol):
-    """Decides whether a plan is applied, in place of the comparison with `expect_plan`."""
+    """Decides whether a plan is applied."""
 
     def make_planning_driver(self) -> Terraform:
         """Return the driver that plans."""
@@ -121,8 +121,47 @@ class Operation(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class RunRequest:
-    """An operation and its approval; see the flags in `docs/reference/runner.md`.
+class Unchecked:
+    """Apply whatever Terraform plans."""
+
+
+@dataclass(frozen=True, slots=True)
+class GuardDeletes:
+    """Refuse a plan that deletes or replaces a resource, unless that was approved.
+
+    Attributes:
+        inputs_hash: The hash of the module's inputs in this run, or "".
+        approved_hash: The `inputs_hash` for which deletions were approved, or "".
+    """
+
+    inputs_hash: str
+    approved_hash: str
+
+    @property
+    def allows_deletes(self) -> bool:
+        return bool(self.inputs_hash) and self.approved_hash == self.inputs_hash
+
+
+@dataclass(frozen=True, slots=True)
+class ExpectPlan:
+    """Apply only the plan with this hash."""
+
+    plan_hash: str
+
+
+@dataclass(frozen=True, slots=True)
+class RequireReview:
+    """Apply only a plan that a review approves. `start` gets the driver right after `init`."""
+
+    start: Callable[[Terraform], Awaitable[PlanReview]]
+
+
+ApplyCheck = Unchecked | GuardDeletes | ExpectPlan | RequireReview
+
+
+@dataclass(frozen=True, slots=True)
+class RunOptions:
+    """The options of Terraform's commands; see the flags in `docs/reference/runner.md`.
 
     Attributes:
         backend_config: The values of `init -backend-config`: files, or `key=value`.
@@ -130,46 +169,32 @@ class RunRequest:
         apply_options: Options only for `apply PLAN_FILE`.
         early_variables: The `-var` and `-var-file` options that OpenTofu needs in other commands.
         force_unlock: The id of a state lock to release first, or "".
-        expect_plan: The approved plan hash, or "". Ignored if there is a review.
-        guard_deletes: Whether to refuse a plan that deletes or replaces a resource. Ignored if
-            there is a review or an `expect_plan`.
-        inputs_hash: The hash of the module's inputs in this run, or "".
-        allow_deletes_hash: The `inputs_hash` for which deletions were approved, or "".
-        start_review: Awaited with the driver right after `init`.
-        verify_empty_plan: Whether to read the plan file even if `plan` exits with 0, which normally
-            means no changes. The GitHub Action `setup-terraform` installs a wrapper that exits
-            with 0 despite changes.
     """
 
-    operation: Operation
     lock_timeout: timedelta
     backend_config: tuple[str, ...] = field(default=(), repr=False)
     plan_options: tuple[str, ...] = ()
     apply_options: tuple[str, ...] = ()
     early_variables: tuple[str, ...] = ()
     force_unlock: str = ""
-    expect_plan: str = ""
-    guard_deletes: bool = False
-    inputs_hash: str = ""
-    allow_deletes_hash: str = ""
-    start_review: Callable[[Terraform], Awaitable[PlanReview]] | None = None
-    verify_empty_plan: bool = False
-
-    @property
-    def checks_plan_before_apply(self) -> bool:
-        """Return whether the plan is checked before it's applied."""
-        has_check = bool(self.expect_plan or self.start_review or self.guard_deletes)
-        return self.operation is Operation.APPLY and has_check
-
-    @property
-    def allows_deletes(self) -> bool:
-        """Return whether this run has an `inputs_hash`, and deletions were approved for it."""
-        return bool(self.inputs_hash) and self.allow_deletes_hash == self.inputs_hash
 
     @property
     def backend_values(self) -> dict[str, str]:
         """Return the entries of `backend_config` that have the form `key=value`."""
         return dict(entry.split("=", 1) for entry in self.backend_config if "=" in entry)
+
+
+@dataclass(frozen=True, slots=True)
+class RunRequest:
+    """An operation, and the check that its plan must pass if it's an apply."""
+
+    operation: Operation
+    check: ApplyCheck
+    options: RunOptions
+
+    @property
+    def checks_plan_before_apply(self) -> bool:
+        return self.operation is Operation.APPLY and not isinstance(self.check, Unchecked)
 
 
 class Runner:
@@ -198,6 +223,8 @@ class Runner:
         plan_directory: Path,
     ) -> None:
         self._request = request
+        self._options = request.options
+        self._is_reviewed = isinstance(request.check, RequireReview)
         self._masker = masker
         self._plan_key = plan_key
         self._log = control.log
@@ -207,10 +234,10 @@ class Runner:
             directory=root.directory,
             environment=root.environment,
             limits=make_apply_limits(control.stop_timeout, root.confinement),
-            lock_timeout=request.lock_timeout,
+            lock_timeout=self._options.lock_timeout,
             supervisor=Supervisor(control.stopping, self._log_progress),
             log=control.log,
-            early_variables=request.early_variables,
+            early_variables=self._options.early_variables,
         )
 
         self._plan_file = plan_directory / f"{request.operation}.tfplan"
@@ -242,20 +269,20 @@ class Runner:
 
     async def _initialize(self) -> PlanReview | None:
         """Run the steps before the operation itself, and return the request's review, if any."""
-        await self._terraform.init(self._request.backend_config)
+        await self._terraform.init(self._options.backend_config)
         review = None
-        if self._request.start_review:
-            review = await self._request.start_review(self._terraform)
+        if isinstance(self._request.check, RequireReview):
+            review = await self._request.check.start(self._terraform)
             self._terraform = review.make_planning_driver()
 
-        if lock_id := self._request.force_unlock:
+        if lock_id := self._options.force_unlock:
             await self._terraform.force_unlock(lock_id)
         if self._request.operation in (Operation.PLAN, Operation.APPLY):
             await self._terraform.validate()
         return review
 
     async def _run_operation(self, review: PlanReview | None) -> None:
-        options = "-auto-approve", *self._request.plan_options
+        options = "-auto-approve", *self._options.plan_options
         match self._request.operation:
             case Operation.PLAN:
                 self._record_plan(await self._make_plan())
@@ -273,7 +300,7 @@ class Runner:
 
     async def _check_plan_and_apply(self, review: PlanReview | None) -> None:
         """Plan, check the plan, and apply that plan file. Each failed check raises RunFailed."""
-        request = self._request
+        check = self._request.check
         plan = await self._make_plan()
         if review:
             plan = review.complete(plan, self._plan_file)
@@ -282,14 +309,14 @@ class Runner:
         if review:
             self._terraform = await review.approve(plan, self._plan_file)
             self.approved_plan = plan
-        elif request.expect_plan and actual_hash != request.expect_plan:
-            message = f"approved {request.expect_plan}, but the plan is now {actual_hash}"
+        elif isinstance(check, ExpectPlan) and actual_hash != check.plan_hash:
+            message = f"approved {check.plan_hash}, but the plan is now {actual_hash}"
             raise RunFailed(ErrorKind.PLAN_CHANGED, message)
 
-        if review or request.expect_plan:
+        if not isinstance(check, GuardDeletes):
             _reject_provider_actions(plan)
             self._log("Applying approved plan")
-        elif not request.allows_deletes:  # The only remaining check is `guard_deletes`.
+        elif not check.allows_deletes:
             self._reject_deletions(plan)
 
         # The result of an apply includes the plan only if the plan was rejected.
@@ -297,7 +324,9 @@ class Runner:
         if actual_hash == EMPTY_HASH and not plan.action_invocations:
             self._result = replace(self._result, changes=ApplyCounts(add=0, change=0, destroy=0))
         else:
-            await self._apply_or_destroy("apply", *request.apply_options, str(self._plan_file))
+            await self._apply_or_destroy(
+                "apply", *self._options.apply_options, str(self._plan_file)
+            )
 
     def _reject_deletions(self, plan: ParsedPlan) -> None:
         if deletions := [change for change in plan.changes if "delete" in change.actions]:
@@ -312,15 +341,17 @@ class Runner:
 
         # With a review, don't log the hash: `foretell apply` would accept it as an approval,
         # although nobody has reviewed this plan.
-        label = "Plan computed:" if self._request.start_review else f"Plan computed: {summary.hash}"
+        label = "Plan computed:" if self._is_reviewed else f"Plan computed: {summary.hash}"
         self._log(f"{label}\n  {describe_counts(to_builtins(summary))}")
         return summary.hash
 
     async def _make_plan(self, *options: str) -> ParsedPlan:
         """Run `plan` to write the plan file, and return the parsed plan."""
         file = self._plan_file
-        exit_code = await self._terraform.plan(file, *options, *self._request.plan_options)
-        if exit_code == 0 and not self._request.verify_empty_plan:
+        exit_code = await self._terraform.plan(file, *options, *self._options.plan_options)
+        # 0 means no changes. But reviews run in pipelines, where the GitHub Action
+        # `setup-terraform` installs a wrapper that exits with 0 despite changes.
+        if exit_code == 0 and not self._is_reviewed:
             return _EMPTY_PLAN
         return self._read_plan(await self._terraform.show(file))
 
