@@ -10,6 +10,6 @@ cluster or Terraform workspace). The data flows through these modules:
 5. `state.py`, `rollup.py` and `summary.py`: the stored results, combined per target and per plan.
 6. `plan_report.py` and `conclusion.py`: the input of all reports, and whether CI passes.
 
-Many of the dataclasses are stored as JSON: see `server/store/stored_names.py` before you rename a
+Many of the dataclasses are stored as JSON: see `server/store/codec.py` before you rename a
 field. Start reading at `result.py`.
 """

@@ -2,7 +2,7 @@
 
 Agents return the commits that they have planned. `engine/outcomes/baseline.py` uses them to warn
 about an outdated branch or deployment (ADR 49), and reports show them. The values appear in the API
-and are stored as JSON: see `server/store/stored_names.py` before renaming a field.
+and are stored as JSON: see `server/store/codec.py` before renaming a field.
 """
 
 from dataclasses import dataclass

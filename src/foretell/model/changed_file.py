@@ -7,7 +7,7 @@ file. So `engine/coverage/` classifies every changed file, and reports list the 
     apps/new/values.yaml    not-covered    looks like Helm values, but no target reads it
     README.md               no-input
 
-A server stores `ChangedFile` as JSON: see `server/store/stored_names.py` before renaming a field.
+A server stores `ChangedFile` as JSON: see `server/store/codec.py` before renaming a field.
 The values and the docstring of `Coverage` are part of the published JSON schema.
 """
 

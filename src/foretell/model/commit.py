@@ -57,7 +57,7 @@ class Risk(StrEnum):
 class InventorySuggestions:
     """Settings to paste into the inventory, so that later plans don't have to guess.
 
-    A server stores this as JSON: see `server/store/stored_names.py` before renaming a field.
+    A server stores this as JSON: see `server/store/codec.py` before renaming a field.
 
     Attributes:
         path: The inventory file, such as `foretell.yaml`.

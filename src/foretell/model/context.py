@@ -12,7 +12,7 @@ so later edits to the inventory can't affect a running plan (ADR 8). It contains
 secrets, never their values.
 
 Fields are hard to change: third-party agents read these classes through `foretell.agents`, a
-server stores them as JSON (see `server/store/stored_names.py` for renames), and
+server stores them as JSON (see `server/store/codec.py` for renames), and
 `server/plans/retry.py` hashes all fields but the ids to detect that an input has changed.
 """
 

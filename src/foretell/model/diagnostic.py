@@ -4,7 +4,7 @@ Agents return diagnostics with their results, but don't decide whether a result 
 `assess_completeness` does, from the reasons of all diagnostics and the table `CONSEQUENCES`. Each
 reason can only add consequences, so no part of Foretell can overrule another's diagnostic (ADR 60).
 
-A server stores the classes here as JSON: see `server/store/stored_names.py` before renaming a field
+A server stores the classes here as JSON: see `server/store/codec.py` before renaming a field
 or a value.
 """
 

@@ -5,7 +5,7 @@ policy rules read them. For example, editing a Deployment's selector gives:
 
     Finding(Severity.FAILS, Check.IMMUTABLE_FIELD, "Deployment/shop/web", "spec.selector", message)
 
-Findings are returned by the API and stored as JSON (see `server/store/stored_names.py` for
+Findings are returned by the API and stored as JSON (see `server/store/codec.py` for
 renames). The docstrings of `Finding`, `Severity` and the members of `Check` are published: run
 `make reference` after editing them.
 """

@@ -10,7 +10,7 @@ Selectors, which are CEL expressions, link its items. An empty selector matches 
 A *target* is one deployment on one resource. Here, the only one is `web` on `eu-1`.
 
 `inventory/load/build.py` creates these classes from YAML. A server stores them as JSON: see
-`server/store/stored_names.py` before renaming a field. Each item's `ref` is its unique name among
+`server/store/codec.py` before renaming a field. Each item's `ref` is its unique name among
 the items of its kind. The keys of `to_dict()` are public, and a selector can only use those that
 `inventory/selectors.py` lists.
 """

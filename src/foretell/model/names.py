@@ -2,7 +2,7 @@
 
 `discovery/` chooses the names, and passes them to the reports in the metadata of the target's
 inventory resource. A server stores both the metadata keys and the fields of `TargetNames`: see
-`server/store/stored_names.py` before renaming a field.
+`server/store/codec.py` before renaming a field.
 """
 
 import re

@@ -5,7 +5,7 @@ failed to evaluate can't be overridden, because its result is unknown.
 
 `server/steps/override.py` (on a server) and `approvals/overrides.py` (in CI) authorize each person
 and create the overrides. This module only counts them. `Override` and `OverrideRequirement` are
-part of the API's schema, and are stored as JSON (see `server/store/stored_names.py` for renames).
+part of the API's schema, and are stored as JSON (see `server/store/codec.py` for renames).
 """
 
 from collections.abc import Iterable

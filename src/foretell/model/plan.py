@@ -9,7 +9,7 @@ The steps in `server/steps/` move a plan through its life cycle:
 Until then, it can `fail` for any `PlanReason`. Both end states are final.
 
 A server stores `Plan` as a table row, and its `PlanRequest` as JSON (see
-`server/store/stored_names.py` for renames). The request's fields are also hashed to recognize
+`server/store/codec.py` for renames). The request's fields are also hashed to recognize
 repeated requests, so adding or renaming one changes those hashes.
 """
 

@@ -8,7 +8,7 @@ key from `get_pr_or_commit_key`, and `server/steps/pull_request/` then starts th
     github.com/acme/shop@SHA      a commit whose check should run again
 
 The keys are stored, so keep their format. Events and `PullRequest` are stored as JSON: see
-`server/store/stored_names.py` before renaming a field.
+`server/store/codec.py` before renaming a field.
 """
 
 from dataclasses import dataclass

@@ -120,11 +120,6 @@ def read_changes(body: Mapping[str, Any]) -> tuple[ResourceChange, ...]:
     return tuple(map(_read_change, document.resources))
 
 
-def has_current_keys(body: bytes) -> bool:
-    """Return False for an encoded plan that was stored before its keys were renamed (ADR 59)."""
-    return b'"changeGroups":' in body  # quotes inside a JSON string are escaped, so this is a key
-
-
 def _parse_response(body: object, model: type[D]) -> D:
     try:
         return msgspec.convert(body, model)

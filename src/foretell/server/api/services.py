@@ -15,7 +15,6 @@ from foretell.model.inventory import Deployment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import Plan, PlanStatus
 from foretell.policy.validator import Validator
-from foretell.report.document.decoding import has_current_keys
 from foretell.report.document.encoding import encode_report
 from foretell.report.document.schema import DiffMode
 from foretell.server.api.responses import ETaggedDocument, add_etag
@@ -116,14 +115,14 @@ async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> 
     """Return the plan as JSON.
 
     A completed plan's JSON is stored in two forms: with full diffs, and without diffs. In all other
-    cases it's encoded now, as it is if the plan has become outdated, or if an older version of
-    Foretell stored it with other keys.
+    cases it's encoded now, as it is if the plan has become outdated, or if a migration has
+    deleted its JSON.
     """
     is_stored = plan.status is PlanStatus.COMPLETED and mode is not DiffMode.RESOURCES
     async with services.store.begin() as tx:
         if is_stored and not plan.is_outdated:
             body = await tx.get_report_json(plan.id, is_brief=mode is DiffMode.NONE)
-            if body and has_current_keys(body):
+            if body:
                 return add_etag(body)
 
         # The JSON of a computing plan has no targets, so don't load them on every poll.

@@ -6,7 +6,7 @@ Start reading at `postgres.py`, which opens the store and its transactions, then
   name. To find the SQL of `self.execute("insert_plan", ...)`, search `sql/` for
   `-- name: insert_plan`. `statements.py` describes the format of those files.
 - `rows.py`, `codec.py` and `adapters.py` convert between rows and dataclasses. Read
-  `stored_names.py` before you rename a field of a stored dataclass.
+  `codec.py` before you rename a field of a stored dataclass.
 - `migrate.py` upgrades the schema, and `schema.py` checks it.
 - `queue/` is the job queue. `embedded/` runs PostgreSQL if no database is configured.
 """

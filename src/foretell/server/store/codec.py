@@ -2,7 +2,8 @@
 
 The dataclasses are the schema, with their field names as keys. A missing key gets the field's
 default, and an unknown key is ignored, so that older and newer versions of Foretell can read each
-other's rows. A renamed field keeps its key: see `stored_names.py`.
+other's rows. So renaming a field or an enum's value needs a migration that converts the existing
+rows, like `migrations/versions/0011_standard_terms.py`.
 
 An agent's message or a file can contain values that PostgreSQL would reject or alter. These are
 *escaped*: a character as U+E000 and four hexadecimal digits, and a float as a string of U+E000, the
@@ -28,7 +29,6 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from foretell.errors import InvalidRequest
-from foretell.server.store.stored_names import from_stored_names, to_stored_names
 
 ESCAPE_CHAR: Final = "\ue000"
 _NEEDS_ESCAPE = re.compile("[\x00\ud800-\udfff\ue000]")
@@ -68,10 +68,9 @@ def dump(value: Any) -> bytes:
 
 def _dump_if_plain(value: Any) -> bytes | None:
     """Serialize quickly with msgspec. Return None if the value needs escaping, or is invalid."""
-    stored = to_stored_names(value)
     try:
-        _require_text_keys(stored)
-        dumped = msgspec.json.encode(stored, enc_hook=_json_default)
+        _require_text_keys(value)
+        dumped = msgspec.json.encode(value, enc_hook=_json_default)
     except (TypeError, UnicodeEncodeError):  # an unsupported key or type, or a surrogate
         return None
     return None if _ESCAPE_BYTES in dumped else dumped
@@ -89,7 +88,7 @@ def dump_jsonb(value: Any) -> bytes:
     >>> load(dump_jsonb(["a\x00b", 1e22, float("nan")]))
     ['a\x00b', 1e+22, nan]
     """
-    escaped = _escape(to_stored_names(value))
+    escaped = _escape(value)
     return json.dumps(escaped, ensure_ascii=False, separators=(",", ":")).encode()
 
 
@@ -101,14 +100,14 @@ def load(text: bytes | str) -> Any:
 
 def decode(type_: type[T], text: bytes | str) -> T:
     """Deserialize `text` into a value of `type_`."""
-    return msgspec.convert(from_stored_names(load(text), type_), type_)
+    return msgspec.convert(load(text), type_)
 
 
 def decode_all(type_: type[T], text: bytes | str | None) -> tuple[T, ...]:
     """Deserialize a JSON list into values of `type_`. Returns () if `text` is None."""
     if text is None:
         return ()
-    return tuple(msgspec.convert(from_stored_names(item, type_), type_) for item in load(text))
+    return tuple(msgspec.convert(item, type_) for item in load(text))
 
 
 def _has_escapes(text: bytes | str) -> bool:

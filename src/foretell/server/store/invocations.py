@@ -43,9 +43,8 @@ from foretell.model.state import InvocationState, TargetState, strip_before_afte
 from foretell.model.verdict import Verdict
 from foretell.server.metrics import record_invocation
 from foretell.server.store.adapters import Json
-from foretell.server.store.codec import dump
+from foretell.server.store.codec import decode, dump
 from foretell.server.store.rows import (
-    decode_context,
     decode_invocation,
     decode_invocation_with_results,
     decode_result,
@@ -272,7 +271,7 @@ class Invocations(Session):
     async def get_context(self, invocation_id: InvocationId) -> DispatchContext | None:
         """Return the agent's input. None for a skipped invocation, or that of an application."""
         context = await self.fetch_value("dispatch_context", {"invocation_id": invocation_id})
-        return decode_context(context) if context else None
+        return decode(DispatchContext, context) if context else None
 
     async def list_results(self, invocation_id: InvocationId) -> tuple[KindResult, ...]:
         """Return the invocation's results, including their current and proposed content."""

@@ -11,10 +11,9 @@ from operator import itemgetter
 from typing import Any
 
 from foretell.model.change import ResourceChange
-from foretell.model.context import AgentRef, DispatchContext, Side
+from foretell.model.context import AgentRef, DispatchContext
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
-from foretell.model.inventory import Guesses
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import Plan, PlanReason, PlanRequest, PlanStatus
 from foretell.model.plan_report import PlanReport, make_report
@@ -26,9 +25,6 @@ from foretell.model.verdict import Verdict
 from foretell.server.store.codec import decode, decode_all, load
 from foretell.server.store.session import Row
 from foretell.text.diff.fields import FieldChange
-
-_OLD_GUESS_KEYS = ("assumedAliases", "question", "questionIfNoState")
-"""Keys of an agent's config in which earlier versions stored what is now `Side.guesses`."""
 
 
 def decode_plan(row: Row) -> Plan:
@@ -57,38 +53,13 @@ def _decode_reason(text: str | None) -> PlanReason | None:
     return None if text is None else PlanReason(text)
 
 
-def decode_context(text: bytes | str) -> DispatchContext:
-    """Decode the input of an invocation, which an earlier version may have queued."""
-    context = decode(DispatchContext, text)
-    return replace(
-        context, current=_upgrade_side(context.current), proposed=_upgrade_side(context.proposed)
-    )
-
-
-def _upgrade_side(side: Side | None) -> Side | None:
-    """Move the `_OLD_GUESS_KEYS` to `guesses`, because agents now reject them in their config."""
-    if side is None or side.agent_config.keys().isdisjoint(_OLD_GUESS_KEYS):
-        return side
-
-    # For Terraform, the agent's config only had templates for the two questions. The texts are in
-    # the resource's config.
-    resource_config = side.resource.get("config", {})
-    guesses = Guesses(
-        assumed_aliases=tuple(side.agent_config.get("assumedAliases", ())),
-        ambiguity=resource_config.get("question", ""),
-        ambiguity_if_no_state=resource_config.get("questionIfNoState", ""),
-    )
-    config = {key: value for key, value in side.agent_config.items() if key not in _OLD_GUESS_KEYS}
-    return replace(side, agent_config=config, guesses=guesses)
-
-
 def decode_invocation(row: Row, results: tuple[KindResult, ...] = ()) -> Invocation:
     """Decode a row that has the `invocation_columns`."""
     return Invocation(
         id=row["id"],
         plan_id=row["plan_id"],
         target_id=row["target_id"],
-        context=decode_context(row["context"]),
+        context=decode(DispatchContext, row["context"]),
         timeout=row["timeout_after"],
         status=Status(row["status"]),
         state=None if row["agent_state"] is None else load(row["agent_state"]),
@@ -110,7 +81,7 @@ def decode_invocation_with_results(rows: Sequence[Row]) -> Invocation | None:
         return None
 
     invocation = decode_invocation(rows[0], tuple(map(decode_result, rows)))
-    version = decode(Evidence, rows[0]["evidence"]).observed_version
+    version = decode(Evidence, rows[0]["agent_evidence"]).observed_version
     return replace(invocation, context=replace(invocation.context, observed_version=version))
 
 
@@ -204,7 +175,7 @@ def _decode_invocation_state(rows: Sequence[Row]) -> InvocationState:
         status=Status(row["status"]),
         reason=row["reason"],
         message=row["message"],
-        evidence=decode(Evidence, row["evidence"]),
+        evidence=decode(Evidence, row["agent_evidence"]),
         results=tuple(map(_decode_result_state, rows)) if row["has_results"] else (),
         verdicts=decode_all(Verdict, row["verdicts"]),
         seconds=row["seconds"],

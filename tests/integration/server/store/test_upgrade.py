@@ -12,7 +12,7 @@ from alembic.script import ScriptDirectory
 from foretell.errors import InvalidRequest
 from foretell.reasons import Reason
 from foretell.server.store import migrations
-from foretell.server.store.migrate import migrate
+from foretell.server.store.migrate import LAST_INCOMPATIBLE, migrate
 from foretell.server.store.queue import make_install_sql
 from tests.support.everyday.plans import get_diagnostic
 from tests.support.server.database import execute
@@ -23,8 +23,6 @@ CHECKSUMS = Path(__file__).with_name("migrations.sha256")
 OLD_ROWS = Path(__file__).with_name("old_rows.sql").read_text()
 IS_WRITING = bool(os.environ.get("FORETELL_WRITE_GOLDEN"))
 NEWEST, *EARLIER = (script.revision for script in ScriptDirectory(MIGRATIONS).walk_revisions())
-LAST_INCOMPATIBLE = "0004_evidence_and_rounds"
-"""This migration drops columns. The Kubernetes guide describes how to upgrade past it."""
 WEB = "/v1/workspaces/shop/deployments/web"
 UNDO_EDITS = (
     "ALTER TABLE deployment_plan_target_result DROP doubts",

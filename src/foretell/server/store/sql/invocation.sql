@@ -12,8 +12,8 @@
 -- columns: invocation_columns
 anchor.id, anchor.plan_id, anchor.target_id,
 COALESCE(
-    anchor.dispatch_context,
-    (SELECT dispatch_context FROM deployment_plan_target_result WHERE id = anchor.parent_id)
+    anchor.agent_context,
+    (SELECT agent_context FROM deployment_plan_target_result WHERE id = anchor.parent_id)
 ) AS context,
 anchor.timeout_after, anchor.status, anchor.agent_state, anchor.message, anchor.started_at,
 anchor.attempts, anchor.failures,
@@ -52,7 +52,7 @@ UPDATE deployment_plan_target SET is_replaced = TRUE WHERE id = ANY(%(ids)s::uui
 -- name: copy_invocations
 COPY deployment_plan_target_result (
     id, invocation_id, target_id, plan_id, place, agent_id, agent_name, agent_type,
-    dispatch_context, timeout_after, status, reason, message, completed_at
+    agent_context, timeout_after, status, reason, message, completed_at
 ) FROM STDIN
 
 -- Commits at once outside a transaction, so that an attempt counts even if it fails.
@@ -67,7 +67,7 @@ RETURNING @invocation_columns, set_config('synchronous_commit', 'off', TRUE)
 
 -- The id can be that of the invocation or of one of its results.
 -- name: invocation_with_results
-SELECT @invocation_columns, @kind_columns, anchor.evidence
+SELECT @invocation_columns, @kind_columns, anchor.agent_evidence
 FROM deployment_plan_target_result AS anchor
 JOIN deployment_plan AS plan ON plan.id = anchor.plan_id
 JOIN deployment_plan_target_result AS part
@@ -87,7 +87,7 @@ WHERE (id = %(invocation_id)s OR (invocation_id = %(invocation_id)s AND position
 ORDER BY position
 
 -- name: dispatch_context
-SELECT dispatch_context FROM deployment_plan_target_result WHERE id = %(invocation_id)s
+SELECT agent_context FROM deployment_plan_target_result WHERE id = %(invocation_id)s
 
 -- name: save_pending
 UPDATE deployment_plan_target_result
@@ -104,7 +104,7 @@ RETURNING set_config('synchronous_commit', 'off', TRUE)
 -- name: save_done
 UPDATE deployment_plan_target_result
 SET status = %(status)s, completed_at = %(at)s,
-    reason = %(reason)s, message = %(message)s, evidence = %(evidence)s, agent_state = NULL, kind = %(kind)s,
+    reason = %(reason)s, message = %(message)s, agent_evidence = %(evidence)s, agent_state = NULL, kind = %(kind)s,
     has_changes = %(has_changes)s, content_hash = %(content_hash)s,
     plan_key_id = %(plan_key_id)s, current = %(current)s, proposed = %(proposed)s,
     diff = %(diff)s, additions = %(additions)s, deletions = %(deletions)s,
@@ -119,7 +119,7 @@ RETURNING @settled_columns, pg_notify('foretell_plan', plan_id::text)::text,
 WITH anchor AS (
     UPDATE deployment_plan_target_result
     SET status = %(status)s, completed_at = %(at)s,
-        reason = %(reason)s, message = %(message)s, evidence = %(evidence)s, agent_state = NULL, kind = %(kind)s,
+        reason = %(reason)s, message = %(message)s, agent_evidence = %(evidence)s, agent_state = NULL, kind = %(kind)s,
         has_changes = %(has_changes)s, content_hash = %(content_hash)s,
         plan_key_id = %(plan_key_id)s, current = %(current)s, proposed = %(proposed)s,
         diff = %(diff)s, additions = %(additions)s, deletions = %(deletions)s,
@@ -222,7 +222,7 @@ SELECT target.id AS target_id, target.environment_id, target.environment_name, t
     target.cluster, target.deployment, target.is_base_config, target.is_first_round,
     target.is_replaced,
     part.invocation_id, part.agent_id, part.agent_name, part.agent_type, part.status, part.reason,
-    part.message, part.evidence, part.current IS NOT NULL AS has_results,
+    part.message, part.agent_evidence, part.current IS NOT NULL AS has_results,
     date_part('epoch', part.completed_at - part.started_at) AS seconds,
     part.id, part.kind, part.has_changes, part.content_hash, part.plan_key_id, part.diff,
     part.additions, part.deletions, part.resources, part.suppressed, part.fields, part.findings, part.approval,
