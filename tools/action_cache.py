@@ -33,7 +33,6 @@ PUBLIC_VARIABLES = (
     *("PATH", "LANG", "SSL_CERT_FILE", "SSL_CERT_DIR", "KUBEBUILDER_ASSETS"),
     *("HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY", "https_proxy", "http_proxy", "no_proxy"),
     *("FORETELL_DOWNLOAD_TOOLS", "FORETELL_TOOL_CHANNEL"),
-    *("FORETELL_DOWNLOAD_PROGRAMS", "FORETELL_PROGRAM_CHANNEL"),  # their former names
 )
 
 

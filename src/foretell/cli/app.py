@@ -14,12 +14,11 @@ import typer
 
 from foretell.bugs import BUG_NOTICE, format_stack, name_type, unwrap
 from foretell.cli.commands import Commands
-from foretell.cli.options import EXIT_ERROR, CommandExit, warn_about_old_option
+from foretell.cli.options import EXIT_ERROR, CommandExit
 from foretell.errors import ForetellError
 from foretell.text.invisible import escape_invisible
 
 _TYPER_USAGE_ERROR: Final = 2
-_RENAMED_OPTIONS: Final = {"--key-file": "--plan-key-file", "--unmask-name": "--show-name"}
 _MODULES_OF_SERVER_EXTRA: Final = {
     "alembic",
     "authlib",
@@ -93,7 +92,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
     Errors, including usage errors, return 1. Some commands report their result with 2 or 3.
     """
     try:
-        app(args=_replace_old_options(sys.argv[1:] if arguments is None else arguments))
+        app(args=arguments)
     except CommandExit as command_exit:
         return command_exit.code
     except SystemExit as error:
@@ -112,20 +111,6 @@ def run(arguments: Sequence[str] | None = None) -> int:
         typer.echo(_format_error(_describe_unexpected_error(error)), err=True)
         return EXIT_ERROR
     return 0
-
-
-def _replace_old_options(arguments: Sequence[str]) -> list[str]:
-    """Return the arguments with the current name of each renamed option, and warn about it."""
-    updated = list(arguments)
-    for index, argument in enumerate(arguments):
-        if argument == "--":
-            break
-
-        name, separator, value = argument.partition("=")
-        if new_name := _RENAMED_OPTIONS.get(name):
-            warn_about_old_option(name, new_name)
-            updated[index] = new_name + separator + value
-    return updated
 
 
 def _format_error(error: object) -> str:

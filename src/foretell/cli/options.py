@@ -98,11 +98,6 @@ def is_on_command_line(context: typer.Context, parameter_name: str) -> bool:
     return source is not None and source.name == "COMMANDLINE"
 
 
-def warn_about_old_option(old_name: str, replacement: str) -> None:
-    """Print a warning that an option has been renamed."""
-    typer.echo(f"warning: {old_name} is deprecated: use {replacement}", err=True)
-
-
 class Output(StrEnum):
     """The formats of a report."""
 

@@ -17,7 +17,7 @@ import typer
 from rich.table import Table
 from rich.text import Text
 
-from foretell.cli.options import parse_duration_option, warn_about_old_option
+from foretell.cli.options import parse_duration_option
 from foretell.errors import InvalidRequest, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.model.roles import Role
@@ -62,7 +62,6 @@ def create(
             help="The token's lifetime, such as 30m or 90d. Default: it doesn't expire.",
         ),
     ] = None,
-    expires_in_days: Annotated[int | None, typer.Option(min=1, max=3660, hidden=True)] = None,
 ) -> None:
     """Create a token, and print it. You can't see it again later.
 
@@ -72,9 +71,6 @@ def create(
     """
     if lifetime == timedelta(0):
         raise InvalidRequest("--expires-in: expected a duration over 0")
-    if expires_in_days is not None:
-        warn_about_old_option("--expires-in-days", f"--expires-in {expires_in_days}d")
-        lifetime = lifetime or timedelta(days=expires_in_days)
 
     secret = _run_with_store(
         lambda store: _create_token(store, name, role, workspace_ref=workspace, lifetime=lifetime)

@@ -136,18 +136,11 @@ def test_the_steps_of_a_plan_import_nothing_for_requests_or_terminals() -> None:
 
 
 @pytest.mark.parametrize(
-    ("command", "warning"),
-    [
-        ("tfplan hash --key-file key", "--key-file is deprecated: use --plan-key-file"),
-        ("apply --key-file=key", "--key-file is deprecated: use --plan-key-file"),
-        ("diff --unmask-name token", "--unmask-name is deprecated: use --show-name"),
-    ],
+    "command", ["tfplan hash --key-file", "diff --unmask-name", "token create --expires-in-days"]
 )
-def test_an_old_option_is_accepted_with_a_warning(
-    command: str, warning: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    assert run([*command.split(), "--help"]) == 0
-    assert capsys.readouterr().err == f"warning: {warning}\n"
+def test_a_removed_option_is_an_error(command: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run([*command.split(), "7"]) == 1
+    assert "No such option" in capsys.readouterr().err
 
 
 def list_command_lines(command: Any, *words: str) -> Iterator[tuple[str, ...]]:
@@ -174,7 +167,6 @@ def test_the_help_starts_with_pull_requests_and_hides_the_runner(capsys) -> None
 
 @pytest.mark.slow
 def test_a_command_prints_the_warnings_about_settings(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("FORETELL_DOWNLOAD_PROGRAMS", "false")
     monkeypatch.setenv("FORETELL_PROT", "80")
     code = "from foretell.cli.app import main; main(['agents'])"
 
@@ -182,5 +174,4 @@ def test_a_command_prints_the_warnings_about_settings(monkeypatch: pytest.Monkey
         [sys.executable, "-c", code], capture_output=True, text=True, check=True
     )
 
-    assert "use FORETELL_DOWNLOAD_TOOLS" in process.stderr
     assert "did you mean FORETELL_PORT" in process.stderr

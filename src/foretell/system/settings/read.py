@@ -12,7 +12,6 @@ from pydantic_core import ErrorDetails
 
 from foretell.errors import InvalidRequest, Problem
 from foretell.system.settings.agents import make_settings_model
-from foretell.system.settings.renamed_keys import replace_old_names
 from foretell.system.settings.schema import Settings
 from foretell.text.invalid_values import describe_invalid_value
 from foretell.text.yaml import YamlLimits, load_documents
@@ -22,6 +21,12 @@ _log = logging.getLogger(__name__)
 PREFIX: Final = "FORETELL_"
 _CLI_ENV_VARS: Final = ("config", "url", "token", "workspace", "deployment")
 """`FORETELL_` variables that commands read themselves."""
+_REMOVED_ENV_VARS: Final = {
+    "FORETELL_APPROVAL_DAYS": "FORETELL_APPROVAL_TTL",
+    "FORETELL_DOWNLOAD_PROGRAMS": "FORETELL_DOWNLOAD_TOOLS",
+    "FORETELL_PROGRAM_CHANNEL": "FORETELL_TOOL_CHANNEL",
+}
+"""Unlike other unknown variables, these are errors, because ignoring one lifts a restriction."""
 _MIN_SIMILARITY: Final = 65
 """How similar (0 to 100) an unknown name must be to a setting for a "did you mean" hint.
 
@@ -34,7 +39,10 @@ def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
 
     Raises InvalidRequest if a setting is invalid. The error names it, but omits its value.
     """
-    environ = replace_old_names(environ, _get_env_var_name)
+    for old, new in _REMOVED_ENV_VARS.items():
+        if environ.get(old):
+            raise InvalidRequest(f"{old} is no longer a setting: use {new}")
+
     file = environ.get("FORETELL_CONFIG", "")
     env_values = dict(_read_env_vars(environ))
     _warn_about_typos(environ)
@@ -149,7 +157,7 @@ def _read_settings_file(path: str) -> Mapping[str, Any]:
     content = documents[0].value if documents else {}
     if not isinstance(content, Mapping):
         raise InvalidRequest(f"FORETELL_CONFIG={path}: expected a map of settings")
-    return replace_old_names(content, format_key=str)
+    return content
 
 
 def _make_problem(error: ErrorDetails, file: str) -> Problem:

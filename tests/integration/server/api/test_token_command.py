@@ -56,10 +56,7 @@ def test_an_invalid_token_id_names_the_command_that_lists_them() -> None:
         run("revoke", "nope")
 
 
-@pytest.mark.parametrize("option", ["--expires-in=30m", "--expires-in-days=7"])
-def test_both_spellings_give_a_token_an_expiry(option: str) -> None:
-    result = CliRunner().invoke(app, ["create", "ci", "--role=admin", option])
+def test_a_token_can_have_an_expiry() -> None:
+    run("create", "ci", "--role=admin", "--expires-in=30m")
 
-    assert result.exit_code == 0
-    assert ("use --expires-in 7d" in result.stderr) == ("days" in option)
     assert "never" not in run("list")
