@@ -34,10 +34,10 @@ from foretell.model.state import add_overrides
 from foretell.model.summary import summarize
 from foretell.model.summary_text import format_target_names
 from foretell.model.verdict import Verdict
+from foretell.planning.risk import assess_risk
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.report.markdown.escape import TEXT_LIMIT, escape_inline, format_code
 from foretell.report.markdown.findings import format_text
-from foretell.report.risk import assess_risk
 from foretell.text.wording import format_count
 
 _TOKEN_HINT: Final = "On Gitea, give the job the `token` of an administrator of the repository"
@@ -80,10 +80,9 @@ async def read_overrides(
     """Apply the reactions to the offer for this change. Raises ForetellError if the forge fails.
 
     Args:
-        required_fixes: The steps for problems that no override can lift, such as errors. With any,
-            nothing is overridden or offered.
+        required_fixes: The steps to show if the report `needs_fix`. Nothing is then overridden.
     """
-    if required_fixes:
+    if report.needs_fix:
         outdated = _list_offers_for_other_files(report, conversation)
         return OverrideDecision(report, required_fixes, outdated_offers=outdated)
 

@@ -33,7 +33,7 @@ from foretell.model.conclusion import EXIT_CHANGES, EXIT_OK
 from foretell.planning.commit import LocalPlanOptions
 from foretell.planning.local import describe_scope, locate_inventory
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.report.markdown.next_steps import explain_why_no_override_helps, has_errors
+from foretell.report.markdown.next_steps import explain_why_no_override_helps
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.clock import SystemClock
 from foretell.system.settings import Settings, make_agent_settings
@@ -117,7 +117,7 @@ class Publisher:
     def _list_required_fixes(self, report: CommitReport) -> list[str]:
         """Return the next steps for problems that no override can lift, such as errors."""
         step = explain_why_no_override_helps(report, "run the job again")
-        if has_errors(report) and self.client.job.missing_secrets:
+        if report.has_errors and self.client.job.missing_secrets:
             return [step, self.client.job.missing_secrets]
         return [step] if step else []
 

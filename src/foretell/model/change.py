@@ -23,6 +23,8 @@ READ_DURING_APPLY = "read during the apply"
 """The note of a Terraform data source whose result isn't known yet."""
 _CHECKSUM_PATH = re.compile(r'\.template\.metadata\.annotations\["checksum/[\w.-]+"\]\Z')
 _CHECKSUM = re.compile(r"[0-9a-f]{32,64}")  # from MD5 to SHA-256
+DEPLOYER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository", "HelmChart")
+"""Objects whose change mostly shows in the objects that they deploy."""
 
 
 class Action(StrEnum):

@@ -45,7 +45,7 @@ class ChangedFile:
         is_unread: Whether it may be deployment input, but no target reads it, not even a disabled
             one. `planning/fallback/` tries to render such files on their own.
         input_type: The detected type of an unread file, such as `Helm`.
-        is_only_input: Whether it only affects rendered Kubernetes objects, which `report/risk.py`
+        is_only_input: Whether it only affects rendered Kubernetes objects, which `planning/risk.py`
             requires for a low risk. False if it also configures a tool, or changes template logic.
         may_have_objects: Whether an uncovered file may deploy objects that bypass the policy rules.
         blocks: Whether it fails the check, because it's uncovered and a mandatory rule may apply.

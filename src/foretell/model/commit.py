@@ -27,10 +27,11 @@ from foretell.model.conclusion import (
 )
 from foretell.model.context import Revisions
 from foretell.model.diagnostic import Consequence
+from foretell.model.finding import Check
 from foretell.model.inventory import RepositorySettings
 from foretell.model.plan import CommitRef, PlanStatus, ResultId
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
+from foretell.model.rollup import TargetRollup, list_blocking_verdicts
 from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import format_summary_line
 from foretell.text.wording import pluralize
@@ -81,7 +82,7 @@ class CommitReport:
         inventory_changes: Messages about edits to Foretell's own configuration and policy rules.
         base: In CI, the id of the commit that the pull request was compared with.
         files_url: The prefix of links to files, such as `https://github.com/acme/shop/blob/SHA/`.
-        risk: The result of `report/risk.py`, or None if it hasn't been assessed.
+        risk: The result of `planning/risk.py`, or None if it hasn't been assessed.
         lists_files: False if `files` is empty because the changed files are unknown.
         is_whole: Whether all targets are known to be planned, unlike with `--deployment`.
         change_digest: In a blocked CI job, a hash of the changed files' contents. Overrides are
@@ -154,6 +155,21 @@ class CommitReport:
     def blocking_files(self) -> list[ChangedFile]:
         """The uncovered files that fail the check, because they may bypass a mandatory rule."""
         return [file for file in self.files if file.blocks]
+
+    @property
+    def has_errors(self) -> bool:
+        """Whether planning or a rule ended in an error, or a required check couldn't run."""
+        if self.failed_plans or self.summary.errored or self.summary.validation_errors:
+            return True
+        verdicts = list_blocking_verdicts(self.targets)
+        return any(verdict.is_finding and verdict.rule == Check.NOT_CHECKED for verdict in verdicts)
+
+    @property
+    def needs_fix(self) -> bool:
+        """Whether something that nobody can override blocks the commit."""
+        verdicts = list_blocking_verdicts(self.targets)
+        has_final_denial = any(not verdict.override_requirement.role for verdict in verdicts)
+        return self.has_errors or has_final_denial or bool(self.blocking_files)
 
     @property
     def has_unplanned_changes(self) -> bool:

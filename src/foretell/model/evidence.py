@@ -133,7 +133,7 @@ class Evidence:
     diagnostic, so rendering their sources in another way can complete it."""
     remotes: tuple[RemoteChange, ...] = ()
     is_fully_shown: bool = False
-    """For `report/risk.py`: the diffs are proven to reflect every edit to templates and values,
+    """For `planning/risk.py`: the diffs are proven to reflect every edit to templates and values,
     apart from minor version updates. Otherwise, the change needs review."""
     compared: ComparedRevisions = NOT_COMPARED
     """The rendered commits. The engine adds the baseline if the agent doesn't."""

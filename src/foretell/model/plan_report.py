@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 from datetime import datetime
 
+from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
 from foretell.model.push import PushChanges
 from foretell.model.rollup import TargetRollup
@@ -54,6 +55,20 @@ class PlanReport:
         if self.status is PlanStatus.FAILED:
             targets = (replace(rollup, is_stopped=not rollup.settled) for rollup in self.targets)
             object.__setattr__(self, "targets", tuple(targets))
+
+    @property
+    def conclusion(self) -> Conclusion | None:
+        """The conclusion of the plan's check, or None while it's computing."""
+        if self.status is PlanStatus.COMPUTING:
+            return None
+        return choose_conclusion(self.status, self.reason, self.summary)
+
+    def conclude_target(self, rollup: TargetRollup) -> Conclusion | None:
+        """Return the conclusion of one target, without waiting for the others."""
+        summary = summarize([rollup])
+        if self.status is not PlanStatus.COMPUTING:
+            return choose_conclusion(self.status, self.reason, summary)
+        return choose_conclusion(PlanStatus.COMPLETED, None, summary) if rollup.settled else None
 
 
 def make_report(

@@ -18,23 +18,27 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from foretell.model.change import ResourceChange
+from foretell.model.context import AgentRef
 from foretell.model.diagnostic import (
     Consequence,
     Diagnostic,
     assess_completeness,
     describe_diagnostics,
+    is_unknown,
 )
 from foretell.model.evidence import SourceUse
 from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.invocation import Status
 from foretell.model.names import TargetNames
+from foretell.model.plan import AgentId, EnvironmentId, InvocationId, ResourceId, TargetId
 from foretell.model.state import (
     InvocationState,
     ResultState,
     TargetState,
     remove_approvals,
 )
-from foretell.model.verdict import Verdict
+from foretell.model.verdict import Verdict, evaluate_findings
+from foretell.reasons import Reason
 
 ASSUMED = "assumed"
 """The placeholder deployment or environment of a chart or directory that is rendered standalone."""
@@ -315,3 +319,48 @@ def pair_findings_with_files(rollup: TargetRollup) -> Iterator[tuple[Finding, st
         elif first_file and not is_note:
             # The broken object may itself be unchanged, like a Deployment whose Secret is deleted.
             yield finding, first_file
+
+
+def is_blocked(rollup: TargetRollup) -> bool:
+    """Return whether a rule blocks the target."""
+    return any(verdict.blocks for verdict in rollup.verdicts)
+
+
+def fails_on_assumption(rollup: TargetRollup) -> bool:
+    """Return whether the commit breaks a render whose settings Foretell had to guess.
+
+    The source may not be deployed that way, so the target is completed instead of errored.
+    """
+    has_new_error = any(problem.reason is Reason.NEW_ERROR for problem in rollup.diagnostics)
+    return has_new_error and rollup.status is Status.COMPLETED
+
+
+def list_open_diagnostics(rollup: TargetRollup) -> list[Diagnostic]:
+    """Return the diagnostics that make a target unknown, in whole or in part."""
+    return [diagnostic for diagnostic in rollup.diagnostics if is_unknown([diagnostic])]
+
+
+def make_unnamed_target(result: ResultState) -> TargetRollup:
+    """Wrap a result in a target, so that the code for plan reports can show it."""
+    invocation = InvocationState(
+        id=InvocationId(""),
+        agent=AgentRef(AgentId(""), name="", type=""),
+        status=Status.COMPLETED,
+        results=(result,),
+        verdicts=evaluate_findings([result]),
+    )
+    target = TargetState(
+        id=TargetId(""),
+        environment_id=EnvironmentId(""),
+        environment_name="",
+        resource_id=ResourceId(""),
+        resource_name="",
+        resource_identifier="",
+        invocations=(invocation,),
+    )
+    return aggregate_target(target)
+
+
+def list_blocking_verdicts(targets: Iterable[TargetRollup]) -> list[Verdict]:
+    """Return the verdicts of rules and findings that fail the check."""
+    return [verdict for rollup in targets for verdict in rollup.verdicts if verdict.blocks]

@@ -14,6 +14,7 @@ After `planner.py` has planned the known targets, these run in order:
     coverage.py         finds the changed files that no target reads
     fallback/           renders those files on assumptions
     suggestions.py      proposes the settings that would resolve the warnings
+    risk.py             rates the commit in one word
 
 Two modules plan no commit:
 

@@ -28,9 +28,9 @@ from foretell.planning.guessed_targets import remove_unproven_targets, remove_un
 from foretell.planning.planner import Planner, ProgressCallback, ignore_progress
 from foretell.planning.reports import list_targets
 from foretell.planning.reverts import exempt_reverts
+from foretell.planning.risk import assess_risk
 from foretell.planning.suggestions import collect_suggestions
 from foretell.policy.validator import Validator
-from foretell.report.risk import assess_risk
 from foretell.system.settings import Settings
 
 ResultsCallback = Callable[

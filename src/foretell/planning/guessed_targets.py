@@ -12,11 +12,10 @@ from foretell.model.diagnostic import AssumptionKind, is_unknown
 from foretell.model.evidence import SourceUse
 from foretell.model.invocation import Status
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
+from foretell.model.rollup import TargetRollup, is_blocked
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, list_uses, remove_targets
 from foretell.reasons import Reason
-from foretell.report.changes.target_status import is_blocked
 
 
 def remove_unproven_targets(

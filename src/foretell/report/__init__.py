@@ -8,7 +8,7 @@ The content of a report is chosen once, so that all formats agree:
     layout.py    assembles the sections into a `ReportLayout`
 
 `terminal.py`, `markdown/` and `html/` format that content, and `document/` defines the JSON.
-`risk.py` rates a commit in one word. `comparison.py` is the report of `foretell diff`.
+`comparison.py` is the report of `foretell diff`.
 
 Start reading at `layout.py`.
 """

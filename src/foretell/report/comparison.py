@@ -9,15 +9,13 @@ from functools import cached_property
 from typing import Any
 
 from foretell.model.change import ResourceChange
-from foretell.model.context import AgentRef
 from foretell.model.invocation import Status
-from foretell.model.plan import AgentId, EnvironmentId, InvocationId, ResourceId, ResultId, TargetId
+from foretell.model.plan import ResultId
 from foretell.model.result import Kind
-from foretell.model.rollup import TargetRollup, aggregate_target
-from foretell.model.state import InvocationState, ResultState, TargetState
+from foretell.model.rollup import TargetRollup, make_unnamed_target
+from foretell.model.state import ResultState
 from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import describe_changes
-from foretell.model.verdict import evaluate_findings
 from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.counts import count_images
 from foretell.report.changes.destinations import Destinations
@@ -111,24 +109,3 @@ def list_object_diffs(changes: tuple[ResourceChange, ...]) -> list[DiffGroup]:
         ResultId(""), Kind("manifest"), Status.COMPLETED, has_changes=True, resources=changes
     )
     return TargetReport(make_unnamed_target(result)).list_diffs()
-
-
-def make_unnamed_target(result: ResultState) -> TargetRollup:
-    """Wrap a result in a target, so that the code for plan reports can show it."""
-    invocation = InvocationState(
-        id=InvocationId(""),
-        agent=AgentRef(AgentId(""), name="", type=""),
-        status=Status.COMPLETED,
-        results=(result,),
-        verdicts=evaluate_findings([result]),
-    )
-    target = TargetState(
-        id=TargetId(""),
-        environment_id=EnvironmentId(""),
-        environment_name="",
-        resource_id=ResourceId(""),
-        resource_name="",
-        resource_identifier="",
-        invocations=(invocation,),
-    )
-    return aggregate_target(target)

@@ -36,7 +36,7 @@ class ChartUpdates:
 
     Attributes:
         is_fully_shown: The templates stay the same, and the values get at most minor version
-            updates, which appear in the diff. report/risk.py requires this for a routine change.
+            updates, which appear in the diff. planning/risk.py requires this for a routine change.
         diagnostics: Reasons why a change that shows in no object may still have an effect.
         has_unused_values: Values change, but no object does, and no diagnostic explains it.
     """

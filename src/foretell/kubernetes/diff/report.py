@@ -5,8 +5,9 @@ from foretell.model.finding import Finding
 from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
 from foretell.model.result import Kind
+from foretell.model.rollup import make_unnamed_target
 from foretell.model.state import ResultState
-from foretell.report.comparison import TargetReport, make_unnamed_target
+from foretell.report.comparison import TargetReport
 
 
 def make_target_report(comparison: Comparison, findings: tuple[Finding, ...] = ()) -> TargetReport:

@@ -22,12 +22,10 @@ from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.diagnostic import ABOUT_DESTINATION
 from foretell.model.evidence import SourceUse
-from foretell.model.rollup import TargetRollup
+from foretell.model.rollup import TargetRollup, is_blocked, list_open_diagnostics
 from foretell.planning.change import PlannedChange
 from foretell.planning.fallback.draft import DraftReport, lacks_only_deployers
 from foretell.reasons import Reason
-from foretell.report.changes.target_status import is_blocked
-from foretell.report.sections.diagnostics import list_open_diagnostics
 from foretell.system.tree import join_without_links
 from foretell.text.globs import matches_any
 

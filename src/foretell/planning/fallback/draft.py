@@ -13,9 +13,8 @@ from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup, detach_application
+from foretell.model.rollup import TargetRollup, detach_application, is_blocked
 from foretell.planning.reports import list_targets, list_uses, remove_targets, replace_targets
-from foretell.report.changes.target_status import is_blocked
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,12 +24,19 @@ from foretell.discovery.standalone import find_standalone_deployers, find_standa
 from foretell.discovery.unplanned import find_unplanned_sources
 from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
 from foretell.engine.planned import PlanInputs
+from foretell.model.change import DEPLOYER_KINDS
 from foretell.model.changed_file import Coverage
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import ASSUMED, TargetRollup, select_affected
+from foretell.model.rollup import (
+    ASSUMED,
+    TargetRollup,
+    fails_on_assumption,
+    is_blocked,
+    select_affected,
+)
 from foretell.planning.change import PlannedChange
 from foretell.planning.fallback.declared import (
     DeclaredFiles,
@@ -47,8 +54,6 @@ from foretell.planning.fallback.standalone import UsesByFile, plan_standalone
 from foretell.planning.fallback.unread import explain_unread, suggest_entries
 from foretell.planning.planner import Planner
 from foretell.planning.reports import list_targets, list_uses
-from foretell.report.changes.target_status import fails_on_assumption, is_blocked
-from foretell.report.changes.updates import DEPLOYER_KINDS
 from foretell.text.globs import matches_any
 
 _TOO_MANY_SOURCES = "too many unplanned overlays or charts read it to render them on their own"

@@ -19,7 +19,7 @@ from foretell.model.finding import Check
 from foretell.model.impact import DENIAL_RANK, RANKS, rank_by_risk
 from foretell.model.plan import TargetId
 from foretell.model.result import UNRENDERED, VALUES
-from foretell.model.rollup import TargetRollup
+from foretell.model.rollup import TargetRollup, is_blocked
 from foretell.model.summary import ChangeKey, ChangeKeys, TargetCategory, classify_target
 from foretell.model.summary_text import describe_changes, explain_missing_result
 from foretell.report.changes.digests import (
@@ -30,7 +30,7 @@ from foretell.report.changes.digests import (
 )
 from foretell.report.changes.input_diffs import list_input_changes
 from foretell.report.changes.sentences import Fact, format_sentence, list_facts, name_objects
-from foretell.report.changes.target_status import describe_inputs, is_blocked
+from foretell.report.changes.target_status import describe_inputs
 from foretell.report.changes.updates import changes_own_settings, find_new_versions
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.wording import format_count

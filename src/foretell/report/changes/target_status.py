@@ -1,4 +1,4 @@
-"""Check whether a target is blocked, breaks something, or has an unknown result.
+"""Check whether a target fails, breaks something, or has an unknown result.
 
 A target is one cluster, application or Terraform stack in a plan. Its `TargetRollup` combines all
 of its results, findings and policy verdicts.
@@ -7,19 +7,12 @@ of its results, findings and policy verdicts.
 from foretell.model.change import ResourceChange
 from foretell.model.diagnostic import Consequence
 from foretell.model.finding import Check, Severity
-from foretell.model.invocation import Status
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
-from foretell.reasons import Reason
 from foretell.text.wording import join_names
 
 UNDEPLOYED = "Merged, not yet deployed"
 """The label of changes that a pull request doesn't cause."""
-
-
-def is_blocked(rollup: TargetRollup) -> bool:
-    """Return whether a rule blocks the target."""
-    return any(verdict.blocks for verdict in rollup.verdicts)
 
 
 def is_unknown(rollup: TargetRollup) -> bool:
@@ -31,15 +24,6 @@ def is_partly_unknown(rollup: TargetRollup) -> bool:
     """Return whether a target has known changes, and may have others."""
     is_changed = classify_target(rollup) is TargetCategory.CHANGED
     return is_changed and Consequence.UNKNOWN in rollup.consequences
-
-
-def fails_on_assumption(rollup: TargetRollup) -> bool:
-    """Return whether the commit breaks a render whose settings Foretell had to guess.
-
-    The source may not be deployed that way, so the target is completed instead of errored.
-    """
-    has_new_error = any(problem.reason is Reason.NEW_ERROR for problem in rollup.diagnostics)
-    return has_new_error and rollup.status is Status.COMPLETED
 
 
 def has_render_finding(rollup: TargetRollup) -> bool:

@@ -18,9 +18,6 @@ from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.charts import list_declared_versions, parse_dependency
 from foretell.text.diff.fields import FieldChange
 
-DEPLOYER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository", "HelmChart")
-"""Objects whose change mostly shows in the objects that they deploy."""
-
 # Manifests are untrusted. The bounds of 200 and the possessive `+` only limit the matching time.
 _CHART_LABEL = re.compile(r'labels(?:\.chart|\["helm\.sh/chart"\])\Z')
 _RENDERED_SETTING = re.compile(

@@ -17,16 +17,11 @@ from typing import NamedTuple
 from foretell.model.change import ResourceChange
 from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.result import KindChanges
-from foretell.model.rollup import TargetRollup
+from foretell.model.rollup import TargetRollup, is_blocked
 from foretell.model.summary import LineCounts
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.target_status import (
-    UNDEPLOYED,
-    changes_immutable_field,
-    is_blocked,
-    is_breaking,
-)
+from foretell.report.changes.target_status import UNDEPLOYED, changes_immutable_field, is_breaking
 from foretell.report.html.query import Query
 from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.cells import Cell

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from foretell.model.commit import CommitReport, describe_failure
-from foretell.model.conclusion import Conclusion, choose_conclusion
+from foretell.model.conclusion import Conclusion
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.plan import PlanStatus
 from foretell.model.plan_report import PlanReport
@@ -67,12 +67,6 @@ def make_target_check(
 ) -> CheckContent:
     """Return the check of one target. It concludes without waiting for the plan's other targets."""
     summary = summarize([rollup])
-    conclusion = None
-    if report.status is not PlanStatus.COMPUTING:
-        conclusion = choose_conclusion(report.status, report.reason, summary)
-    elif rollup.settled:
-        conclusion = choose_conclusion(PlanStatus.COMPLETED, None, summary)
-
     url = report.url
     if url and rollup.is_affected:
         url += f"?group={rollup.target.id}"  # opens the dialog with the target's diffs
@@ -81,7 +75,7 @@ def make_target_check(
         title=_format_target_title(rollup, summary),
         summary=_format_summary(report, [rollup], group_by_changes([rollup]), limit),
         text=format_target_text(rollup, limit),
-        conclusion=conclusion,
+        conclusion=report.conclude_target(rollup),
         annotations=make_annotations([rollup]),
         url=url,
     )
@@ -90,10 +84,6 @@ def make_target_check(
 
 def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckContent:
     """Return the check of all targets: a table, and a section for each distinct result."""
-    conclusion = None
-    if report.status is not PlanStatus.COMPUTING:
-        conclusion = choose_conclusion(report.status, report.reason, report.summary)
-
     affected = select_affected(report.targets)
     groups = group_by_changes(affected)
     details = []
@@ -105,10 +95,10 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckConten
         details.append(format_target_table(affected, groups, limit // 3))
 
     check = CheckContent(
-        title=truncate_with_hash(_format_plan_title(report, conclusion), NAME_LIMIT),
+        title=truncate_with_hash(_format_plan_title(report, report.conclusion), NAME_LIMIT),
         summary=_format_summary(report, report.targets, groups, limit, details=details),
         text=format_plan_text(groups, limit),
-        conclusion=conclusion,
+        conclusion=report.conclusion,
         annotations=make_annotations(report.targets),
         url=report.url,
     )

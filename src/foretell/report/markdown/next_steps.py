@@ -6,14 +6,13 @@ can *override* it. Errors can't be overridden.
 """
 
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion
-from foretell.model.finding import Check
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
+from foretell.model.rollup import list_blocking_verdicts
 from foretell.model.verdict import Verdict
 from foretell.reasons import Reason
 from foretell.report.markdown.escape import format_code, format_code_block
@@ -42,29 +41,20 @@ def format_next_steps(steps: Sequence[str], budget: int) -> str:
     return text
 
 
-def has_errors(report: CommitReport) -> bool:
-    """Return whether planning or a rule ended in an error, or a required check couldn't run."""
-    summary = report.summary
-    if report.failed_plans or summary.errored or summary.validation_errors:
-        return True
-    verdicts = _list_blocking_verdicts(report.targets)
-    return any(verdict.is_finding and verdict.rule == Check.NOT_CHECKED for verdict in verdicts)
-
-
 def explain_why_no_override_helps(report: CommitReport, retry: str) -> str:
-    """Return advice if overrides can't unblock the report, or else "".
+    """Return advice if the report `needs_fix`, or else "".
 
     The conditions are independent. Their order only selects the one that is mentioned.
 
     Args:
         retry: How to plan the commit again, such as "run the job again".
     """
-    if has_errors(report):
+    if report.has_errors:
         return (
             "An error can't be overridden. Fix it and push, or, if its cause is outside of the "
             f"repository, {retry}."
         )
-    for verdict in _list_blocking_verdicts(report.targets):
+    for verdict in list_blocking_verdicts(report.targets):
         if not verdict.override_requirement.role:
             return (
                 f"Fix what {format_code(verdict.rule)} denies, and push. Nobody can override it, "
@@ -99,7 +89,7 @@ def _list_fix_or_override(report: CommitReport) -> list[str]:
     commands = [
         _format_override_command(plan, verdict)
         for plan in report.plans
-        for verdict in _list_blocking_verdicts(plan.targets)
+        for verdict in list_blocking_verdicts(plan.targets)
     ]
     if not commands:
         return []
@@ -137,7 +127,3 @@ def format_manual_apply(apply_commands: Sequence[str]) -> str:
         "starts with `p2:`. Export the variables that the inventory lists in `env`, and add your "
         "job's `--file` or `--allow-provisioners`, if it has those."
     )
-
-
-def _list_blocking_verdicts(targets: Iterable[TargetRollup]) -> list[Verdict]:
-    return [verdict for rollup in targets for verdict in rollup.verdicts if verdict.blocks]

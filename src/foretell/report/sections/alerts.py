@@ -19,14 +19,14 @@ from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.result import join_notes
-from foretell.model.rollup import TargetRollup
+from foretell.model.rollup import TargetRollup, list_open_diagnostics
 from foretell.model.state import InvocationState
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.sentences import join_objects, reword_titles
 from foretell.report.changes.target_status import has_render_finding
 from foretell.report.sections.deletions import list_deletion_lines
-from foretell.report.sections.diagnostics import explain_diagnostic, list_open_diagnostics
+from foretell.report.sections.diagnostics import explain_diagnostic
 from foretell.report.sections.findings import FindingLine, list_finding_lines, sort_lines
 from foretell.report.sections.verdicts import list_verdict_lines
 

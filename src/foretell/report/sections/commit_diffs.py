@@ -10,13 +10,13 @@ A chart upgrade repeats its version in many places. The report shortens two of t
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from foretell.model.change import Effect, ResourceChange
+from foretell.model.change import DEPLOYER_KINDS, Effect, ResourceChange
 from foretell.model.impact import is_metadata
 from foretell.model.result import UNRENDERED
 from foretell.model.versions import NewVersions
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.sentences import name_object
-from foretell.report.changes.updates import DEPLOYER_KINDS, changes_only_versions
+from foretell.report.changes.updates import changes_only_versions
 from foretell.report.diffs.diff_groups import DiffGroup
 
 

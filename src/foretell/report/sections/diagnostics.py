@@ -7,8 +7,8 @@ docs/reference/unknown.md describes the reasons in detail.
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from foretell.model.diagnostic import Diagnostic, is_unknown
-from foretell.model.rollup import TargetRollup
+from foretell.model.diagnostic import Diagnostic
+from foretell.model.rollup import TargetRollup, list_open_diagnostics
 from foretell.reasons import Reason
 from foretell.report.changes.sentences import reword_titles
 
@@ -70,11 +70,6 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
     ),
     Reason.NEW_ERROR: Explanation("it fails to render", "Fix that error"),
 }
-
-
-def list_open_diagnostics(rollup: TargetRollup) -> list[Diagnostic]:
-    """Return the diagnostics that make a target unknown, in whole or in part."""
-    return [diagnostic for diagnostic in rollup.diagnostics if is_unknown([diagnostic])]
 
 
 def name_cause(rollup: TargetRollup) -> str:

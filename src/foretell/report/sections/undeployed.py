@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from foretell.model.finding import Severity
+from foretell.model.rollup import list_open_diagnostics
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.target_status import UNDEPLOYED
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
-from foretell.report.sections.diagnostics import list_open_diagnostics
 from foretell.report.sections.findings import FindingLine
 
 

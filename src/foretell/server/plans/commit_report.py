@@ -17,7 +17,7 @@ from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion, needs_comment
 from foretell.model.plan import DeploymentId, Plan, PlanRequest
 from foretell.model.plan_report import PlanReport
-from foretell.report.risk import assess_risk
+from foretell.planning.risk import assess_risk
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.store.postgres import Tx
 from foretell.server.store.pull_requests import PullRequestState

@@ -13,7 +13,7 @@ from foretell.model.commit import CommitReport, RepositoryRecord
 from foretell.model.plan import Plan, PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.summary import summarize
-from foretell.report.risk import assess_risk
+from foretell.planning.risk import assess_risk
 from foretell.server.store.postgres import Tx
 
 

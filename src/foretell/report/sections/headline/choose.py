@@ -15,12 +15,12 @@ from collections.abc import Sequence
 
 from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus
-from foretell.model.rollup import TargetRollup
+from foretell.model.rollup import TargetRollup, fails_on_assumption
 from foretell.model.summary import TargetCategory, classify_target
 from foretell.reasons import Reason
 from foretell.report.changes.applications import ApplicationChange
 from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.target_status import fails_on_assumption, is_unknown
+from foretell.report.changes.target_status import is_unknown
 from foretell.report.sections.diagnostics import name_cause
 from foretell.report.sections.headline.changes import describe_main_change
 from foretell.report.sections.headline.context import HeadlineContext, Occurrence, join_files

@@ -15,17 +15,13 @@ from foretell.model.change import ResourceChange
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.impact import qualify_kind
 from foretell.model.invocation import Status
-from foretell.model.rollup import TargetRollup
+from foretell.model.rollup import TargetRollup, fails_on_assumption
 from foretell.model.verdict import VerdictStatus
 from foretell.report.changes.application_names import is_stack
 from foretell.report.changes.applications import ApplicationChange
 from foretell.report.changes.destinations import join_applications
 from foretell.report.changes.quoting import quote_name
-from foretell.report.changes.target_status import (
-    fails_on_assumption,
-    has_render_finding,
-    list_unexplained_refusals,
-)
+from foretell.report.changes.target_status import has_render_finding, list_unexplained_refusals
 from foretell.report.sections.deletions import loses_data
 from foretell.report.sections.headline.changes import describe_removal
 from foretell.report.sections.headline.context import HeadlineContext, Occurrence, join_files
