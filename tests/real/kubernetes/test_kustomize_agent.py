@@ -267,6 +267,37 @@ async def test_errors_have_a_reason_and_no_secret(planner: Planner, field, messa
     assert "foretell-process" not in error.value.message
 
 
+async def test_errors_are_masked_with_the_names_of_each_plan(planner: Planner) -> None:
+    replacement = {
+        "source": {
+            "kind": "ConfigMap",
+            "fieldPath": "data.greeting",
+            "options": {"delimiter": "/", "index": 1},
+        },
+        "targets": [{"select": {"kind": "ConfigMap"}}],
+    }
+    files = {
+        "app/kustomization.yaml": "resources: [web.yaml]",
+        "app/web.yaml": manifest("ConfigMap", "web", data={"greeting": CANARY}),
+    }
+    edits = {
+        "app/kustomization.yaml": dump({"resources": ["web.yaml"], "replacements": [replacement]})
+    }
+    context = planner.make_context(files, edits, path="app")
+
+    async def get_error(settings: CompareSettings) -> str:
+        with pytest.raises(AgentRejected, match="out of bounds") as error:
+            await plan_until_done(KustomizeAgent(planner.tools), replace(context, compare=settings))
+        return error.value.message
+
+    # Concurrent plans share a run of kustomize, and its error, if their cache keys are equal.
+    plain, masked = await asyncio.gather(
+        get_error(CompareSettings()), get_error(CompareSettings(mask_names=("greeting",)))
+    )
+    assert CANARY in plain
+    assert CANARY not in masked
+
+
 async def test_a_directory_of_manifests_is_read_with_its_subdirectories(planner: Planner) -> None:
     files = {"cluster/web.yaml": DEPLOYMENT, "cluster/values.yaml": "replicas: 1"}
     edits = {

@@ -58,9 +58,9 @@ class Work:
 def work(monkeypatch: pytest.MonkeyPatch) -> Work:
     work, send = Work(), SandboxPool._send_request
 
-    async def build(tools: Any, build: Any, timeout: Any) -> Any:
+    async def build(tools: Any, build: Any, *arguments: Any) -> Any:
         work.builds[build.directories[0], b"originAnnotations" in build.files[ROOT_FILE]] += 1
-        return await run_kustomize(tools, build, timeout)
+        return await run_kustomize(tools, build, *arguments)
 
     async def send_request(self: Any, request: bytes, name: str, timeout: Any = None) -> bytes:
         if len(request) > len(CRD):

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from foretell.kubernetes.kustomize.build import KustomizeBuild
 from foretell.kubernetes.kustomize.cli import _format_error
+from foretell.secrets.names import DEFAULT_NAMES
 
 
 def test_the_log_line_of_kubectl_is_reduced_to_its_error() -> None:
@@ -12,4 +13,5 @@ def test_the_log_line_of_kubectl_is_reduced_to_its_error() -> None:
         rb' err="no \"a\" in ../k0: map[password:canary]"'
     )
     build = KustomizeBuild(directories=["apps"])
-    assert _format_error(output + b"\n", Path("/build"), build) == 'no "a" in apps: map…'
+    message = _format_error(output + b"\n", Path("/build"), build, DEFAULT_NAMES)
+    assert message == 'no "a" in apps: map…'

@@ -25,6 +25,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
 from foretell.secrets.masking import Secrets
+from foretell.secrets.names import SecretNames
 from foretell.system.isolation.process import Limits, run
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.output import tail
@@ -65,7 +66,7 @@ _NOISE = re.compile(
 
 
 async def run_kustomize(
-    tools: AgentTools, build: KustomizeBuild, timeout: timedelta
+    tools: AgentTools, build: KustomizeBuild, timeout: timedelta, secret_names: SecretNames
 ) -> RenderResult:
     """Run kustomize, and return each rendered object with the path of its source file.
 
@@ -84,7 +85,9 @@ async def run_kustomize(
         completed = await run([*argv, ROOT_DIRECTORY], limits=limits, cwd=directory, env=env)
 
     if completed.returncode != 0:
-        reason = await tools.isolation.run(_format_error, completed.stderr, directory, build)
+        reason = await tools.isolation.run(
+            _format_error, completed.stderr, directory, build, secret_names
+        )
         raise RendererError(f"kustomize could not build {build.directories[0]}: {reason}")
 
     # Parsing doesn't need the files' content, so don't send it to the sandbox.
@@ -172,18 +175,21 @@ def _unquote_error(match: re.Match[str]) -> str:
         return match[1]
 
 
-def _format_error(output: bytes, directory: Path, build: KustomizeBuild) -> str:
+def _format_error(
+    output: bytes, directory: Path, build: KustomizeBuild, secret_names: SecretNames
+) -> str:
     """Return kustomize's error without secrets and quoted file content.
 
     >>> build = KustomizeBuild(directories=["apps/prod", "apps/base"])
-    >>> _format_error(b"Error: ../k1 has map[password:hunter2]", Path("/build"), build)
+    >>> output = b"Error: ../k1 has map[password:hunter2]"
+    >>> _format_error(output, Path("/build"), build, SecretNames())
     'apps/base has map…'
     """
     text = _LOG_LINE.sub(_unquote_error, output.decode("utf-8", "replace"))
     text = _QUOTED_INPUT.sub("…", _NOISE.sub("", text))
     text = _restore_paths_in_error(text, directory, build)
 
-    secrets = Secrets()
+    secrets = Secrets(secret_names)
     for content in build.files.values():
         collect_secrets(content.decode("utf-8", "replace"), secrets)
     return tail(secrets.mask_text(text), _MAX_ERROR_LENGTH)

@@ -30,6 +30,7 @@ from foretell.kubernetes.sources.rendering import RenderContext, check_render_si
 from foretell.kubernetes.sources.specs import Directory, Release
 from foretell.model.digest import digest
 from foretell.reasons import Reason
+from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.reads import Reads
 
@@ -220,32 +221,39 @@ async def _run_cached(
         included = (document for document in documents if not document.skips_post_renderers)
         files[file] = join_documents(included).encode()
 
+    secret_names = get_name_patterns(context.compare)
+
     async def run() -> RenderResult:
         async with context.shared_state.tool_semaphore:
             build_with_charts = replace(build, files=files)
-            return await run_kustomize(context.tools, build_with_charts, context.config.timeout)
+            return await run_kustomize(
+                context.tools, build_with_charts, context.config.timeout, secret_names
+            )
 
     cache = context.tools.cache
-    output = _find_unpatched_output(cache, build, files)
+    output = _find_unpatched_output(cache, build, files, secret_names)
     if output is None:
-        output = await cache.get_or_create(_make_cache_key(build, files), run)
+        output = await cache.get_or_create(_make_cache_key(build, files, secret_names), run)
     return replace(output, documents=(*skipped, *output.documents))
 
 
-def _make_cache_key(build: KustomizeBuild, files: Mapping[str, bytes]) -> str:
+def _make_cache_key(
+    build: KustomizeBuild, files: Mapping[str, bytes], secret_names: SecretNames
+) -> str:
     # The original paths affect the output only if annotations show them.
     shown_paths: object = build.origins if build.annotation_options else []
-    return digest("kustomize", [*files], *files.values(), shown_paths)
+    # Concurrent callers with the same key share an error, which is masked with these names.
+    return digest("kustomize", [*files], *files.values(), shown_paths, repr(secret_names))
 
 
 def _find_unpatched_output(
-    cache: MemoryCache, build: KustomizeBuild, files: Mapping[str, bytes]
+    cache: MemoryCache, build: KustomizeBuild, files: Mapping[str, bytes], secret_names: SecretNames
 ) -> RenderResult | None:
     """Return the output of an earlier build that lacks only patches which select nothing."""
     if not (patches := build.deployer_patches):
         return None
     output: RenderResult | None = cache.find(
-        _make_cache_key(build, {**files, ROOT_FILE: patches.unpatched})
+        _make_cache_key(build, {**files, ROOT_FILE: patches.unpatched}, secret_names)
     )
     if output is None or output.problems or patches.select_any(output.documents):
         return None
