@@ -4,6 +4,7 @@ import json
 import shutil
 import socket
 from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -12,10 +13,11 @@ import pytest
 from foretell.kubernetes.helmfile import agent
 from foretell.kubernetes.helmfile.agent import HelmfileAgent
 from foretell.kubernetes.helmfile.build import Build
+from foretell.model.inventory import CompareSettings
 from foretell.model.result import Done
 from foretell.reasons import Reason
 from foretell.system.settings import make_settings
-from foretell.testing.agents import agent_tools
+from foretell.testing.agents import agent_tools, plan_until_done
 from tests.support.git import Files
 from tests.support.kubernetes.gitops import (
     CANARY,
@@ -254,6 +256,17 @@ async def test_a_broken_helmfile_is_an_error(planner: Planner) -> None:
     done = await plan(planner, helmfile(release()), edits)
     assert "helmfile failed" in done.failure
     assert "prod.yaml" in done.failure
+
+
+async def test_an_error_is_masked_with_the_configured_names(planner: Planner) -> None:
+    files = {**FILES, **helmfile(release()), "prod.yaml": f"size: small\ngreeting: {CANARY}"}
+    edits = {"web.yaml.gotmpl": '{{ fail (print "invalid greeting " .Values.greeting) }}'}
+    context = planner.make_context(files, edits, path=FILE, environment="prod")
+    context = replace(context, compare=CompareSettings(mask_names=("greeting",)))
+
+    done, _ = await plan_until_done(HelmfileAgent(planner.tools), context)
+    assert "invalid greeting ***" in done.failure
+    assert CANARY not in repr(done)
 
 
 async def test_a_chart_of_a_helmfile_that_is_already_broken_is_unknown(planner: Planner) -> None:

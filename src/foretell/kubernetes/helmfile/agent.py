@@ -33,6 +33,7 @@ from foretell.kubernetes.sources.config import DirectoryConfig, make_config_read
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
+from foretell.secrets.names import get_name_patterns
 from foretell.system.reads import Changes
 from foretell.system.tool_log import explain_tools
 from foretell.text.wording import join_names
@@ -126,11 +127,11 @@ class HelmfileAgent(ManifestsAgent):
         async with self._semaphore:
             build = await build_helmfile(
                 self.tools,
-                checkout.root,
-                checkout.path,
+                checkout,
                 environment=config.environment,
                 timeout=config.timeout,
                 tries_variables=tries_variables,
+                secret_names=get_name_patterns(side.context.compare),
             )
         return await self.tools.isolation.run(
             read_releases,

@@ -42,6 +42,8 @@ from foretell.kubernetes.helmfile.values_files import (
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
 from foretell.secrets.masking import Secrets
+from foretell.secrets.names import SecretNames
+from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.isolation.landlock import OpenedFiles, can_confine
 from foretell.system.isolation.process import CompletedProcess
 from foretell.system.isolation.scratch import get_scratch_directory
@@ -129,22 +131,25 @@ class _Runs:
 
 async def build_helmfile(
     tools: AgentTools,
-    root: Path,
-    path: str,
+    checkout: CheckoutTree,
     *,
     environment: str,
     timeout: timedelta,
     tries_variables: bool,
+    secret_names: SecretNames,
 ) -> Build:
-    """Evaluate the file or directory `path` of the checkout `root`.
+    """Evaluate the file or directory at the checkout's `path`.
 
     Args:
         tries_variables: Make the third run, which sets `has_hidden_variable`.
+        secret_names: Identifies the values to mask in an error message.
 
     Raises:
         AgentRejected: The path doesn't exist.
         MachineFailure: This machine can't run helmfile, or can't watch the files that it opens.
     """
+    root = checkout.root
+    path = checkout.path
     if not safe_join(root, path).exists():
         raise AgentRejected(f"{path} doesn't exist: check the path")
     if not (can_confine() or tools.settings.runs_unconfined_helmfile):
@@ -172,7 +177,7 @@ async def build_helmfile(
 
         edited = {file: copy.edited[file] for file in opened & copy.edited.keys()}
         build = Build(opened=opened, edited=edited, is_version_0=runs.command.is_version_0)
-        build = await tools.isolation.run(_read_outputs, copy.root, build, runs)
+        build = await tools.isolation.run(_read_outputs, copy.root, build, runs, secret_names)
         if build.failure or not tries_variables:
             return build
 
@@ -221,12 +226,13 @@ def _prepare_embedding(copy: Path, output: bytes) -> None:
     wrap_templates(copy, states)
 
 
-def _read_outputs(copy: Path, build: Build, runs: _Runs) -> Build:
+def _read_outputs(copy: Path, build: Build, runs: _Runs, secret_names: SecretNames) -> Build:
     """Add the states to the build, or its failure."""
     if runs.last.returncode == _NO_RELEASES:
         return build
     if runs.last.returncode != 0:
-        message = f"helmfile failed: {_format_error(runs.last.stderr, copy, build.opened)}"
+        reason = _format_error(runs.last.stderr, copy, build.opened, secret_names)
+        message = f"helmfile failed: {reason}"
         return replace(build, failure=message, is_error=_fails_deployment(build, message))
 
     try:
@@ -258,9 +264,11 @@ def _fails_deployment(build: Build, helmfile_error: str) -> bool:
     return build.has_only_real_inputs
 
 
-def _format_error(output: bytes, copy: Path, opened: Collection[str]) -> str:
+def _format_error(
+    output: bytes, copy: Path, opened: Collection[str], secret_names: SecretNames
+) -> str:
     text = _QUOTED_INPUT.sub("…", output.decode(errors="replace").replace(f"{copy}/", ""))
-    secrets = Secrets()
+    secrets = Secrets(secret_names)
     for path in opened:
         for name in (path, path + ORIGINAL_SUFFIX):
             collect_secrets(read_input(copy, name).decode(errors="replace"), secrets)
