@@ -29,6 +29,7 @@ from foretell.model.result import Done, Pending, Unsupported, find_kind_problem
 from foretell.model.rule_input import RESERVED_INPUT_KEYS
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log
+from foretell.system.target_secrets import collect_target_secrets
 from foretell.system.tool_log import explain_tools, report_activity
 from foretell.text.wording import pluralize
 
@@ -99,7 +100,7 @@ async def abandon_invocation(agents: Agents, invocation: Invocation) -> None:
     Ignores errors, even those of a broken plug-in: the sweep removes the rest later.
     """
     if agent := agents.find(invocation.context.agent.type):
-        with suppress(Exception):
+        with suppress(Exception), collect_target_secrets():
             await agent.abandon(_make_attempt_context(invocation), invocation.state)
 
 
@@ -135,7 +136,7 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
     context = _make_attempt_context(invocation)
     identifier = str(context.side.resource.get("identifier"))
     with explain_tools(f"target {identifier}"), report_activity(identifier):
-        outcome: object = await agent.plan(context, invocation.state)
+        outcome = await agent.plan_masked(context, invocation.state)
 
     match outcome:
         case Pending():
@@ -148,8 +149,6 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
                 if problem := find_kind_problem(done.results, RESERVED_INPUT_KEYS):
                     return FinalStatus(Status.ERRORED, AgentRejected.reason, problem)
             return add_baseline(await add_missing_diffs(outcome), context, agent)
-        case _:  # a third-party agent can return anything
-            raise TypeError
 
 
 def _requeue_with_backoff(invocation: Invocation, clock: Clock, error: AgentUnavailable) -> Requeue:

@@ -22,6 +22,7 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.model.secret_reference import read_secret_reference
+from foretell.system.target_secrets import add_target_secrets
 from foretell.system.tree import is_inside_any
 
 _RESERVED_PREFIX = "FORETELL_"
@@ -70,8 +71,14 @@ class SecretResolver:
         """Return `value` with its references resolved, and the secrets that are now in it.
 
         A file's trailing newline is removed. Raises AgentRejected if a secret is missing or its
-        reference isn't allowed.
+        reference isn't allowed. The secrets are masked in the current target's messages.
         """
+        resolved = self.resolve_unmasked(value)
+        add_target_secrets(resolved.secrets)
+        return resolved
+
+    def resolve_unmasked(self, value: Any) -> ResolvedValue:
+        """Like `resolve`, for a caller that decides itself which of the values to mask."""
         secrets: set[str] = set()
         resolved = self._replace_references(value, secrets)
         return ResolvedValue(resolved, frozenset(secrets))

@@ -118,7 +118,7 @@ async def _render_target(runner: PlanRunner, context: DispatchContext) -> list[R
     as_new = replace(context, current=None, revisions=None, compare=compare)
     try:
         async with runner.concurrency:
-            outcome = await agent.plan(as_new, None)
+            outcome = await agent.plan_masked(as_new, None)
     except ForetellError as error:
         outcome = Done((), failure=error.message)
     assert isinstance(outcome, Done)

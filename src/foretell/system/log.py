@@ -13,7 +13,11 @@ from structlog.typing import EventDict, ExcInfo, Processor
 from foretell.secrets.masking import Secrets
 from foretell.system import tool_log
 from foretell.system.settings import Settings
+from foretell.system.target_secrets import (
+    list_target_secrets,
+)
 from foretell.text.invisible import escape_invisible
+from foretell.text.nested import map_strings
 
 
 class _ForwardingHandler(logging.Handler):
@@ -48,6 +52,8 @@ def configure_logging(settings: Settings, renderer: Processor | None = None) -> 
         return escape_invisible(secrets.mask_text(text))
 
     def sanitize_event(_logger: object, _level: str, event: EventDict) -> EventDict:
+        if values := list_target_secrets():
+            event = map_strings(event, Secrets(values=values).mask_text)
         return {
             key: sanitize(value) if isinstance(value, str) else value
             for key, value in event.items()

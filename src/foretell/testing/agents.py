@@ -162,7 +162,7 @@ async def _resume_until_done(
 ) -> tuple[Done, list[Pending]]:
     pending_outcomes: list[Pending] = []
     for _ in range(MAX_CALLS):
-        match await agent.plan(context, state):
+        match await agent.plan_masked(context, state):
             case Done() as done:
                 return done, pending_outcomes
             case Pending() as pending:
@@ -213,7 +213,7 @@ class AgentContract:
             assert pending.after >= timedelta(0)
 
     async def test_abandon_can_be_repeated(self, case: AgentCase) -> None:
-        outcome = await case.agent.plan(case.valid, None)
+        outcome = await case.agent.plan_masked(case.valid, None)
         state = outcome.state if isinstance(outcome, Pending) else None
         await case.agent.abandon(case.valid, state)
         await case.agent.abandon(case.valid, state)
@@ -223,7 +223,7 @@ class AgentContract:
 
     async def test_sweep_keeps_the_objects_of_running_invocations(self, case: AgentCase) -> None:
         context = case.valid
-        await case.agent.plan(context, None)
+        await case.agent.plan_masked(context, None)
         leftovers = await case.agent.sweep(
             context.side.agent_config, timedelta(0), frozenset({context.invocation_id})
         )

@@ -107,9 +107,9 @@ async def test_responses_match_the_published_schema(
     for status in ("pending", "planning", "planned_and_finished", "errored", "policy_override"):
         harness.update_script(statuses=(status,))
         context = harness.make_context(id=f"i-{status}")
-        pending = await harness.agent.plan(context, None)
+        pending = await harness.agent.plan_masked(context, None)
         assert isinstance(pending, Pending)
-        await harness.agent.plan(context, pending.state)
+        await harness.agent.plan_masked(context, pending.state)
         run = harness.fake.runs[-1]
         await harness.agent._get_client("https://app.terraform.io", TOKEN).get_run(run.id)
     await harness.agent.sweep(

@@ -50,7 +50,7 @@ async def test_the_example_compares_two_overlays(agent_class: Any, tmp_path: Pat
         context = make_context(
             "overlay", current=make_side({"path": old}), proposed=make_side({"path": new})
         )
-        outcome = await agent_class(tools).plan(context, None)
+        outcome = await agent_class(tools).plan_masked(context, None)
     assert isinstance(outcome, Done)
     (change,) = outcome.results[0].resources
     assert (change.action, change.name) == (Action.MODIFY, "web")
@@ -64,7 +64,7 @@ async def test_an_error_of_the_tool_is_an_error(agent_class: Any, tmp_path: Path
     )
     async with agent_tools(trusted=True) as tools:
         with pytest.raises(AgentRejected, match=r"cannot build .*: no kustomization"):
-            await agent_class(tools).plan(context, None)
+            await agent_class(tools).plan_masked(context, None)
 
 
 async def test_a_server_reads_only_directories_in_its_settings(
@@ -75,4 +75,4 @@ async def test_a_server_reads_only_directories_in_its_settings(
     )
     async with agent_tools() as tools:
         with pytest.raises(AgentRejected, match="FORETELL_CHART_ROOTS"):
-            await agent_class(tools).plan(context, None)
+            await agent_class(tools).plan_masked(context, None)

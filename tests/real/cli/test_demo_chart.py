@@ -59,7 +59,9 @@ async def test_each_resource_changes_as_described(tools: AgentTools, tmp_path: P
     agent = HelmAgent(tools)
     actions, problems = {}, set()
     for name, side in head.items():
-        outcome = await agent.plan(make_context("helm", current=base[name], proposed=side), None)
+        outcome = await agent.plan_masked(
+            make_context("helm", current=base[name], proposed=side), None
+        )
         assert isinstance(outcome, Done)
         manifest = outcome.results[0]
         actions[name] = {change.kind: str(change.action) for change in manifest.resources}

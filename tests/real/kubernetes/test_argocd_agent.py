@@ -290,7 +290,7 @@ async def test_a_hydrated_application_is_compared_on_its_hydrated_branch(
     (rendered,) = argo_cd.get_manifests("foretell", "web")
     assert rendered["data"] == {"color": "blue"}  # the dry source, which isn't what is deployed
     context = make_context("argo-cd", current=None, proposed=make_side(harness.config(template)))
-    assert isinstance(await harness.agent.plan(context, None), Unsupported)
+    assert isinstance(await harness.agent.plan_masked(context, None), Unsupported)
     repository.switch("proposal")
     repository.write("hydrated/config.yaml", FILES["plain/config.yaml"].replace("blue", "green"))
     commit = {"repository": repository.address, "commit": repository.commit()}

@@ -128,7 +128,7 @@ async def run_plan(
         current=make_side(config, tag="v1", checkout=current, **overrides) if current else None,
         proposed=make_side(config, tag="v2", checkout=checkout, **overrides),
     )
-    outcome = await HelmAgent(tools).plan(context, None)
+    outcome = await HelmAgent(tools).plan_masked(context, None)
     assert isinstance(outcome, Done)
     return outcome
 
@@ -192,7 +192,7 @@ async def test_ignored_differences_are_no_change_and_masked_values_are_in_no_res
     )
     outcomes = []
     for compare in settings:
-        outcome = await HelmAgent(tools).plan(replace(context, compare=compare), None)
+        outcome = await HelmAgent(tools).plan_masked(replace(context, compare=compare), None)
         assert isinstance(outcome, Done)
         assert "quietly" not in repr(outcome)
         manifest = index_by_kind(outcome)["manifest"]
@@ -233,7 +233,9 @@ async def test_an_unknown_current_side_is_a_new_target(tools: AgentTools, charts
 @HELM_4_ONLY
 async def test_a_removed_target_deletes_everything(tools: AgentTools, charts: Charts) -> None:
     side = make_side(CONFIG, checkout=charts.commit())
-    outcome = await HelmAgent(tools).plan(make_context("helm", current=side, proposed=None), None)
+    outcome = await HelmAgent(tools).plan_masked(
+        make_context("helm", current=side, proposed=None), None
+    )
     assert isinstance(outcome, Done)
     assert {change.action for change in index_by_kind(outcome)["manifest"].resources} == {
         Action.DELETE
@@ -247,7 +249,7 @@ async def test_a_changed_secret_shows_without_its_value(tools: AgentTools, chart
         make_side(config, checkout=checkout, variables={"password": password})
         for password in ("old-hunter2", {"env": "TOKEN"})
     ]
-    outcome = await HelmAgent(tools).plan(
+    outcome = await HelmAgent(tools).plan_masked(
         make_context("helm", current=sides[0], proposed=sides[1]), None
     )
     assert isinstance(outcome, Done)
@@ -542,7 +544,7 @@ async def test_the_same_inputs_are_rendered_once_for_all_targets(
         )
         for number in range(10)
     ]
-    await asyncio.gather(*(agent.plan(context, None) for context in contexts))
+    await asyncio.gather(*(agent.plan_masked(context, None) for context in contexts))
     assert agent.shared.helm.run_count == 3
 
 
@@ -703,7 +705,7 @@ async def test_a_change_names_its_template_in_the_pull_requests_repository(
             side = make_side({**chart, "revision": checkout.revision}, tag="v2")
             head = CommitRef("acme", repo, checkout.revision, 7)
             context = replace(make_context("helm", current=None, proposed=side), head=head)
-            outcome = await HelmAgent(tools).plan(context, None)
+            outcome = await HelmAgent(tools).plan_masked(context, None)
             assert isinstance(outcome, Done)
             files = {
                 resource.kind: resource.file
@@ -727,7 +729,7 @@ async def test_head_and_its_branch_are_one_commit_in_a_plan(
         current, proposed = make_side(config), make_side(config | {"revision": "main"})
         for plan in ("p-1", "p-2"):
             context = make_context("helm", current=current, proposed=proposed, plan=plan)
-            outcome = await agent.plan(context, None)
+            outcome = await agent.plan_masked(context, None)
             assert isinstance(outcome, Done)
             assert outcome.results[0].has_changes is False
             renders.add(outcome.results[0].proposed)

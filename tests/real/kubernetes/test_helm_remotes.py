@@ -40,7 +40,7 @@ HELM_4_ONLY = pytest.mark.parametrize("tools", ["helm4"], indirect=True)
 
 async def run_plan(tools: AgentTools, config: JsonObject) -> Done:
     context = make_context("helm", current=None, proposed=make_side(config), plan=str(uuid4()))
-    outcome = await HelmAgent(tools).plan(context, None)
+    outcome = await HelmAgent(tools).plan_masked(context, None)
     assert isinstance(outcome, Done)
     return outcome
 
@@ -144,11 +144,11 @@ async def test_errors_do_not_confirm_a_guessed_repository_password(
     config = {"chart": "web", "repoURL": address, "revision": "1.2.3"}
     side = make_side(config, variables={"password": {"env": "PASSWORD"}})
     with pytest.raises(AgentRejected, match=rf"is it {PASSWORD}\?"):
-        await HelmAgent(tools).plan(make_context("helm", current=None, proposed=side), None)
+        await HelmAgent(tools).plan_masked(make_context("helm", current=None, proposed=side), None)
     assert f"Basic {base64.b64encode(f'reader:{PASSWORD}'.encode()).decode()}" in remote.credentials
     side = replace(side, request_config={"revision": PASSWORD})
     with pytest.raises(AgentRejected, match=rf"chart web {PASSWORD}"):
-        await HelmAgent(tools).plan(make_context("helm", current=None, proposed=side), None)
+        await HelmAgent(tools).plan_masked(make_context("helm", current=None, proposed=side), None)
 
 
 def publish_release(
@@ -283,8 +283,10 @@ async def test_two_versions_without_a_revision_are_rendered_from_one_chart(
     config = {"chart": str(archive.parent / "web")}
     old, new = make_side(config, tag="v1"), make_side(config, tag="v2")
     agent = HelmAgent(tools)
-    outcome = await agent.plan(make_context("helm", current=old, proposed=new), None)
-    same = await agent.plan(make_context("helm", current=old, proposed=old, plan="p-2"), None)
+    outcome = await agent.plan_masked(make_context("helm", current=old, proposed=new), None)
+    same = await agent.plan_masked(
+        make_context("helm", current=old, proposed=old, plan="p-2"), None
+    )
     assert isinstance(outcome, Done)
     assert isinstance(same, Done)
     assert "both versions are rendered from web as it is now" in outcome.message
@@ -356,5 +358,7 @@ async def test_a_version_range_is_resolved_once_for_both_sides(
         sides.append(make_side(config, checkout=Checkout(str(directory), "")))
     agent = HelmAgent(replace(tools, settings=replace(tools.settings, unlisted_sources=True)))
     for plan_count, plan in enumerate(("p-1", "p-2"), start=1):
-        await agent.plan(make_context("helm", current=sides[0], proposed=sides[1], plan=plan), None)
+        await agent.plan_masked(
+            make_context("helm", current=sides[0], proposed=sides[1], plan=plan), None
+        )
         assert remote.paths.count("/index.yaml") == plan_count

@@ -104,7 +104,7 @@ class Release:
         settings = make_settings(helm=self.helm, cache_dir=self.directory / "cache")
         async with agent_tools(settings, trusted=True) as tools:
             context = make_context("helm", current=current, proposed=proposed)
-            outcome = await HelmAgent(tools).plan(context, None)
+            outcome = await HelmAgent(tools).plan_masked(context, None)
         assert isinstance(outcome, Done)
         return outcome
 

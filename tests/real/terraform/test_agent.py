@@ -383,7 +383,7 @@ async def test_a_removed_target_shows_what_would_be_destroyed(harness: Terraform
     harness.write(resource_block())
     side = make_side(harness.config, tag=harness.commit())
     context = make_context("terraform", current=side, proposed=None)
-    outcome = await TerraformAgent(harness.tools).plan(context, None)
+    outcome = await TerraformAgent(harness.tools).plan_masked(context, None)
     assert isinstance(outcome, Done)
     assert [action for _, action, _ in list_changes(outcome)] == ["delete"]
 

@@ -192,7 +192,7 @@ async def poll_until_settled(
     """Plan until the outcome isn't pending, as the engine does, and return all pending ones too."""
     rounds: list[Pending] = []
     for number in range(attempt, attempt + 200):
-        outcome = await harness.agent.plan(replace(context, attempt=number), state)
+        outcome = await harness.agent.plan_masked(replace(context, attempt=number), state)
         if not isinstance(outcome, Pending):
             return outcome, rounds
         rounds.append(outcome)

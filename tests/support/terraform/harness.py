@@ -80,7 +80,7 @@ class TerraformHarness:
     async def plan_commit(self, commit: str, config: JsonObject, **options: Any) -> Done:
         side = make_side(config, checkout=Checkout(str(self.repository), commit), **options)
         context = make_context("terraform", current=None, proposed=side)
-        outcome = await TerraformAgent(self.tools).plan(context, None)
+        outcome = await TerraformAgent(self.tools).plan_masked(context, None)
         assert isinstance(outcome, Done)
         return outcome
 

@@ -103,7 +103,7 @@ async def test_every_value_may_be_a_template(tools: AgentTools) -> None:
         },
     )
     with pytest.raises(AgentRejected, match="as its config says"):
-        await agent.plan(make_context("test-runner", current=None, proposed=side), None)
+        await agent.plan_masked(make_context("test-runner", current=None, proposed=side), None)
 
 
 async def test_a_config_without_templates_is_not_rendered(tools: AgentTools) -> None:

@@ -26,6 +26,7 @@ from foretell.inventory.validation import FieldError, describe_field_errors
 from foretell.model.context import Side
 from foretell.model.plan import JsonObject, WorkspaceId
 from foretell.model.secret_reference import read_secret_reference
+from foretell.system.target_secrets import add_target_secrets
 from foretell.text.nested import get_field
 
 M = TypeVar("M", bound=BaseModel)
@@ -126,6 +127,7 @@ class ConfigReader(Generic[M]):
         # A credential must also be masked if it comes from a template instead of a reference.
         values = {get_field(resolved.value, *path) for path in self.secret_paths}
         credentials = {value for value in values if isinstance(value, str) and value}
+        add_target_secrets([*resolved.secrets, *credentials, *resolved.placeholders])
         return replace(resolved, secrets=resolved.secrets | credentials)
 
     def read(self, config: JsonObject) -> M:

@@ -1,12 +1,13 @@
-"""Convert errors to AgentErrors, and mask the secrets in their messages.
+"""Convert errors to AgentErrors, and mask the secrets in the messages that leave an agent.
 
-The type decides what happens next: AgentUnavailable is retried, and AgentRejected is final.
+An error's type decides the next step: AgentUnavailable is retried, and AgentRejected is final.
 """
 
 import errno
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 
 from foretell.errors import (
     AgentError,
@@ -15,8 +16,10 @@ from foretell.errors import (
     ForetellError,
     MachineFailure,
 )
+from foretell.model.result import Done, KindResult, Outcome, Pending, Unsupported
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
+from foretell.system.target_secrets import collect_target_secrets, list_target_secrets
 
 _MAX_LOCAL_ATTEMPTS = 3
 _MAX_SERVER_ATTEMPTS = 5
@@ -96,24 +99,74 @@ def mask_quoted_secrets(
 def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]:
     """Reraise a ForetellError or OSError as an AgentError, with `prefix` added and secrets masked.
 
-    A ForetellError isn't kept as the cause, because a traceback would show its unmasked message.
+    It masks the secrets that the block or its target has resolved, and any further `secrets`. A
+    ForetellError isn't kept as the cause, because a traceback would show its unmasked message.
     """
-    try:
-        yield
-    except AgentUnavailable as error:
-        message = prefix + Secrets(values=secrets).mask_text(error.message)
-        raise AgentUnavailable(
-            message, reason=error.reason, retry_after=error.retry_after
-        ) from None
-    except RendererError as error:
-        raise RendererError(prefix + error.message, reason=error.reason) from None
-    except ForetellError as error:  # must follow its two subclasses above
-        reason = error.reason if isinstance(error, AgentError) else None
-        message = prefix + Secrets(values=secrets).mask_text(str(error))
-        error_type = MachineFailure if isinstance(error, MachineFailure) else AgentRejected
-        raise error_type(message, reason=reason) from None
-    except OSError as error:
-        message = f"{prefix}{error.strerror or type(error).__name__} on this machine"
-        if error.errno in _TEMPORARY_ERRORS:
-            raise AgentUnavailable(message) from error
-        raise AgentRejected(message, reason="internal") from error
+
+    def mask(message: str) -> str:
+        return prefix + Secrets(values=list_target_secrets().union(secrets)).mask_text(message)
+
+    with collect_target_secrets():
+        try:
+            yield
+        except AgentUnavailable as error:
+            raise AgentUnavailable(
+                mask(error.message), reason=error.reason, retry_after=error.retry_after
+            ) from None
+        except RendererError as error:
+            raise RendererError(prefix + error.message, reason=error.reason) from None
+        except ForetellError as error:  # must follow its two subclasses above
+            reason = error.reason if isinstance(error, AgentError) else None
+            error_type = MachineFailure if isinstance(error, MachineFailure) else AgentRejected
+            raise error_type(mask(str(error)), reason=reason) from None
+        except OSError as error:
+            message = mask(f"{error.strerror or type(error).__name__} on this machine")
+            if error.errno in _TEMPORARY_ERRORS:
+                raise AgentUnavailable(message) from error
+            raise AgentRejected(message, reason="internal") from error
+
+
+def mask_outcome(outcome: Outcome) -> Outcome:
+    """Mask the target's secrets in an outcome's messages. The agent must mask its diffs."""
+    collected = Secrets(values=list_target_secrets())
+    if isinstance(outcome, Pending | Unsupported):
+        return replace(outcome, message=collected.mask_text(outcome.message))
+    return _mask_done(outcome, collected)
+
+
+def _mask_done(done: Done, collected: Secrets) -> Done:
+    unmasked = (result.unmasked for result in done.results if result.unmasked)
+    rendered = Secrets(values=(value for result in unmasked for value in result.secrets))
+
+    def mask(text: str) -> str:
+        # An author controls the rendered secrets, and must not be able to hide a name with one.
+        return text and rendered.mask_title(collected.mask_text(text))
+
+    diagnostics = tuple(
+        replace(
+            diagnostic,
+            subject=mask(diagnostic.subject),
+            detail=mask(diagnostic.detail),
+            suggestion=mask(diagnostic.suggestion),
+        )
+        for diagnostic in done.diagnostics
+    )
+    return replace(
+        done,
+        failure=mask(done.failure),
+        notes=tuple(map(mask, done.notes)),
+        diagnostics=diagnostics,
+        results=tuple(map(_share_secrets_with_rules, done.results)),
+        applications={
+            name: _mask_done(application, collected)
+            for name, application in done.applications.items()
+        },
+    )
+
+
+def _share_secrets_with_rules(result: KindResult) -> KindResult:
+    """Add the target's secrets to those that are masked in the messages of rules."""
+    if result.unmasked is None:
+        return result
+    secrets = result.unmasked.secrets | list_target_secrets()
+    return replace(result, unmasked=replace(result.unmasked, secrets=secrets))

@@ -12,8 +12,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Protocol
+from typing import Protocol, final
 
+from foretell.engine.agent.errors import mask_errors, mask_outcome
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.template import Templates
 from foretell.model.context import DispatchContext
@@ -27,6 +28,7 @@ from foretell.system.clock import Clock
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.rate_limit import RateLimiter
+from foretell.system.target_secrets import collect_target_secrets
 from foretell.system.toolchain import Toolchain
 
 EQUAL_INPUTS = Done((), is_affected=False)
@@ -43,7 +45,7 @@ class Agent(ABC):
     - The same context gives the same `Done`, so results contain no temporary names or timestamps.
     - Each result has a different kind. A kind isn't empty or one of `RESERVED_INPUT_KEYS`.
     - It raises only `AgentUnavailable` and `AgentRejected`.
-    - No secret of the config is in results, messages or state.
+    - No secret of the config is in results or state. `plan_masked` masks the messages.
     """
 
     type: str
@@ -107,6 +109,15 @@ class Agent(ABC):
     @abstractmethod
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Start or continue planning. `state` is from the last `Pending` outcome, or None."""
+
+    @final
+    async def plan_masked(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
+        """Call `plan`, and mask the target's secrets in its errors and messages (ADR 65)."""
+        with collect_target_secrets(context), mask_errors():
+            outcome: object = await self.plan(context, state)
+            if not isinstance(outcome, Outcome):  # a third-party agent can return anything
+                raise TypeError
+            return mask_outcome(outcome)
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
         """Compare a pull request with its target branch, which is `context.current`.

@@ -59,7 +59,8 @@ class Placeholders(ABC):
         pattern = str(value.get(PLACEHOLDER, ""))
         cache_key = (*reference, pattern)
         if cache_key not in self._placeholder_by_reference:
-            secret = self._secrets.resolve(value).value
+            # No tool gets this value. Masking it would confirm a guess that a chart prints.
+            secret = self._secrets.resolve_unmasked(value).value
             self._placeholder_by_reference[cache_key] = self._register_secret(secret, pattern)
         return self._placeholder_by_reference[cache_key]
 

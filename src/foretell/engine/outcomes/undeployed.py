@@ -27,6 +27,7 @@ from foretell.model.result import UNRENDERED, Done, KindResult
 from foretell.model.revision import is_same_commit, make_merge_base_side
 from foretell.reasons import Reason
 from foretell.system.quiet import get_log
+from foretell.system.target_secrets import collect_target_secrets
 
 _COMPARISON_TIMEOUT_SECONDS = 300
 
@@ -76,7 +77,8 @@ async def _compare_with_target_branch(agents: Agents, context: DispatchContext) 
     assert agent is not None, "the agent has responded"
     try:
         async with asyncio.timeout(_COMPARISON_TIMEOUT_SECONDS):
-            return await agent.compare_with_target_branch(_make_branch_context(context))
+            with collect_target_secrets(context):
+                return await agent.compare_with_target_branch(_make_branch_context(context))
     except (ForetellError, TimeoutError) as error:
         # Log only the type, because the message may quote a secret.
         get_log().info("target_branch.not_compared", error=type(error).__name__)

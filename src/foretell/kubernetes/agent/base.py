@@ -58,7 +58,7 @@ UNAFFECTED = Done(
 
 
 class KubernetesAgent(Agent, Generic[C]):
-    """Resolves an agent's config, masks its secrets in errors, and limits retries.
+    """Resolves an agent's config, chooses the baseline, and limits retries.
 
     A subclass sets `type`, `config_reader` and `subject`, and implements `diff_sides`.
 
@@ -147,9 +147,8 @@ class KubernetesAgent(Agent, Generic[C]):
         current = proposed = None
         today = ResolvedValue({})
         if context.proposed:
-            with mask_errors():
-                today = await self._resolve_config(context.proposed, context)
-                proposed = self._read_config(today, context.proposed, context)
+            today = await self._resolve_config(context.proposed, context)
+            proposed = self._read_config(today, context.proposed, context)
         if context.current:
             with mask_errors(prefix=CURRENT_ERROR_PREFIX):
                 resolved = await self._resolve_config(context.current, context)
@@ -175,7 +174,7 @@ class KubernetesAgent(Agent, Generic[C]):
     async def _diff_or_report_unknown(self, sides: ConfiguredSides[C]) -> Done:
         """Call `diff_sides`. Ambiguous YAML may still deploy, so report it as Unknown."""
         try:
-            with mask_errors(sides.placeholders):
+            with mask_errors():
                 return await self.diff_sides(sides)
         except AgentRejected as error:
             if error.reason != AmbiguousYaml.reason:
@@ -212,11 +211,10 @@ class ManifestAgent(KubernetesAgent[C]):
 
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
         """Render both sides, and compare them."""
-        with mask_errors(sides.connection_secrets):
-            current, proposed = await await_both_sides(
-                self._render_current(sides.current, sides.proposed),
-                self._render_proposed(sides.proposed),
-            )
+        current, proposed = await await_both_sides(
+            self._render_current(sides.current, sides.proposed),
+            self._render_proposed(sides.proposed),
+        )
         sides.phases.begin("compare")
         return await self.compare_sides(current, proposed, sides.context, sides.placeholders)
 

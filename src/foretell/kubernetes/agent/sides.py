@@ -76,18 +76,6 @@ class ConfiguredSides(Generic[C]):
         configs = [side.config.model_dump() for side in self.existing]
         return tuple(sorted({text.strip() for text in find_strings(configs)}))
 
-    @cached_property
-    def connection_secrets(self) -> frozenset[str]:
-        """The credentials to mask in errors.
-
-        A secret that also appears in the plan request isn't among them. Otherwise, someone could
-        send a guessed secret, and learn from the `***` in an error message that the guess is right.
-        """
-        request = encode([(side.raw.version, side.raw.request_config) for side in self.existing])
-        secrets = (secret for side in self.existing for secret in side.credentials)
-        # Search for the JSON string without its quotes, as the request has the same escapes.
-        return frozenset(secret for secret in secrets if encode(secret)[1:-1] not in request)
-
     def digest(self) -> str:
         """Return a cache key for all of an agent's inputs, except for the target's identity."""
         shared_context = replace(

@@ -48,7 +48,6 @@ from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import Checkout, ComparisonMode, DispatchContext, Revisions
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import Done
-from foretell.secrets.masking import Secrets
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.tree import is_empty_directory
@@ -135,13 +134,12 @@ class SourceAgent(KubernetesAgent[C]):
         if dispatch.mode is ComparisonMode.REVISIONS and is_elsewhere and sides.have_same_config:
             return UNAFFECTED
 
-        with mask_errors(sides.connection_secrets):
-            opened = await self._open_sides(sides)
-            finder = await self._make_finder(dispatch, opened)
-            sources = await self.list_sources(sides, opened, finder)
-            if not sources:
-                return UNAFFECTED
-            rendered = await self._render(sides, opened, sources, finder)
+        opened = await self._open_sides(sides)
+        finder = await self._make_finder(dispatch, opened)
+        sources = await self.list_sources(sides, opened, finder)
+        if not sources:
+            return UNAFFECTED
+        rendered = await self._render(sides, opened, sources, finder)
 
         diff = await self._build_result(sides, rendered)
         return await self.add_results(diff, rendered.pairs, sides) if diff.is_affected else diff
@@ -204,7 +202,6 @@ class SourceAgent(KubernetesAgent[C]):
             name=last_side.checkout.name,
             links_files=last_side.links_files,
             placeholders=sides.placeholders,
-            credentials=sides.connection_secrets,
             outside_git=sides.outside_git,
             changes=rendered.finder.changes if rendered.finder else None,
             unknown_current_hint=self.unknown_current_hint,
@@ -337,14 +334,8 @@ def _raise_error_of_root(pairs: SourcePairs) -> None:
 
 def _find_source_diagnostics(change: TargetChange, sides: ConfiguredSides[C]) -> list[Diagnostic]:
     """Return the diagnostics of the affected sources, or with `--all` those of all sources."""
-    secrets = Secrets(values=sides.connection_secrets)
     diagnostics = []
     for pair in change.pairs.pairs:
         if pair.is_affected or sides.context.plans_all:
             diagnostics += find_diagnostics(pair, change)
-    if not sides.connection_secrets:
-        return diagnostics
-    return [
-        replace(diagnostic, detail=secrets.mask_text(diagnostic.detail))
-        for diagnostic in diagnostics
-    ]
+    return diagnostics

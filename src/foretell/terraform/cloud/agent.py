@@ -96,16 +96,15 @@ class TerraformCloudAgent(Agent):
             return Unsupported(_REMOVAL_UNSUPPORTED)
 
         resolved = await self._resolve_config(context, side)
-        with mask_errors(resolved.secrets):
-            invocation = self._make_invocation(context, side, resolved)
-            progress = read_progress(state)
-            if progress.run:
-                return await follow_run(invocation, progress)
+        invocation = self._make_invocation(context, side, resolved)
+        progress = read_progress(state)
+        if progress.run:
+            return await follow_run(invocation, progress)
 
-            # A local plan fails at once on an unreachable host, because the URL is probably wrong.
-            # Once a run exists, the URL has worked before, so the error is retried instead.
-            with reject_unreachable_hosts(self._tools.settings.is_local):
-                return await create_run(invocation, progress)
+        # A local plan fails at once on an unreachable host, because the URL is probably wrong.
+        # Once a run exists, the URL has worked before, so the error is retried instead.
+        with reject_unreachable_hosts(self._tools.settings.is_local):
+            return await create_run(invocation, progress)
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
         """Return `EQUAL_INPUTS` if the pull request changes neither the template nor the files.
@@ -145,11 +144,10 @@ class TerraformCloudAgent(Agent):
             return  # The invocation never started.
 
         resolved = await self._resolve_config(context, side)
-        with mask_errors(resolved.secrets):
-            invocation = self._make_invocation(context, side, resolved)
-            run_id = progress.run or await find_lost_run_id(invocation, progress)
-            if run_id:
-                await cancel_run(invocation.client, run_id)
+        invocation = self._make_invocation(context, side, resolved)
+        run_id = progress.run or await find_lost_run_id(invocation, progress)
+        if run_id:
+            await cancel_run(invocation.client, run_id)
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
@@ -187,8 +185,7 @@ class TerraformCloudAgent(Agent):
 
     async def _resolve_config(self, context: DispatchContext, side: Side) -> ResolvedValue:
         """Return the config with its templates rendered and its secret references resolved."""
-        with mask_errors():
-            return await CONFIG.resolve(side, self._tools, context.workspace_id)
+        return await CONFIG.resolve(side, self._tools, context.workspace_id)
 
     def _make_invocation(
         self, context: DispatchContext, side: Side, resolved: ResolvedValue

@@ -28,6 +28,7 @@ from foretell.secrets.names import DEFAULT_NAMES, SecretNames, get_name_patterns
 from foretell.secrets.readable import looks_non_secret
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.git.versions import VersionFiles
+from foretell.system.target_secrets import add_target_secrets
 from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
 from foretell.terraform.local.config import CONFIG, TerraformConfig, VariableConfig, protect_vars
 from foretell.terraform.local.settings import TerraformSettings
@@ -87,7 +88,7 @@ def select_env_variables(
         if entry.value is not None:
             variables[entry.name] = entry.value
         elif not entry.optional or secrets.is_set(source):
-            value = secrets.resolve({"env": source}).value
+            value = secrets.resolve_unmasked({"env": source}).value
             variables[entry.name] = value
             if any(_may_hold_secret(name, value, secret_names) for name in (entry.name, source)):
                 secret_values.add(value)
@@ -147,14 +148,13 @@ async def prepare_side(
     secret_files = tuple(_list_secret_files(side))
     with mask_errors():
         resolved = await CONFIG.resolve(_select_config(side, omit), tools, context.workspace_id)
-
-    with mask_errors(resolved.secrets):
         config = CONFIG.read(resolved.value)
         environment_name = str(side.environment.get("name"))
         entries = [] if Omit.ENV in omit else config.list_variables(environment_name)
         allowed = _get_allowed_variables(tools.settings)
         secret_names = get_name_patterns(context.compare)
         selected = select_env_variables(entries, tools.secrets, allowed, secret_names)
+        add_target_secrets(selected.secrets)
 
     # A server has many repositories, which must not share a key.
     default_key = read_repository_key(tools.settings) if tools.settings.is_local else None

@@ -48,7 +48,7 @@ async def test_a_commit_that_needs_hydration_is_unsupported(
 ) -> None:
     commit = {"repository": URL, "commit": "next", "branch": branch}
     overrides: dict[str, Any] = {} if branch is None else {"revision": commit}
-    outcome = await harness.agent.plan(
+    outcome = await harness.agent.plan_masked(
         harness.make_context(make_hydrated_application(), **overrides), None
     )
     assert isinstance(outcome, Unsupported)

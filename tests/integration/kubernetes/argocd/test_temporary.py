@@ -272,7 +272,7 @@ async def test_the_temporary_application_is_deleted_when_the_invocation_is_aband
     context = harness.make_context(template)
     state = None
     while not harness.temporary_names:
-        pending = await agent.plan(context, state)
+        pending = await agent.plan_masked(context, state)
         assert isinstance(pending, Pending)
         state = pending.state
     await agent.abandon(context, state)
@@ -291,8 +291,8 @@ async def test_abandoning_one_target_does_not_fail_others_with_the_same_render(
     agent = harness.make_agent(poll_timeout=timedelta(milliseconds=10))
     first, second = (harness.make_context(template, invocation=name) for name in ("i-1", "i-2"))
     while not harness.temporary_names:
-        await agent.plan(first, None)
-    await agent.plan(second, None)
+        await agent.plan_masked(first, None)
+    await agent.plan_masked(second, None)
     await agent.abandon(first, None)
     resume.set()
     outcome, _ = await plan_until_done(agent, second)
@@ -324,7 +324,7 @@ async def test_a_retry_after_a_crash_reuses_the_temporary_application(
     assert isinstance(pending, Pending)
     harness.clock.advance(timedelta(seconds=30))
     second_agent = harness.make_agent(shares_cache=False)
-    outcome = await second_agent.plan(harness.make_context(template), pending.state)
+    outcome = await second_agent.plan_masked(harness.make_context(template), pending.state)
     assert isinstance(outcome, Done)
     assert [request.body["metadata"]["name"] for request in harness.post_requests] == [
         application,

@@ -308,7 +308,7 @@ async def test_a_local_plan_gives_up_after_three_attempts(
     async with agent_tools(settings) as tools:
         agent = HelmAgent(replace(tools, settings=replace(tools.settings, trusted=is_local)))
         with pytest.raises(error, match="status 503"):
-            await agent.plan(context, None)
+            await agent.plan_masked(context, None)
 
 
 @pytest.mark.parametrize(

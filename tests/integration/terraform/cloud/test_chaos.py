@@ -40,7 +40,7 @@ async def plan_with_crashes(harness: TerraformCloudHarness, id: str, rng: random
     state: Any = None
     for attempt in range(1, 200):
         try:
-            outcome = await harness.agent.plan(
+            outcome = await harness.agent.plan_masked(
                 replace(harness.make_context(id=id), attempt=attempt), state
             )
         except AgentUnavailable as error:

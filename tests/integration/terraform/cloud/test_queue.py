@@ -42,7 +42,7 @@ def get_organization(harness: TerraformCloudHarness) -> Organization:
 async def poll_once(
     harness: TerraformCloudHarness, id: str, state: Any, attempt: int, **config: Any
 ) -> Outcome:
-    return await harness.agent.plan(
+    return await harness.agent.plan_masked(
         replace(harness.make_context(id=id, **config), attempt=attempt), state
     )
 
@@ -96,7 +96,7 @@ async def test_a_queue_full_of_other_runs_does_not_block_a_plan(
         harness.agent._tools, call_in_process(harness.fake)
     )  # another process
     outcomes = [
-        await agent.plan(replace(harness.make_context(id=f"i-9{number}"), attempt=1), None)
+        await agent.plan_masked(replace(harness.make_context(id=f"i-9{number}"), attempt=1), None)
         for number in range(GUARANTEED_QUEUE_SLOTS + 2)
     ]
     waiting = [

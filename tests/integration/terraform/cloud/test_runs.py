@@ -85,7 +85,7 @@ async def test_packing_has_the_limits_of_a_child_process(harness: TerraformCloud
         tools = replace(harness.agent._tools, isolation=isolation)
         agent = TerraformCloudAgent(tools, call_in_process(harness.fake))
         with pytest.raises(AgentRejected, match="'pack' returned more than 100 bytes"):
-            await agent.plan(harness.make_context(), None)
+            await agent.plan_masked(harness.make_context(), None)
 
 
 async def test_only_a_configuration_version_and_a_run_are_created(
@@ -689,14 +689,14 @@ async def test_a_run_that_was_not_created_is_created_again(harness: TerraformClo
 
 async def upload_configuration(harness: TerraformCloudHarness, context: DispatchContext) -> Pending:
     """Make the first call, which uploads the configuration."""
-    pending = await harness.agent.plan(replace(context, attempt=1), None)
+    pending = await harness.agent.plan_masked(replace(context, attempt=1), None)
     assert isinstance(pending, Pending)
     return pending
 
 
 async def create_run(harness: TerraformCloudHarness, context: DispatchContext) -> Pending:
     """Make the first two calls, which upload the configuration and create the run."""
-    pending = await harness.agent.plan(
+    pending = await harness.agent.plan_masked(
         replace(context, attempt=2), (await upload_configuration(harness, context)).state
     )
     assert isinstance(pending, Pending)
@@ -708,7 +708,7 @@ async def test_a_worker_that_died_after_creating_the_run_leads_to_no_second_one(
 ) -> None:
     context = harness.make_context()
     state = (await upload_configuration(harness, context)).state
-    await harness.agent.plan(replace(context, attempt=2), state)
+    await harness.agent.plan_masked(replace(context, attempt=2), state)
     outcome, _ = await poll_until_settled(harness, context, state, attempt=3)
     assert isinstance(outcome, Done)
     assert len(harness.fake.runs) == 1
@@ -759,7 +759,7 @@ async def test_a_long_rate_limit_does_not_block_a_worker(harness: TerraformCloud
     harness.fake.limit.per_window = 1
     harness.fake.limit.window = 3600.0
     with pytest.raises(AgentUnavailable):
-        await harness.agent.plan(harness.make_context(), None)
+        await harness.agent.plan_masked(harness.make_context(), None)
     assert len(harness.fake.calls) == 2
     assert max(harness.rate_limiter.pauses.values()) <= timedelta(seconds=30)
 
@@ -851,7 +851,7 @@ async def test_a_plan_stopped_while_its_run_is_created_leaves_none(
     # The engine couldn't save the outcome, so it passes the state of the previous call.
     context = harness.make_context()
     state = (await upload_configuration(harness, context)).state
-    await harness.agent.plan(replace(context, attempt=2), state)
+    await harness.agent.plan_masked(replace(context, attempt=2), state)
     await harness.agent.abandon(replace(context, attempt=2), state)
     assert [run.ended_as for run in harness.fake.runs] == ["canceled"]
     assert not harness.has_listed_runs
@@ -863,7 +863,7 @@ async def test_abandoning_cancels_a_run_whose_response_was_lost(
     harness.fake.faults.append(Fault("POST", "/runs$", Failure.RESPONSE_LOST))
     context = harness.make_context()
     state = (await upload_configuration(harness, context)).state
-    await harness.agent.plan(replace(context, attempt=2), state)
+    await harness.agent.plan_masked(replace(context, attempt=2), state)
     await harness.agent.abandon(replace(context, attempt=2), state)
     assert [run.ended_as for run in harness.fake.runs] == ["canceled"]
 
@@ -871,7 +871,7 @@ async def test_abandoning_cancels_a_run_whose_response_was_lost(
 async def test_abandoning_cancels_a_run_of_a_dead_worker(harness: TerraformCloudHarness) -> None:
     context = harness.make_context()
     state = (await upload_configuration(harness, context)).state
-    await harness.agent.plan(replace(context, attempt=2), state)
+    await harness.agent.plan_masked(replace(context, attempt=2), state)
     harness.agent._created_runs = CreatedRuns()  # another process
     await harness.agent.abandon(replace(context, attempt=3), state)
     assert [run.ended_as for run in harness.fake.runs] == ["canceled"]
@@ -967,13 +967,13 @@ async def test_a_workspace_with_local_execution_is_an_error(harness: TerraformCl
 async def test_a_removed_target_is_unsupported(harness: TerraformCloudHarness) -> None:
     context = harness.make_context()
     removed = replace(context, proposed=None, current=context.proposed)
-    assert isinstance(await harness.agent.plan(removed, None), Unsupported)
+    assert isinstance(await harness.agent.plan_masked(removed, None), Unsupported)
 
 
 async def test_an_unavailable_server_is_retryable(harness: TerraformCloudHarness) -> None:
     harness.fake.faults.append(Fault("GET", "/workspaces/", 500))
     with pytest.raises(AgentUnavailable):
-        await harness.agent.plan(harness.make_context(), None)
+        await harness.agent.plan_masked(harness.make_context(), None)
 
 
 @pytest.mark.parametrize("failure", [503, Failure.REQUEST_LOST, Failure.ERROR_PAGE])
@@ -1000,7 +1000,7 @@ async def test_a_rate_limit_pauses_all_calls(harness: TerraformCloudHarness) -> 
     harness.fake.limit.per_window = 1
     harness.fake.limit.window = 3600.0
     with pytest.raises(AgentUnavailable) as caught:
-        await harness.agent.plan(harness.make_context(), None)
+        await harness.agent.plan_masked(harness.make_context(), None)
     assert caught.value.retry_after is not None
     assert caught.value.retry_after > timedelta(0)
     assert all(name.startswith("tfc:app.terraform.io:") for name in harness.rate_limiter.pauses)
@@ -1046,7 +1046,7 @@ async def test_the_planned_commit_is_shown_after_the_branch_has_moved(
 ) -> None:
     url = f"{harness.repository}?ref=main"
     context = harness.make_context(repository={"url": url})
-    pending = await harness.agent.plan(replace(context, attempt=1), None)
+    pending = await harness.agent.plan_masked(replace(context, attempt=1), None)
     assert isinstance(pending, Pending)
     (harness.repository / "main.tf").write_text("# newer\n")
     newer = commit(harness.repository)

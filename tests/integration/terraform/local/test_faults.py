@@ -71,7 +71,7 @@ class TerraformHarness:
 
     async def plan(self, **config: Any) -> Done:
         side = make_side({"repository": {"url": "."}, **config}, checkout=self.checkout)
-        outcome = await self.agent.plan(
+        outcome = await self.agent.plan_masked(
             make_context("terraform", current=None, proposed=side), None
         )
         assert isinstance(outcome, Done)
@@ -236,9 +236,9 @@ async def test_the_command_line_waits_less_for_a_locked_state(
     side = make_side({"repository": {"url": "."}}, checkout=harness.checkout)
     context = make_context("terraform", current=None, proposed=side)
     with pytest.raises(AgentUnavailable):
-        await agent.plan(replace(context, attempt=2), None)
+        await agent.plan_masked(replace(context, attempt=2), None)
     with pytest.raises(AgentError, match="another run has locked the state") as caught:
-        await agent.plan(replace(context, attempt=3), None)
+        await agent.plan_masked(replace(context, attempt=3), None)
     assert type(caught.value) is error_type
 
 
@@ -400,11 +400,11 @@ async def test_a_server_plans_only_allowed_repositories(tmp_path: Path) -> None:
                 "terraform", current=None, proposed=make_side(config, tag="a" * 40)
             )
             with pytest.raises(AgentRejected, match=message):
-                await agent.plan(context, None)
+                await agent.plan_masked(context, None)
         config = {"repository": {"url": "."}, "bin": "/bin/sh"}
         side = make_side(config, checkout=Checkout(str(tmp_path / "ours"), ""))
         with pytest.raises(AgentRejected, match="bin: /bin/sh is not allowed"):
-            await agent.plan(make_context("terraform", current=None, proposed=side), None)
+            await agent.plan_masked(make_context("terraform", current=None, proposed=side), None)
     assert not (tool.parent / "calls").exists()
 
 
@@ -427,8 +427,8 @@ async def test_a_server_plans_no_commit_of_a_fork(tmp_path: Path) -> None:
         head = CommitRef("acme", "infra", fork)
         context = make_context("terraform", current=None, proposed=make_side(config))
         with pytest.raises(AgentRejected, match="not on a branch or tag"):
-            await agent.plan(replace(context, head=head), None)
-        outcome = await agent.plan(replace(context, head=replace(head, sha=tip)), None)
+            await agent.plan_masked(replace(context, head=head), None)
+        outcome = await agent.plan_masked(replace(context, head=replace(head, sha=tip)), None)
     assert isinstance(outcome, Done)
 
 
@@ -436,7 +436,7 @@ async def test_mask_names_of_the_inventory_apply(harness: TerraformHarness) -> N
     side = make_side({"repository": {"url": "."}}, checkout=harness.checkout)
     context = make_context("terraform", current=None, proposed=side)
     context = replace(context, compare=CompareSettings(mask_names=("v",)))
-    assert "v = (sensitive value)" in repr(await harness.agent.plan(context, None))
+    assert "v = (sensitive value)" in repr(await harness.agent.plan_masked(context, None))
 
 
 @pytest.mark.parametrize(
@@ -457,6 +457,6 @@ async def test_opentofu_is_downloaded_only_if_the_config_asks_for_it(
     settings = make_settings(cache_dir=tmp_path, download_tools=False)
     async with agent_tools(settings, trusted=True) as tools:
         with pytest.raises((AgentRejected, MachineFailure), match=message):
-            await TerraformAgent(tools).plan(
+            await TerraformAgent(tools).plan_masked(
                 make_context("terraform", current=None, proposed=side), None
             )

@@ -37,7 +37,7 @@ class Jobs:
             tools = replace(tools, settings=replace(tools.settings, in_pipeline=True))
             side = make_side(config, checkout=Checkout(str(self.directory / "tree"), ""))
             context = make_context("terraform", current=None, proposed=side)
-            return await TerraformAgent(tools).plan(context, None)
+            return await TerraformAgent(tools).plan_masked(context, None)
 
     async def save(self, **environ: str) -> Outcome:
         return await self.plan(environ, save_terraform=self.directory / "plans")

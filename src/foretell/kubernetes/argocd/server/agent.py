@@ -14,7 +14,7 @@ from datetime import timedelta
 from typing import Any
 
 from foretell.engine.agent.config import is_template_or_reference
-from foretell.engine.agent.errors import reject_unreachable_hosts
+from foretell.engine.agent.errors import mask_errors, mask_outcome, reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected
 from foretell.inventory.validation import FieldError
@@ -80,7 +80,9 @@ class ArgoCdAgent(Agent):
         """Start the plan if it isn't running, and wait briefly for its result."""
         with reject_unreachable_hosts(self._tools.settings.is_local):
             outcome = await self._plans.wait_for_result(
-                context.invocation_id, lambda: self._plan(context), timeout=self._poll_timeout
+                context.invocation_id,
+                lambda: self._plan_in_background(context),
+                timeout=self._poll_timeout,
             )
         return outcome or Pending({}, _POLL_INTERVAL, "Argo CD is still rendering")
 
@@ -106,7 +108,7 @@ class ArgoCdAgent(Agent):
 
         # Another worker may have started the plan, so try every name that it could have used.
         side = await configure_side(context.side, self._tools, context.workspace_id)
-        with translate_errors(side.secrets):
+        with translate_errors():
             server = self._servers.get_or_create(side.config)
             application = side.application
             project = side.config.get_temporary_project(application.spec.project)
@@ -151,12 +153,17 @@ class ArgoCdAgent(Agent):
         await self._renderer.close()
         await self._servers.close()
 
+    async def _plan_in_background(self, context: DispatchContext) -> Outcome:
+        # A later call of `plan` can get the outcome, but only this task has collected the secrets.
+        with mask_errors():
+            return mask_outcome(await self._plan(context))
+
     async def _plan(self, context: DispatchContext) -> Outcome:
         async with self._config_semaphore:
             side = await configure_side(
                 context.side, self._tools, context.workspace_id, context.head
             )
-        with translate_errors(side.secrets):
+        with translate_errors():
             server = self._servers.get_or_create(side.config)
 
         seconds = side.config.timeout.total_seconds()

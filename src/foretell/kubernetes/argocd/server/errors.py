@@ -97,10 +97,10 @@ def _read_error_text(response: Response) -> str:
 
 
 @contextmanager
-def translate_errors(secrets: Iterable[str], prefix: str = "") -> Iterator[None]:
+def translate_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]:
     """Convert errors to AgentUnavailable, which the engine retries, or else to AgentRejected.
 
-    The message starts with `prefix`, and has `secrets` masked.
+    The arguments are those of `mask_errors`.
     """
     with mask_errors(secrets, prefix):  # also converts the remaining errors
         try:

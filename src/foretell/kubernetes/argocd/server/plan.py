@@ -64,6 +64,7 @@ from foretell.model.result import Done, Unsupported
 from foretell.secrets.masking import Secrets
 from foretell.system.clock import PhaseTimer
 from foretell.system.memory_cache import await_both_sides
+from foretell.system.target_secrets import list_target_secrets
 from foretell.text.nested import find_strings, get_field
 
 NOT_HYDRATED = (
@@ -107,7 +108,7 @@ class ApplicationPlanner:
         raised.
         """
         phases.begin("lookup")
-        with translate_errors(side.secrets):
+        with translate_errors():
             target = await find_target(context, side, server, self._tools)
             if target.desired.needs_hydration and not target.is_removed:
                 return Unsupported(NOT_HYDRATED)
@@ -160,7 +161,7 @@ class ApplicationPlanner:
         if base.application.pinned_sources == head.application.pinned_sources:
             return EQUAL_INPUTS
 
-        with translate_errors(head.secrets):
+        with translate_errors():
             head_target = await find_target(context, head, server, self._tools)
             base_target = replace(head_target, side=base)
             current = make_current_query(head_target)
@@ -188,7 +189,7 @@ class ApplicationPlanner:
         """
         if target.live_app is None or query is None:
             return None
-        with translate_errors(target.side.secrets, "the current side: "):
+        with translate_errors(prefix="the current side: "):
             try:
                 return await self._render(target, query, target.live_app.spec.sources)
             except InvalidRequest as error:
@@ -197,7 +198,7 @@ class ApplicationPlanner:
                 is_broken = any(condition.is_error for condition in conditions)
                 if not (target.is_removed or is_broken):
                     raise
-                message = Secrets(values=target.side.secrets).mask_text(error.message)
+                message = Secrets(values=list_target_secrets()).mask_text(error.message)
                 return RenderedApplication("", error=message)
 
     async def _render_proposed(
@@ -205,7 +206,7 @@ class ApplicationPlanner:
     ) -> RenderedApplication | None:
         if query is None:
             return None
-        with translate_errors(target.side.secrets):
+        with translate_errors():
             return await self._render(target, query, target.desired.pinned_sources)
 
     async def _render(
@@ -241,7 +242,7 @@ class ApplicationPlanner:
         if not has_random_change(diff.result, revisions):
             return diff
 
-        with translate_errors(target.side.secrets):
+        with translate_errors():
             if not await _can_bypass_cache(target.server, proposed_query):
                 return replace(diff, warnings=(*diff.warnings, _RANDOM_VALUES_WARNING))
             second = await self._render(
@@ -259,7 +260,7 @@ class ApplicationPlanner:
             self._tools, target, manifests, manifest_diff
         )
         desired = None if target.is_removed else target.desired.document
-        with translate_errors(target.side.secrets):
+        with translate_errors():
             return await diff_applications(self._tools, target.live_app, desired, diff_config)
 
 

@@ -9,7 +9,6 @@ On a Foretell server, the template must also pass the checks in `untrusted.py`.
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.inventory.secrets import MaskedSecret
 from foretell.kubernetes.argocd.inventory import BASE_BRANCH
@@ -30,14 +29,12 @@ class ApplicationSide:
     """One side's validated config with its Application.
 
     Attributes:
-        secrets: The strings to mask in errors: the API token and the placeholders.
         placeholders: The secret behind each placeholder. The Application has placeholders
             instead of the secrets that its template refers to, so Argo CD never receives them.
     """
 
     config: ArgoCdConfig
     application: DesiredApplication
-    secrets: frozenset[str] = field(repr=False)
     placeholders: Mapping[str, MaskedSecret] = field(repr=False)
 
 
@@ -51,12 +48,11 @@ async def configure_side(
     """
     unchecked = await _read_unchecked_side(side, tools, workspace_id)
     application = unchecked.application
-    with mask_errors(unchecked.secrets):
-        if not tools.settings.is_local:
-            await check_template_fields(application.document, side, tools, workspace_id)
+    if not tools.settings.is_local:
+        await check_template_fields(application.document, side, tools, workspace_id)
 
-        commits = _list_proposed_commits(unchecked.config, side, head)
-        revisions = await _resolve_version_tag(application, side, tools, workspace_id, head=head)
+    commits = _list_proposed_commits(unchecked.config, side, head)
+    revisions = await _resolve_version_tag(application, side, tools, workspace_id, head=head)
 
     application = replace(application, commits=commits, version_revisions=revisions)
     return replace(unchecked, application=application)
@@ -73,16 +69,13 @@ async def read_unchecked_application(
 async def _read_unchecked_side(
     side: Side, tools: AgentTools, workspace_id: WorkspaceId
 ) -> ApplicationSide:
-    with mask_errors():
-        resolved = await CONFIG.resolve(side, tools, workspace_id)
+    resolved = await CONFIG.resolve(side, tools, workspace_id)
 
-    secrets = resolved.secrets | resolved.placeholders.keys()
-    with mask_errors(secrets):
-        config = CONFIG.read(resolved.value)
-        template = config.template
-        if isinstance(template, str) and not tools.settings.is_local:
-            template = await parse_untrusted_template(template, side, tools, workspace_id)
-        return ApplicationSide(config, read_template(template), secrets, resolved.placeholders)
+    config = CONFIG.read(resolved.value)
+    template = config.template
+    if isinstance(template, str) and not tools.settings.is_local:
+        template = await parse_untrusted_template(template, side, tools, workspace_id)
+    return ApplicationSide(config, read_template(template), resolved.placeholders)
 
 
 def _list_proposed_commits(

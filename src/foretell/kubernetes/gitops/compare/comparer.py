@@ -46,6 +46,7 @@ from foretell.model.evidence import RemoteChange, list_remote_changes
 from foretell.model.result import Done
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
+from foretell.system.target_secrets import list_target_secrets
 
 _REASONS_THAT_KEEP_SUBJECT = (Reason.NEW_ERROR, Reason.ONE_SIDE, Reason.NOT_COMPARABLE)
 """Their messages are built around the subject, as in "it is unknown whether X changes"."""
@@ -147,7 +148,7 @@ class ApplicationComparer:
         self, outcome: Done, application: ApplicationObjects, secrets: frozenset[str]
     ) -> Done:
         """Add the files and remote versions that an application uses, and mask its diagnostics."""
-        mask = self.target.make_mask(secrets | self.target.credentials)
+        mask = self.target.make_mask(secrets | list_target_secrets())
         files = {file for pair in application.pairs for file in pair.changed_files}
         return replace(
             outcome,

@@ -23,7 +23,6 @@ class ComparedTarget:
         name: The path of that source.
         links_files: The rendered files are those of the pull request, so reports can link to them.
         placeholders: The texts that the renderer got in place of secrets.
-        credentials: The secrets in the config's URLs.
         outside_git: The renderer's inputs that don't come from git, or None if that is unknown.
         changes: The files that differ between the base and the head, or None if that is unknown.
         unknown_current_hint: Advice for the warning that the deployed version is unknown.
@@ -35,7 +34,6 @@ class ComparedTarget:
     name: str
     links_files: bool
     placeholders: frozenset[str]
-    credentials: frozenset[str] = field(repr=False)
     outside_git: tuple[str, ...] | None = field(repr=False)
     changes: Changes | None
     unknown_current_hint: str

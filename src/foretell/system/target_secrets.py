@@ -1,0 +1,61 @@
+"""Collect the secrets that are resolved while one target is planned (ADR 65).
+
+Resolving a secret reference adds its value to the collector of the running task. So the code that
+masks an error or a log line doesn't depend on anybody passing that value along:
+
+>>> with collect_target_secrets():
+...     add_target_secrets(["plum7-harbor"])
+...     list_target_secrets()
+frozenset({'plum7-harbor'})
+
+Tasks and threads inherit the collector, but the sandbox's processes don't. A cached task that
+several targets await has that of the first one, so it must mask the secrets that it resolves.
+"""
+
+import json
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+
+from foretell.model.context import DispatchContext
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class _Collector:
+    request_json: str
+    values: set[str] = field(default_factory=set)
+
+
+_collector: ContextVar[_Collector | None] = ContextVar("target_secrets", default=None)
+
+
+@contextmanager
+def collect_target_secrets(context: DispatchContext | None = None) -> Iterator[None]:
+    """Collect the block's secrets. A nested block shares the collector of the outermost one.
+
+    A secret that appears in the plan request of `context` isn't collected. Otherwise, someone could
+    send a guessed secret, and learn from the `***` in an error message that the guess is right.
+    """
+    sides = (context.current, context.proposed) if context else ()
+    request = [(side.version.to_dict(), dict(side.request_config)) for side in sides if side]
+    token = _collector.set(_collector.get() or _Collector(json.dumps(request, default=str)))
+    try:
+        yield
+    finally:
+        _collector.reset(token)
+
+
+def add_target_secrets(values: Iterable[str]) -> None:
+    """Add values to the current collector, if there is one."""
+    if collector := _collector.get():
+        for value in values:
+            # Search for the JSON string without its quotes, as the request has the same escapes.
+            if json.dumps(value)[1:-1] not in collector.request_json:
+                collector.values.add(value)
+
+
+def list_target_secrets() -> frozenset[str]:
+    """Return the values that have been collected so far."""
+    collector = _collector.get()
+    return frozenset(collector.values if collector else ())
