@@ -243,9 +243,8 @@ def _print_comparison(console: Console, report: TargetReport, display: DisplayOp
     else:
         _print_each_object(console, report, display)
 
+    style = "bold red" if report.deletes_everything else "yellow"
     for note in report.list_notes(MAX_NOTES):
-        # `kubernetes/diff/report.py` writes this note if none of the current objects remain.
-        style = "bold red" if note.startswith("deletes everything") else "yellow"
         console.print(Text(escape_invisible(note), style=style))
     console.print(Text(f"Summary: {escape_invisible(report.headline)}", style="bold"))
 

@@ -13,6 +13,7 @@ renames). The docstrings of `Finding`, `Severity` and the members of `Check` are
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Any
 
 NOT_VALIDATED = "no API server validated this change"
 """The prefix of a `not-checked` message if kube-apiserver can't be downloaded or started."""
@@ -38,7 +39,8 @@ class Finding:
 
     The other fields repeat those parts of the message that reports lay out themselves. `reason`
     says why a workload is down, or why no plan of this repository can check something. `validator`
-    is the API server that has refused the object, and `snippet` is code to paste.
+    is the API server that has refused the object, and `snippet` is code to paste. `kind` and
+    `name` are those of a Kubernetes `object`.
     """
 
     severity: Severity
@@ -49,6 +51,12 @@ class Finding:
     reason: str = ""
     validator: str = ""
     snippet: str = ""
+    kind: str = ""
+    name: str = ""
+
+    def quotes(self, value: Any) -> bool:
+        """Return whether the message shows this string as code."""
+        return isinstance(value, str) and f"`{value}`" in self.message
 
     @property
     def statement(self) -> str:

@@ -54,8 +54,10 @@ def build_rule_input(
 
 
 def _finding_to_dict(finding: Finding) -> dict[str, Any]:
+    fields = asdict(finding)
+    del fields["kind"], fields["name"]  # rules get these in `changes`
     # `judge` is the former name of `validator`, which existing rules may still read.
-    return asdict(finding) | {"severity": finding.severity.value, "judge": finding.validator}
+    return fields | {"severity": finding.severity.value, "judge": finding.validator}
 
 
 def _document_to_dict(document: KindDocument) -> dict[str, Any]:

@@ -39,7 +39,13 @@ from foretell.text.diff.fields import FieldAction, FieldChange
 from tests.support.report.golden_plans import Scenario, make_invocation, make_target
 
 FAILS = Finding(
-    Severity.FAILS, "immutable-field", "Job/ns/seed", "spec", "Job/seed: `spec` is fixed"
+    Severity.FAILS,
+    "immutable-field",
+    "Job/ns/seed",
+    "spec",
+    "Job/seed: `spec` is fixed",
+    kind="Job",
+    name="seed",
 )
 BREAKS = Finding(Severity.BREAKS, "missing-object", "Ingress/ns/edge", "", "Ingress/edge is lost")
 
@@ -174,6 +180,8 @@ def test_json_has_the_findings_of_each_target() -> None:
         "reason",
         "validator",
         "snippet",
+        "kind",
+        "name",
     ]
     assert list_lines(read_report(document)) == list_lines(plan)
 

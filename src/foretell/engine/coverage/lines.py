@@ -92,10 +92,7 @@ class _FileDiff:
 
     def find_field_line(self, finding: Finding) -> int | None:
         """Return the line of a finding's field, if the file defines its object."""
-        # A finding stores only the title from `format_object_title`: `Kind/[namespace/]name`.
-        kind = finding.object.partition("/")[0]
-        name = finding.object.rpartition("/")[2]
-        return self._manifest_lines.find(kind, name, _split_field(finding.field))
+        return self._manifest_lines.find(finding.kind, finding.name, _split_field(finding.field))
 
     @cached_property
     def added_lines(self) -> dict[int, str]:
@@ -213,13 +210,11 @@ def _search_new_object(
 
 def _list_related_fields(finding: Finding, rollup: TargetRollup) -> Iterator[FieldChange]:
     """Yield the changes within the finding's field, and those of values that its message quotes."""
-    quoted = set(finding.message.split("`")[1::2])  # the texts between backticks
     keys = _split_field(finding.field)
     for change in rollup.resources:
         is_same_object = change.title == finding.object
         for field in change.fields:
-            values = (field.old, field.new)
-            is_quoted = any(isinstance(value, str) and value in quoted for value in values)
+            is_quoted = finding.quotes(field.old) or finding.quotes(field.new)
             if is_quoted or (
                 is_same_object and keys and _split_field(field.path)[: len(keys)] == keys
             ):

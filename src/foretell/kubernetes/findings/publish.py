@@ -33,6 +33,8 @@ def publish_findings(
             message=mask(raw.message + format_message_ending(validator=raw.validator)),
             reason=mask(raw.reason),
             validator=mask(raw.validator),
+            kind=mask(raw.subject.kind if raw.subject else ""),
+            name=mask(raw.subject.name if raw.subject else ""),
         )
         by_application[_choose_application(raw, cluster)].append(finding)
     return {name: sort_findings(group) for name, group in by_application.items()}

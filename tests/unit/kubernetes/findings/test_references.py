@@ -227,6 +227,8 @@ def test_finding_names_the_user_and_its_field() -> None:
             "Deployment/app/api",
             "spec.template.spec.containers[app].envFrom[0].configMapRef.name",
             "Deployment/api still reads ConfigMap/flags, which this change renames",
+            kind="Deployment",
+            name="api",
         ),
     )
 

@@ -21,7 +21,15 @@ def test_update_of_an_immutable_field_fails() -> None:
     before, after = (make("v1/Secret", "tls", type=name) for name in ("Opaque", "example.com/a"))
     message = "Secret/tls: `type` is immutable"
     assert find([before], [after]) == (
-        Finding(Severity.FAILS, "immutable-field", "Secret/app/tls", "type", message),
+        Finding(
+            Severity.FAILS,
+            "immutable-field",
+            "Secret/app/tls",
+            "type",
+            message,
+            kind="Secret",
+            name="tls",
+        ),
     )
 
 
