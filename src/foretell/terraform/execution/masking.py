@@ -89,7 +89,7 @@ class Masker:
             previous: The outputs of other stacks that the last apply has read. Their values stay
                 in this stack's resources, unmarked, even if the stack no longer reads them.
         """
-        read_secrets = find_read_secrets(plan, self._sensitive_outputs, previous)
+        read_secrets = find_read_secrets(plan, self._sensitive_outputs, previous, self.rules)
         self._plans.append(plan)
         self.add_secrets(read_secrets)
         self._possible_secrets |= set(_find_sensitive_values(plan))

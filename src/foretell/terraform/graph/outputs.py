@@ -218,7 +218,7 @@ def list_saved_outputs(state: bytes) -> tuple[ReadOutput, ...]:
 
 
 def find_read_secrets(
-    plan: ParsedPlan, names: Collection[str], previous: Sequence[ReadOutput] = ()
+    plan: ParsedPlan, names: Collection[str], previous: Sequence[ReadOutput], rules: MaskingRules
 ) -> frozenset[str]:
     """Return the secret values that a stack has read from other states.
 
@@ -229,7 +229,7 @@ def find_read_secrets(
     """
     current = list_read_outputs(plan)
     still_read = {(output.source, output.name) for output in current}
-    secrets = Secrets()
+    secrets = Secrets(rules.names)
     for output in (*current, *previous):
         if output.name in names or (output.source, output.name) not in still_read:
             secrets.collect([output.value], True)

@@ -290,7 +290,7 @@ def _inspect_run(
 
     backend = run.installation.backend
     address = make_address(backend.type, dict(backend.settings), backend.workspace, module)
-    secrets = find_read_secrets(plan, sensitive_outputs, run.previous_outputs)
+    secrets = find_read_secrets(plan, sensitive_outputs, run.previous_outputs, rules)
     rules = replace(rules, secrets=rules.secrets | secrets)
     outputs = read_planned_outputs(plan, address, rules) if is_upstream else PlannedOutputs()
     return _RunFacts(replace(outputs, directory=module), list_read_states(plan, module), secrets)
