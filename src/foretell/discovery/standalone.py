@@ -189,7 +189,7 @@ def _list_in_place_of_deployers(
             existing = graph.layout.files.revisions[target.revision].files
             for use in likeliest:
                 values_files = tuple(name for name in use.paths if name in existing)
-                release = replace(target, environment=_get_deployer_name(use), files=values_files)
+                release = replace(target, environment=use.deployer_name, files=values_files)
                 yield _make_source_for_deployers(release, file, [use])
         else:
             yield _make_source_for_deployers(target, file, likeliest)
@@ -209,12 +209,8 @@ def _match_path(use: SourceUse, path: str) -> _PathMatch:
     return _PathMatch(
         is_exact=path in use.paths,
         fits_template=any(fnmatchcase(path, pattern) for pattern in patterns),
-        has_same_name=_get_deployer_name(use) in path.split("/"),
+        has_same_name=use.deployer_name in path.split("/"),
     )
-
-
-def _get_deployer_name(use: SourceUse) -> str:
-    return use.deployer.rpartition("/")[2]  # `web` in `Application/argocd/web`
 
 
 def _make_source_for_deployers(

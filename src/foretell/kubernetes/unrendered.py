@@ -25,10 +25,10 @@ from foretell.system.tree import safe_join
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.yaml import dump, load_documents, locate_fields
+from foretell.text.yaml.reading import YamlSyntaxError
 
 _MAX_FILES = 50
 _MAX_FILE_BYTES = 256 * 1024
-_SYNTAX_ERROR = re.compile(r"line (\d++): invalid YAML")
 _SECRET_KIND = re.compile(r"""(?i)\bkind["']?\s*[:=]\s*["']?Secret\b|\bsecret\.new\b""")
 """Matches `kind: Secret` in a template, or a call of `secret.new`."""
 _KEY_FILE = re.compile(
@@ -228,10 +228,11 @@ def _parse_yaml(text: str) -> _ParsedYaml:
     """Return the documents if all of them are maps, and otherwise none."""
     try:
         values = [document.value for document in load_documents(text, source="")]
-    except InvalidRequest as error:
-        match = _SYNTAX_ERROR.search(error.message)
+    except YamlSyntaxError as error:
         is_template = "{{" in text
-        return _ParsedYaml([], invalid_line=int(match[1]) if match and not is_template else None)
+        return _ParsedYaml([], invalid_line=None if is_template else error.line)
+    except InvalidRequest:
+        return _ParsedYaml([])
     return _ParsedYaml(values if all(isinstance(value, dict) for value in values) else [])
 
 

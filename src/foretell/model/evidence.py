@@ -40,6 +40,7 @@ class SourceUse:
         excluded_files: The changed files that it deliberately excludes.
         may_read_mirror: It reads a repository that has this one's name, on another host.
         passes_values: It has Helm values or Jsonnet variables besides the files in `paths`.
+        deployer_name: Its `metadata.name`.
     """
 
     files: tuple[str, ...]
@@ -52,6 +53,7 @@ class SourceUse:
     excluded_files: tuple[str, ...] = ()
     may_read_mirror: bool = False
     passes_values: bool = False
+    deployer_name: str = ""
 
     @property
     def main_path(self) -> str | None:

@@ -244,8 +244,8 @@ class HttpClient:
         try:
             response = await self._client.send(request, stream=True)
         except httpx.ConnectError as error:
-            if problem := _explain_tls_error(error):
-                raise InvalidRequest(f"{self._format_masked_url('')}: {problem}") from error
+            if tls_error := _convert_tls_error(error, self._format_masked_url("")):
+                raise tls_error from error
             raise
 
         try:
@@ -348,18 +348,22 @@ class _RestrictedTransport(httpx.AsyncHTTPTransport):
         return await super().handle_async_request(pinned_request)
 
 
-def _explain_tls_error(error: BaseException | None) -> str:
-    """Explain a TLS error that retries can't fix. Return "" for other errors."""
+class PlainTextServer(InvalidRequest):
+    """The server of an https URL doesn't use TLS."""
+
+
+def _convert_tls_error(error: BaseException | None, url: str) -> InvalidRequest | None:
+    """Explain a TLS error that retries can't fix. Return None for other errors."""
     while error is not None:
         if isinstance(error, ssl.SSLCertVerificationError):
-            return (
-                f"its certificate is not trusted: {error.verify_message}. Configure a file "
+            return InvalidRequest(
+                f"{url}: its certificate is not trusted: {error.verify_message}. Configure a file "
                 "with its CA certificate"
             )
         if isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER":
-            return "the server doesn't use TLS on this port. Try http://"
+            return PlainTextServer(f"{url}: the server doesn't use TLS on this port. Try http://")
         error = error.__cause__ or error.__context__
-    return ""
+    return None
 
 
 def make_default_tls_context() -> ssl.SSLContext:

@@ -67,6 +67,10 @@ class ParseError(Exception):
         self.message = message
 
 
+class MalformedText(ParseError):
+    """The text isn't YAML at all, unlike one that only exceeds a limit, for example."""
+
+
 class PositionedScalar(str):
     """A scalar with its start and end offsets in the parsed text, including any quotes."""
 

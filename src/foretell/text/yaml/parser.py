@@ -11,7 +11,7 @@ import yaml
 from yaml.cyaml import CParser  # type: ignore[attr-defined]
 
 from foretell.text.yaml.builder import TEMPLATE_HINT, DocumentBuilder, PositionTrackingBuilder
-from foretell.text.yaml.documents import ParsedDocument, ParseError, YamlLimits
+from foretell.text.yaml.documents import MalformedText, ParsedDocument, ParseError, YamlLimits
 
 _CONFLICT_MARKER = re.compile(r"(?:<{7}|={7}|>{7})(?: |$)")
 _TAB_INDENT = re.compile(r" *\t")
@@ -38,9 +38,9 @@ def parse_yaml(
     except yaml.reader.ReaderError as error:
         byte_offset = error.position if isinstance(error.position, int) else 0
         line = text.encode().count(b"\n", 0, byte_offset)
-        raise ParseError(line, f"invalid YAML: {error.reason}") from None
+        raise MalformedText(line, f"invalid YAML: {error.reason}") from None
     except UnicodeDecodeError:  # libyaml accepts an escape such as `!%C0%80`, but Python doesn't
-        raise ParseError(0, "invalid YAML: a tag has an escape that is not UTF-8") from None
+        raise MalformedText(0, "invalid YAML: a tag has an escape that is not UTF-8") from None
 
 
 def _explain_syntax_error(error: yaml.MarkedYAMLError, text: str) -> ParseError:
@@ -54,7 +54,7 @@ def _explain_syntax_error(error: yaml.MarkedYAMLError, text: str) -> ParseError:
     if error.problem == "found unexpected end of stream" and error.context_mark:
         mark = error.context_mark  # where the unclosed quote starts, not where the file ends
     line = mark.line if mark else 0
-    return ParseError(line, f"invalid YAML: {problem}{_suggest_fix(text, line)}")
+    return MalformedText(line, f"invalid YAML: {problem}{_suggest_fix(text, line)}")
 
 
 def _suggest_fix(text: str, line: int) -> str:

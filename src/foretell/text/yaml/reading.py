@@ -22,6 +22,7 @@ from foretell.text.yaml.cache import RecentDocuments
 from foretell.text.yaml.documents import (
     AmbiguousConstruct,
     DuplicateKey,
+    MalformedText,
     ParsedDocument,
     ParseError,
     YamlLimits,
@@ -42,6 +43,14 @@ _LINE_BREAKS = r"\n\N{NEXT LINE}\N{LINE SEPARATOR}\N{PARAGRAPH SEPARATOR}"
 _COMMENT_OR_BLANK = r"[ \t\N{BYTE ORDER MARK}]*+" + rf"(?>#[^{_LINE_BREAKS}]*+)?+"
 _ONLY_COMMENTS_OR_BLANK = re.compile(rf"(?>{_COMMENT_OR_BLANK}\n)*+{_COMMENT_OR_BLANK}\Z")
 _RECENT = RecentDocuments()
+
+
+class YamlSyntaxError(InvalidRequest):
+    """A text isn't YAML. `line` counts from 1."""
+
+    def __init__(self, message: str, line: int | None = None) -> None:
+        super().__init__(message)
+        self.line = line
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,9 +194,11 @@ def _parse_chunk(
                 documents.append(document)
     except ParseError as error:
         number = documents_before + len(documents) + 1
-        raise InvalidRequest(
-            f"document {number} of {source}, line {chunk.line + error.line}: {error.message}"
-        ) from None
+        line = chunk.line + error.line
+        message = f"document {number} of {source}, line {line}: {error.message}"
+        if isinstance(error, MalformedText):
+            raise YamlSyntaxError(message, line) from None
+        raise InvalidRequest(message) from None
     return documents
 
 

@@ -66,6 +66,7 @@ def list_uses(
         yield SourceUse(
             files=tuple(sorted(pair.changed_files)),
             deployer=deployer,
+            deployer_name=mask(pair.source.deployed_by.name) if pair.source.deployed_by else "",
             paths=tuple(mask_path(location.path) for location in locations),
             revision=mask(_find_other_revision(locations, target.config)),
             namespace=mask(_get_target_namespace(pair.source)),

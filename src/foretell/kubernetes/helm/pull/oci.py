@@ -14,10 +14,10 @@ from contextlib import suppress
 from dataclasses import replace
 from urllib.parse import urlencode
 
-from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.helm.pull.credentials import DOCKER_HUB, DOCKER_HUB_API, Credentials
 from foretell.system.download import Downloader
-from foretell.system.http import Response
+from foretell.system.http import PlainTextServer, Response
 from foretell.text.nested import find_strings, get_field, get_maps
 from foretell.text.urls import Url, is_secure_url, parse_url
 
@@ -103,9 +103,9 @@ class OciRepository:
     async def _get(self, path: str, accept: str = "*/*") -> Response:
         try:
             response = await self._downloader.request(self._url.add_path(path), accept)
-        except (AgentRejected, AgentUnavailable) as error:
-            # As for Docker, a registry on this machine needs no TLS. system/http.py has the text.
-            if not (self._url.is_loopback and "doesn't use TLS" in error.message):
+        except AgentRejected as error:
+            # As for Docker, a registry on this machine needs no TLS.
+            if not (self._url.is_loopback and isinstance(error.__cause__, PlainTextServer)):
                 raise
             self._url = replace(self._url, scheme="http")
             return await self._get(path, accept)
