@@ -51,6 +51,7 @@ from foretell.server.reporting.plan_writer import ReporterOptions
 from foretell.server.reporting.reporter import GithubReporter
 from foretell.server.store.postgres import open_database
 from foretell.system.http import HttpClient, HttpOptions
+from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import Settings
 from foretell.testing.clock import ManualClock
 from tests.support.services.github import FakeGithub, app_key
@@ -234,7 +235,8 @@ async def _make_github() -> AsyncIterator[tuple[FakeGithub, GithubReporter, Stor
         async with (
             open_database(Settings(data_dir=Path(directory))) as (_, store),
             HttpClient(
-                "https://api.github.com", HttpOptions(transport=_make_transport(fake))
+                "https://api.github.com",
+                HttpOptions(transport=_make_transport(fake), network=UNRESTRICTED),
             ) as http,
         ):
             access = AppAuth(http, "7", app_key, fake.clock)

@@ -16,6 +16,7 @@ from foretell.model.context import Checkout, DispatchContext
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done
 from foretell.system.git import Checkouts
+from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import make_settings, read_settings
 from foretell.system.toolchain import HELM, Toolchain
 from foretell.testing.agents import agent_tools, make_context, make_side
@@ -53,7 +54,7 @@ async def _compare(directory: Path) -> Line:
 
 async def _run_bare_helm(tool: Path, repository: DemoRepository, directory: Path) -> float:
     """Measure `helm template` for both sides of each distinct input, one process per core."""
-    checkouts = Checkouts(directory / "bare")
+    checkouts = Checkouts(directory / "bare", roots=None, network=UNRESTRICTED)
     trees = [
         await checkouts.check_out(repository.path, sha)
         for sha in (repository.base, repository.head)

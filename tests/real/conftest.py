@@ -15,6 +15,7 @@ from xdist.scheduler import LoadFileScheduling
 
 from foretell.kubernetes.helm import client as helm_client
 from foretell.system.http import HttpClient, HttpOptions
+from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import make_settings
 from foretell.terraform import cli as terraform_cli
 from foretell.testing.agents import agent_tools
@@ -300,7 +301,9 @@ def cluster_with_operator(find_real_tool: FindTool) -> Cluster:
 async def manager_client(cluster: Cluster) -> AsyncIterator[KillableClient]:
     """Connect to `cluster` with the permissions of the operator."""
     context = cluster.manager
-    async with HttpClient(context.server, HttpOptions(tls=context.make_tls_context())) as http:
+    async with HttpClient(
+        context.server, HttpOptions(tls=context.make_tls_context(), network=UNRESTRICTED)
+    ) as http:
         yield KillableClient(http, context)
 
 

@@ -69,7 +69,7 @@ class Votes:
 class Requirements:
     """The approver rules of each stack, all of which must be met, and the teams that they name."""
 
-    rules: Mapping[str, Collection[ApproverRule]] = field(default_factory=dict)
+    rules: Mapping[str, Collection[ApproverRule]]
     teams: TeamMembers = field(default_factory=TeamMembers)
 
     def list_shortfalls(self, name: str, people: Collection[str]) -> list[str]:

@@ -40,7 +40,7 @@ class StackIdentity:
 class Protection:
     """The approver rules of one commit, and its stacks by name."""
 
-    rules: Sequence[ApproverRule] = ()
+    rules: Sequence[ApproverRule]
     stacks: Mapping[str, StackIdentity] = field(default_factory=dict)
 
     def select_rules(self, name: str, stack: StackIdentity) -> list[ApproverRule]:

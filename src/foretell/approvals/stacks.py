@@ -162,7 +162,7 @@ class MergedRepository:
     ) -> list[DispatchContext]:
         checkouts = Checkout(str(self.root), base), Checkout(str(self.root), head)
         contexts = []
-        for inputs in inventories.make_plan_inputs(*checkouts):
+        for inputs in inventories.make_plan_inputs(*checkouts, authority="trusted"):
             plan = await self.runner.prepare(inventories.head.workspace, PlanRequest(head), inputs)
             if plan.plan.status is PlanStatus.FAILED:
                 raise InvalidRequest(f"{inputs.deployment.name}: {plan.plan.message}")

@@ -29,6 +29,7 @@ from foretell.model.plan import InvocationId, PlanId, ResultId
 from foretell.report.document.decoding import read_changes, read_commit_report
 from foretell.report.document.schema import DiffMode
 from foretell.system.http import HttpClient, HttpOptions, Response
+from foretell.system.network import UNRESTRICTED
 
 STREAM_IDLE_TIMEOUT = timedelta(seconds=45)
 """An event stream that is silent for this long has missed three heartbeats, and counts as dead."""
@@ -202,7 +203,11 @@ async def open_client(url: str, token: str) -> AsyncIterator[ApiClient]:
             "`foretell token create` creates one"
         )
 
-    options = HttpOptions(headers={"Authorization": f"Bearer {token}"}, secrets=frozenset({token}))
+    options = HttpOptions(
+        headers={"Authorization": f"Bearer {token}"},
+        secrets=frozenset({token}),
+        network=UNRESTRICTED,
+    )
     async with HttpClient(url, options) as http:
         try:
             yield ApiClient(http)

@@ -33,7 +33,7 @@ def find_default_files() -> list[Path]:
 
 async def discover_work_tree(root: Path, settings: DiscoveryModel) -> DiscoveredRepository:
     """Return what the work tree deploys, without the files that git ignores."""
-    copy = await Checkouts(read_settings().cache_dir / "checkouts").copy_worktree(root)
+    copy = await Checkouts.unrestricted(read_settings().cache_dir).copy_worktree(root)
     return discover_repository(RepositoryFiles([copy]), await read_origin(root), settings)
 
 

@@ -18,7 +18,7 @@ from foretell.discovery.proposals import PathProposal
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.standalone import describe_missing_deployer
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.engine.planned import PlanInputs
+from foretell.engine.planned import InventoryAuthority, PlanInputs
 from foretell.inventory.load import LoadedInventory, matches_any_target, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles
@@ -66,7 +66,12 @@ class RevisionInventories:
         return list(policies.values())
 
     def make_plan_inputs(
-        self, base_checkout: Checkout, head_checkout: Checkout, changes: Changes | None = None
+        self,
+        base_checkout: Checkout,
+        head_checkout: Checkout,
+        changes: Changes | None = None,
+        *,
+        authority: InventoryAuthority,
     ) -> list[PlanInputs]:
         """Return the inputs of each deployment of both revisions, sorted by slug.
 
@@ -92,6 +97,7 @@ class RevisionInventories:
                 base_checkout=base_checkout,
                 changes=changes,
                 assumptions=self.assumptions,
+                authority=authority,
             )
             for slug, deployment in sorted(deployments.items())
         ]

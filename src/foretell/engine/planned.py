@@ -8,6 +8,7 @@ resource, such as `web` on `prod-eu`. An *invocation* is one agent planning one 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from typing import Literal
 
 from foretell.errors import AgentRejected
 from foretell.model.context import (
@@ -41,6 +42,7 @@ from foretell.model.verdict import Verdict
 from foretell.system.ids import derive_id, new_id
 from foretell.system.reads import Changes
 
+InventoryAuthority = tuple[Inventory, ...] | Literal["trusted"]
 _REFRESH_DEADLINE = timedelta(hours=24)
 """One change can refresh hundreds of pull requests. Waiting for a turn must not fail a check."""
 
@@ -66,7 +68,7 @@ class PlanInputs:
         base_configs: The same deployment as a pull request's target branch configures it. Targets
             that differ are planned both ways: see `targets/base_config.py`.
         authority: The trusted inventories whose secrets, URLs and tools a pull request may use: see
-            `targets/authority.py`. None skips the check, whereas an empty tuple grants nothing.
+            `targets/authority.py`. "trusted" skips the check, and an empty tuple grants nothing.
         assumptions: The guess under which a resource is rendered, such as a chart's default values,
             by resource identifier.
         amendments: Corrections of findings from the target branch's history, by `Target.key`.
@@ -81,7 +83,7 @@ class PlanInputs:
     owner: Deployment | None = None
     changes: Changes | None = None
     base_configs: tuple["PlanInputs", ...] = ()
-    authority: tuple[Inventory, ...] | None = None
+    authority: InventoryAuthority = field(kw_only=True)
     target_branch: TargetBranch | None = None
     assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     amendments: Mapping[tuple[str, str], tuple[Amendment, ...]] = field(default_factory=dict)
@@ -89,7 +91,7 @@ class PlanInputs:
     @property
     def is_trusted(self) -> bool:
         """False if the inventory comes from a pull request or, on a server, from a repository."""
-        return self.authority is None and self.owner is None
+        return self.authority == "trusted" and self.owner is None
 
     def find_base_deployment(self) -> Deployment | None:
         """Return the base's definition of the deployment. None if it's new, or there is no base."""

@@ -4,7 +4,7 @@ A target is one deployment on one cluster or Terraform workspace. An invocation 
 calls to the agent, for example to poll a run on HCP Terraform.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
 
@@ -50,7 +50,7 @@ class Invocation:
     plan_reason: PlanReason | None = None
     plan_deadline_at: datetime | None = None
     results: tuple[KindResult, ...] = ()
-    has_policies: bool = False
+    has_policies: bool = field(kw_only=True)
 
     def compute_deadline(self, now: datetime) -> datetime:
         """Return the invocation's or the plan's deadline, whichever is earlier."""

@@ -180,7 +180,7 @@ async def _read_job_change(
     root, locator = locate_inventory(options.inventory)
     revisions = await find_job_revisions(
         job,
-        Checkouts(settings.cache_dir / "checkouts"),
+        Checkouts.unrestricted(settings.cache_dir),
         root,
         base_option=options.base,
         head_option=options.head,

@@ -80,7 +80,7 @@ async def read_local_change(
     Raises:
         ForetellError: A revision or an inventory can't be read.
     """
-    checkouts = Checkouts(settings.cache_dir / "checkouts")
+    checkouts = Checkouts.unrestricted(settings.cache_dir)
     root, locator = locate_inventory(options.inventory, start)
     if options.base:
         chosen = ChosenBase(options.base, description=options.base)
@@ -125,7 +125,9 @@ async def read_local_change(
         changes=changes,
         inventory_paths=files.paths,
         workspace=inventories.head.workspace,
-        all_inputs=inventories.make_plan_inputs(base.checkout, head.checkout, changes),
+        all_inputs=inventories.make_plan_inputs(
+            base.checkout, head.checkout, changes, authority="trusted"
+        ),
         policies=inventories.merge_policies(),
         ambiguities=inventories.ambiguities,
         origin=origin,

@@ -60,8 +60,11 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
 
     configs = find_configs(base, head, changes, files.origin)
     planned = configs.edited or configs.original
-    all_inputs = planned.make_plan_inputs(files.base, files.head, changes)
-    if configs.edited or configs.lost:  # otherwise, the head's config isn't used at all
+    uses_head_config = bool(configs.edited or configs.lost)
+    all_inputs = planned.make_plan_inputs(
+        files.base, files.head, changes, authority=() if uses_head_config else "trusted"
+    )
+    if uses_head_config:
         base_inputs = _group_base_inputs(configs, files)
         # Skip the base's targets if only the inventory changes, because they can't have a diff.
         if changes.files != set(paths):
@@ -103,7 +106,9 @@ def _group_base_inputs(configs: PullRequestConfigs, files: PullRequestFiles) -> 
     """Return each deployment's inputs under the trusted configs, those of `original` first."""
     inputs_by_slug: dict[str, list[PlanInputs]] = {}
     for config in filter(None, (configs.original, configs.lost)):
-        for inputs in config.make_plan_inputs(files.base, files.head, files.changes):
+        for inputs in config.make_plan_inputs(
+            files.base, files.head, files.changes, authority="trusted"
+        ):
             inputs_by_slug.setdefault(inputs.deployment.slug, []).append(inputs)
     return inputs_by_slug
 

@@ -25,7 +25,7 @@ from foretell.errors import ForetellError, Unavailable
 from foretell.system.isolation.process import CompletedProcess, Limits, run
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.network import can_restrict_ports
+from foretell.system.network import UNRESTRICTED, can_restrict_ports
 from foretell.system.output import tail
 from foretell.system.schema_catalog import SchemaCatalog
 from foretell.system.toolchain import ETCD, KUBE_APISERVER, Toolchain
@@ -301,6 +301,7 @@ async def _connect(directory: Path, port: int, token: str, stack: AsyncExitStack
         ca_file=str(directory / CERTIFICATE_FILE),
         retry_policy=RetryPolicy(attempts=1),
         uses_proxy=False,
+        network=UNRESTRICTED,
     )
     http = await stack.enter_async_context(HttpClient(f"https://127.0.0.1:{port}", options))
 

@@ -122,7 +122,9 @@ async def download(address: str) -> bytes:
     url = _parse_address(address)
     credentials = base64.b64encode(f"{url.user}:{url.password}".encode()).decode()
     authorization = f"Basic {credentials}" if url.user or url.password else ""
-    downloader = Downloader(Network(uses_proxy=True), _MAX_BYTES, authorization, timeout=_TIMEOUT)
+    downloader = Downloader(
+        Network(uses_proxy=True, private_hosts=None), _MAX_BYTES, authorization, timeout=_TIMEOUT
+    )
 
     try:
         return await downloader.read(url)

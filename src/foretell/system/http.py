@@ -2,7 +2,8 @@
 
 Use one client per server. An error status, such as 404 or 500, doesn't raise an exception:
 
-    async with HttpClient("https://api.example.com", HttpOptions(headers=headers)) as client:
+    options = HttpOptions(headers=headers, network=Network.from_settings(settings))
+    async with HttpClient("https://api.example.com", options) as client:
         response = await client.request("GET", "/items")
         items = response.json() if response.status == 200 else []
 
@@ -27,7 +28,7 @@ import msgspec
 
 from foretell.errors import InvalidRequest, Unavailable
 from foretell.secrets.masking import MASK, mask_credentials
-from foretell.system.network import UNRESTRICTED, Network
+from foretell.system.network import Network
 from foretell.system.output import tail
 from foretell.system.retry import Attempt, call_with_retries
 from foretell.text.urls import parse_base_url
@@ -125,7 +126,7 @@ class HttpOptions:
     retry_policy: RetryPolicy = RetryPolicy()
     throttle: Callable[[str, str], Awaitable[None]] = _skip_rate_limit
     max_bytes: int = 256 * 1024 * 1024
-    network: Network = UNRESTRICTED
+    network: Network = field(kw_only=True)
     uses_proxy: bool = True
     proxy: str = field(default="", repr=False)
     transport: Any = None
@@ -137,11 +138,11 @@ class HttpClient:
     def __init__(
         self,
         base_url: str,
-        options: HttpOptions | None = None,
+        options: HttpOptions,
         *,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
-        self._options = options or HttpOptions()
+        self._options = options
         try:
             self._url = parse_base_url(base_url)
         except InvalidRequest as error:

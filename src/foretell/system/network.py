@@ -70,7 +70,7 @@ class Network:
         uses_proxy: Whether variables such as HTTPS_PROXY apply.
     """
 
-    private_hosts: tuple[str, ...] | None = None
+    private_hosts: tuple[str, ...] | None
     uses_proxy: bool = False
 
     @classmethod
@@ -172,7 +172,7 @@ class Network:
         return completed
 
 
-UNRESTRICTED: Final = Network()
+UNRESTRICTED: Final = Network(private_hosts=None)
 
 
 def _read_proxy_variable(url: Url) -> str:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from foretell.errors import InvalidRequest, Unavailable
 from foretell.system.memory_cache import MemoryCache
+from foretell.system.network import UNRESTRICTED
 
 _FILE = re.compile(r"[a-z0-9][a-z0-9.-]*+/[a-z0-9]++_[a-z0-9]++\.json")
 """Matches `cert-manager.io/issuer_v1.json`, but no name with `../` or further directories."""
@@ -36,7 +37,9 @@ class SchemaCatalog:
 
         from foretell.system.http import HttpClient, HttpOptions, RetryPolicy  # slow to import
 
-        options = HttpOptions(retry_policy=RetryPolicy(attempts=2), max_bytes=_MAX_BYTES)
+        options = HttpOptions(
+            retry_policy=RetryPolicy(attempts=2), max_bytes=_MAX_BYTES, network=UNRESTRICTED
+        )
         async with HttpClient(self._location, options) as http:
             response = await http.request("GET", f"/{name}")
         if response.status not in (200, 404):

@@ -10,6 +10,7 @@ import pytest
 from foretell.errors import AgentError
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from foretell.kubernetes.argocd.server.client import connect
+from foretell.system.network import UNRESTRICTED
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 from tests.support.openapi_schema import OpenApiSchema, load_published_schema
 from tests.support.services.argocd import ADMIN, Chart, FakeArgoCD, make_application
@@ -135,7 +136,10 @@ async def test_generated_applications_match_the_published_schema(schema: OpenApi
     }
     calls: Calls = []
     async with connect(
-        "https://argo.test", TOKEN, transport=make_recording_transport(argocd, calls)
+        "https://argo.test",
+        TOKEN,
+        transport=make_recording_transport(argocd, calls),
+        network=UNRESTRICTED,
     ) as client:
         (application,) = await client.generate_applications(application_set)
     assert application["spec"]["source"]["path"] == "a"

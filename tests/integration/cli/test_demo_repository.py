@@ -10,6 +10,7 @@ from foretell.cli.demo.tools import find_demo_helm
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import load_inventory
 from foretell.system.git import Checkouts
+from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import Settings
 from foretell.system.toolchain import read_pins
 from tests.support.git import run_git
@@ -24,7 +25,7 @@ async def test_the_example_has_the_same_commits_everywhere(tmp_path: Path) -> No
 
 async def test_both_releases_have_the_same_nine_resources(tmp_path: Path) -> None:
     repository = await make_repository(tmp_path / "shop")
-    checkouts = Checkouts(tmp_path / "cache")
+    checkouts = Checkouts(tmp_path / "cache", roots=None, network=UNRESTRICTED)
     inventories = []
     for tag, commit in ((BASE_TAG, repository.base), (HEAD_TAG, repository.head)):
         assert await checkouts.resolve(repository.path, tag) == commit

@@ -11,6 +11,7 @@ from foretell.cli.app import run
 from foretell.model.finding import NOT_VALIDATED
 from foretell.system.api_server import ApiServer, ApiServers
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.system.network import UNRESTRICTED
 from tests.support.kubernetes.gitops import manifest
 
 
@@ -64,7 +65,9 @@ def test_a_crash_blocks(
     @asynccontextmanager
     async def borrow_dead_server(_: ApiServers, version: str) -> AsyncIterator[ApiServer]:
         starts.append(version)
-        options = HttpOptions(retry_policy=RetryPolicy(attempts=1), uses_proxy=False)
+        options = HttpOptions(
+            retry_policy=RetryPolicy(attempts=1), uses_proxy=False, network=UNRESTRICTED
+        )
         async with HttpClient("http://127.0.0.1:9", options) as http:
             yield ApiServer("1.34.3", {"": ["v1"]}, http)
 

@@ -402,7 +402,7 @@ discovery:
   overrides: {w*: {jobAgentConfig: {namespace: shop}}}
 """
     found = discover({**CHART, **OVERLAY, "foretell.yaml": inventory})
-    (inputs,) = found.make_plan_inputs(Checkout("a", ""), Checkout("b", ""))
+    (inputs,) = found.make_plan_inputs(Checkout("a", ""), Checkout("b", ""), authority="trusted")
     assert inputs.deployment.job_agent_config == {"namespace": "shop"}
     assert inputs.deployment.plan.compare.mask_names == ("pin",)
     assert [policy.name for policy in found.merge_policies()] == ["guard"]

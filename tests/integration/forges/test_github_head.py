@@ -124,7 +124,7 @@ async def head(database: str) -> AsyncIterator[HeadHarness]:
             await harness.add_deployment(slug)
         async with open_client(harness.github) as client:
             harness.forge = GithubForge(client)
-            harness.reporters = [GithubReporter(store, client, ReporterOptions())]
+            harness.reporters = [GithubReporter(store, client, ReporterOptions(signing_key=b"key"))]
             yield harness
 
 

@@ -11,6 +11,7 @@ from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git import Checkouts
 from foretell.system.git.command import list_candidate_refs, parse_refs
+from foretell.system.network import UNRESTRICTED
 from foretell.system.settings.agents import make_agent_settings, make_settings
 from foretell.system.tree import safe_join, safe_join_tree
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
@@ -27,7 +28,7 @@ def repository(tmp_path: Path) -> GitRepository:
 
 @pytest.fixture
 def checkouts(tmp_path: Path) -> Checkouts:
-    return Checkouts(tmp_path / "cache")
+    return Checkouts(tmp_path / "cache", roots=None, network=UNRESTRICTED)
 
 
 @pytest.fixture(params=["local", "remote"])
@@ -134,7 +135,7 @@ async def test_parallel_checkouts_of_one_commit_share_the_work(
     canceled_task = asyncio.ensure_future(checkouts.check_out(address, sha))
     await asyncio.sleep(0)
     canceled_task.cancel()
-    other_checkouts = Checkouts(tmp_path / "cache")
+    other_checkouts = Checkouts(tmp_path / "cache", roots=None, network=UNRESTRICTED)
     calls = [
         checkouts_of_process.check_out(address, sha)
         for checkouts_of_process in (checkouts, other_checkouts)
@@ -363,8 +364,11 @@ async def test_a_committed_repository_does_not_lead_to_another_one(
         (evil / "objects").mkdir()
         for directory in (private / "objects").iterdir():
             (evil / "objects" / directory.name).symlink_to(directory)
-    assert await Checkouts(tmp_path / "own").resolve(evil, "main") == sha
-    checkouts = Checkouts(tmp_path / "cache", roots=[roots])
+    assert (
+        await Checkouts(tmp_path / "own", roots=None, network=UNRESTRICTED).resolve(evil, "main")
+        == sha
+    )
+    checkouts = Checkouts(tmp_path / "cache", roots=[roots], network=UNRESTRICTED)
     with pytest.raises(AgentRejected, match=r"another repository|may read|outside"):
         await checkouts.resolve(evil, "main")
     with pytest.raises(AgentRejected, match=r"another repository|may read|outside"):
@@ -376,7 +380,7 @@ async def test_a_server_accepts_no_expressions_as_revisions(
     repository: GitRepository, tmp_path: Path, revision: str
 ) -> None:
     sha = repository.commit({"a": "1"})
-    checkouts = Checkouts(tmp_path / "cache", roots=[tmp_path])
+    checkouts = Checkouts(tmp_path / "cache", roots=[tmp_path], network=UNRESTRICTED)
     assert await checkouts.resolve(repository.directory, "main") == sha
     with pytest.raises(AgentRejected, match="not a revision"):
         await checkouts.resolve(repository.directory, revision)
@@ -449,7 +453,7 @@ async def test_a_checkout_prunes_old_directories(
     for directory, age in ((tree, timedelta(days=8)), (snapshot, timedelta(hours=2))):
         used_at = directory.stat().st_mtime - age.total_seconds()
         os.utime(directory, (used_at, used_at))
-    restarted_checkouts = Checkouts(tree.parents[2])
+    restarted_checkouts = Checkouts(tree.parents[2], roots=None, network=UNRESTRICTED)
     newer = await restarted_checkouts.check_out(path, repository.commit({"a": "2"}))
     assert [directory.exists() for directory in (tree, snapshot, newer)] == [False, False, True]
 

@@ -149,10 +149,10 @@ async def test_a_tool_reaches_only_allowed_servers(server: FakeServer, tmp_path:
     )
     url = parse_url_or_path(f"http://localhost:{server.port}/r.git")
     with pytest.raises(AgentRejected, match="localhost is not a public server"):
-        await Checkouts(tmp_path, network=PUBLIC_ONLY).resolve(url, "main")
+        await Checkouts(tmp_path, network=PUBLIC_ONLY, roots=None).resolve(url, "main")
     assert server.requests == []
     with pytest.raises(AgentRejected, match=r"169\.254\.169\.254 is not a public server"):
-        await Checkouts(tmp_path, network=Network(("localhost",))).resolve(url, "main")
+        await Checkouts(tmp_path, network=Network(("localhost",)), roots=None).resolve(url, "main")
     assert len(server.requests) == 1
 
 
@@ -163,7 +163,7 @@ async def test_git_sends_credentials_to_no_other_server(server: FakeServer, tmp_
     ) % server.port
     url = parse_url_or_path(f"http://user:word@localhost:{server.port}/r.git")
     with pytest.raises(AgentRejected, match="302"):
-        await Checkouts(tmp_path).resolve(url, "main")
+        await Checkouts(tmp_path, roots=None, network=UNRESTRICTED).resolve(url, "main")
     assert len(server.requests) == 1
 
 
@@ -174,7 +174,7 @@ async def test_ssh_connects_to_the_address_that_was_checked(
     ssh.write_text(f'#!/bin/sh\nprintf "%s\\n" "$@" > {tmp_path}/arguments\nexit 1\n')
     ssh.chmod(0o755)
     env = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
-    checkouts = Checkouts(tmp_path / "cache", env=env, network=PUBLIC_ONLY)
+    checkouts = Checkouts(tmp_path / "cache", env=env, network=PUBLIC_ONLY, roots=None)
     url = parse_url_or_path(f"ssh://git@{rebinding_host}:2222/acme/shop")
     with pytest.raises(Exception, match="could not read"):
         await checkouts.resolve(url, "main")

@@ -17,6 +17,7 @@ from foretell.model.result import Done
 from foretell.model.side_builder import SideBuilder
 from foretell.model.target import select_agents, select_targets
 from foretell.system.git import Checkouts
+from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context
 
@@ -32,7 +33,7 @@ async def tools(real_tool: Callable[[str], Path], tmp_path: Path) -> AsyncIterat
 
 async def build_sides(repository: DemoRepository, revision: str, cache: Path) -> dict[str, Side]:
     """Return every target's side at `revision` by the resource's identifier."""
-    checkouts = Checkouts(cache)
+    checkouts = Checkouts(cache, roots=None, network=UNRESTRICTED)
     sha = await checkouts.resolve(repository.path, revision)
     directory = await checkouts.check_out(repository.path, sha)
     inventory: Inventory = load_inventory([directory / "foretell.yaml"]).inventory

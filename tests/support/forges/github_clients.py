@@ -10,6 +10,7 @@ from foretell.forges.github.auth import AppAuth, Auth, GithubRepository, TokenAu
 from foretell.forges.github.client import Github
 from foretell.system.clock import Clock
 from foretell.system.http import HttpClient, HttpOptions
+from foretell.system.network import UNRESTRICTED
 from foretell.testing.agents import FakeRateLimiter
 from tests.support.services.github import FakeGithub, app_key
 
@@ -39,7 +40,9 @@ async def skip_sleep(_: float) -> None:
 
 
 def make_http(fake: FakeGithub, address: str = API) -> HttpClient:
-    return HttpClient(address, HttpOptions(transport=make_transport(fake)), sleep=skip_sleep)
+    return HttpClient(
+        address, HttpOptions(transport=make_transport(fake), network=UNRESTRICTED), sleep=skip_sleep
+    )
 
 
 def make_fake_github(clock: Clock | None = None) -> FakeGithub:

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from foretell.server.auth.dependencies import Authentication
 from foretell.server.auth.oidc import Oidc
 from foretell.system.http import HttpClient, HttpOptions
-from foretell.system.network import Network
+from foretell.system.network import UNRESTRICTED, Network
 from foretell.system.settings import GITHUB_ISSUER, OidcGrant
 from tests.support.server.api_harness import ApiHarness
 
@@ -27,7 +27,9 @@ def respond_as_issuer(request: httpx.Request) -> httpx.Response:
 
 
 def connect(address: str, network: Network) -> HttpClient:
-    return HttpClient(address, HttpOptions(transport=httpx.MockTransport(respond_as_issuer)))
+    return HttpClient(
+        address, HttpOptions(transport=httpx.MockTransport(respond_as_issuer), network=UNRESTRICTED)
+    )
 
 
 def enable_oidc(api: ApiHarness, *grants: OidcGrant) -> ApiHarness:

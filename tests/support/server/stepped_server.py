@@ -199,7 +199,7 @@ async def open_stepped_server(database: str, checks_limit: int) -> AsyncIterator
         async with open_harness(database) as engine, open_client(github) as github_client:
             engine.clock = clock
             await _save_inventory(engine)
-            options = ReporterOptions(checks_limit=checks_limit)
+            options = ReporterOptions(checks_limit=checks_limit, signing_key=b"key")
             tasks = replace(
                 engine.tasks,
                 validator=ListValidator(),

@@ -216,6 +216,7 @@ class PlanTests(StoreTests):
             deployment=harness.deployment,
             inventory=inventory,
             deployed={(environment.id, resource.id): deployed},
+            authority="trusted",
         )
 
     async def test_overdue_plans_are_sorted_by_age(self, harness: StoreHarness) -> None:

@@ -104,7 +104,7 @@ def decide(
     writers = select_people([*reviews, *reactions], discussion.comments) - {"reader"}
     votes = Votes(reviews, reactions, writers)
     return read_approvals(
-        discussion, votes, Requirements(), contributors={"pusher"}, cutoff=at(cutoff)
+        discussion, votes, Requirements(rules={}), contributors={"pusher"}, cutoff=at(cutoff)
     )
 
 

@@ -83,7 +83,9 @@ def account(
     deployments = inventory.deployments if skips_network else inventory.deployments[:1]
     agent = AgentRef(AgentId("a"), "agent", config[0])
     plan = Scenario([make_target("prod", "eu", replace(invocation, agent=agent))]).report()
-    all_inputs = [PlanInputs(deployment, inventory) for deployment in deployments]
+    all_inputs = [
+        PlanInputs(deployment, inventory, authority="trusted") for deployment in deployments
+    ]
     calculator = CoverageCalculator([plan], all_inputs, files, ["config"])
     (file,) = calculator.compute([path])
     return file

@@ -77,7 +77,7 @@ class RunnerHarness:
             sleep=sleep,
         )
         deployment = self._inventory.deployments[0]
-        inputs = PlanInputs(deployment, self._inventory, base=self._inventory)
+        inputs = PlanInputs(deployment, self._inventory, base=self._inventory, authority="trusted")
         return await runner.run("w", PlanRequest("v2"), inputs, policies, on_progress=on_progress)
 
 

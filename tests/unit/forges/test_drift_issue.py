@@ -17,6 +17,7 @@ from foretell.model.plan import PlanStatus
 from foretell.model.state import InvocationState
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.system.http import HttpClient, HttpOptions
+from foretell.system.network import UNRESTRICTED
 from tests.support.forges.github_clients import REPO, make_fake_github, open_client
 from tests.support.report.commits import APPROVAL, invoke, make_approved_report, make_plan, update
 from tests.support.report.golden_plans import make_invocation
@@ -68,7 +69,9 @@ async def forge(request: pytest.FixtureRequest) -> AsyncIterator[Forge]:
     else:
         fake = gitlab.FakeGitlab("")
         options = HttpOptions(
-            {"PRIVATE-TOKEN": gitlab.TOKEN}, transport=httpx.ASGITransport(fake.app)
+            {"PRIVATE-TOKEN": gitlab.TOKEN},
+            transport=httpx.ASGITransport(fake.app),
+            network=UNRESTRICTED,
         )
         async with HttpClient("https://gitlab.example.com/api/v4", options) as http:
             issues = GitlabIssues(Gitlab(http), f"projects/{gitlab.PROJECT}/issues")

@@ -17,6 +17,7 @@ from foretell.forges.gitlab.history import GitlabHistory
 from foretell.forges.pipeline import JobTrigger
 from foretell.model.pull_request_history import Vote
 from foretell.system.http import HttpClient, HttpOptions
+from foretell.system.network import UNRESTRICTED
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
 from tests.support.forges.github_clients import API, REPO, SHA, make_fake_github, open_client
@@ -41,7 +42,9 @@ async def test_only_the_comments_of_its_account_are_its_own() -> None:
         fake.add_comment("acme/shop", 7, login, "text")
         fake_gitlab.add_note("text", id, login)
     transport = httpx.ASGITransport(fake_gitlab.app)
-    options = HttpOptions({"PRIVATE-TOKEN": gitlab.TOKEN}, transport=transport)
+    options = HttpOptions(
+        {"PRIVATE-TOKEN": gitlab.TOKEN}, transport=transport, network=UNRESTRICTED
+    )
     async with open_client(fake) as github, HttpClient(f"{API}/api/v4", options) as http:
         project = f"projects/{gitlab.PROJECT}"
         for history in (GithubHistory(github, REPO), GitlabHistory(Gitlab(http), project)):
@@ -51,7 +54,11 @@ async def test_only_the_comments_of_its_account_are_its_own() -> None:
 async def test_gitlab_keeps_a_signed_note_and_tells_a_reaction_from_an_edit() -> None:
     fake, signer = gitlab.FakeGitlab(""), RecordSigner(b"k" * 32, "acme/shop", gitlab.IID)
     body = signer.attach(PlanRecord("head", True, {}), "marker\r\n/merge \n\n")
-    options = HttpOptions({"PRIVATE-TOKEN": gitlab.TOKEN}, transport=httpx.ASGITransport(fake.app))
+    options = HttpOptions(
+        {"PRIVATE-TOKEN": gitlab.TOKEN},
+        transport=httpx.ASGITransport(fake.app),
+        network=UNRESTRICTED,
+    )
     async with HttpClient(f"{API}/api/v4", options) as http:
         project = GitlabProject(Gitlab(http), f"projects/{gitlab.PROJECT}", "", JobTrigger())
         writer = CommentWriter(project.get_comments(gitlab.IID), "marker", is_signed=True)
@@ -85,7 +92,9 @@ async def test_reviews_on_gitea_have_pages_but_no_link() -> None:
         # The total includes the pending reviews of others, which aren't listed.
         return httpx.Response(200, json=reviews, headers={"X-Total-Count": "32"})
 
-    async with HttpClient(API, HttpOptions(transport=httpx.MockTransport(respond))) as http:
+    async with HttpClient(
+        API, HttpOptions(transport=httpx.MockTransport(respond), network=UNRESTRICTED)
+    ) as http:
         client = Github(http, TokenAuth(http, "token"), FakeRateLimiter(), ManualClock())
         reviews = await GiteaHistory(client, REPO).list_reviews(7, "")
     assert len(reviews) == 31
@@ -97,7 +106,9 @@ async def test_gitlab_lists_the_direct_members_of_a_group() -> None:
             return httpx.Response(200, json=[{"username": "kim"}])
         return httpx.Response(404, json={"message": "404 Group Not Found"})
 
-    async with HttpClient(API, HttpOptions(transport=httpx.MockTransport(respond))) as http:
+    async with HttpClient(
+        API, HttpOptions(transport=httpx.MockTransport(respond), network=UNRESTRICTED)
+    ) as http:
         history = GitlabHistory(Gitlab(http), "projects/1")
         assert await history.list_team_members("acme/sre") == ["kim"]
         with pytest.raises(Forbidden, match="Guest role"):

@@ -164,6 +164,7 @@ def test_the_deadline_counts_from_the_first_attempt() -> None:
         CONTEXT,
         timeout=10 * minute,
         plan_status=PlanStatus.COMPUTING,
+        has_policies=False,
     )
     assert invocation.compute_deadline(now) == now + 10 * minute
     assert replace(invocation, started_at=now - minute).compute_deadline(now) == now + 9 * minute

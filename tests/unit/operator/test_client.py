@@ -17,6 +17,7 @@ from foretell.operator.endpoints import make_monitoring_app
 from foretell.operator.manager import Manager
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.http_server import serve_app
+from foretell.system.network import UNRESTRICTED
 from foretell.testing.clock import ManualClock
 from tests.support.waiting import TIMEOUT
 
@@ -29,7 +30,9 @@ current-context: one
 
 
 def make_client(respond, **settings) -> KubernetesClient:
-    http = HttpClient(SERVER, HttpOptions(transport=httpx.MockTransport(respond)))
+    http = HttpClient(
+        SERVER, HttpOptions(transport=httpx.MockTransport(respond), network=UNRESTRICTED)
+    )
     return KubernetesClient(http, Context(SERVER, settings=settings))
 
 

@@ -53,7 +53,7 @@ def blocked_run(minutes_ago: int) -> FinishedJob:
 
 
 # In all of these, a drift check is due.
-AUTOMATIC = Snapshot(NOW, "new", "old", drift_interval=30 * MINUTE)
+AUTOMATIC = Snapshot(NOW, "new", "old", drift_interval=30 * MINUTE, is_manual=False)
 MANUAL = update(AUTOMATIC, is_manual=True)
 DRIFTED = update(AUTOMATIC, state_hash="new", should_remediate=True, has_drift=True)
 MANUAL_DRIFTED = update(DRIFTED, is_manual=True)

@@ -98,7 +98,7 @@ def apply_event(state: OperatorState, event: Event) -> OperatorState:
 
 
 APPLIED = History(applied=RunnerJob("first", JobOperation.APPLY, 0, "h0", exports_hash="e0"))
-AUTOMATIC = Snapshot(datetime(2026, 1, 1, tzinfo=UTC), "h1", "h0", APPLIED)
+AUTOMATIC = Snapshot(datetime(2026, 1, 1, tzinfo=UTC), "h1", "h0", APPLIED, is_manual=False)
 INITIAL_SNAPSHOTS = [
     AUTOMATIC,
     replace(AUTOMATIC, is_manual=True),

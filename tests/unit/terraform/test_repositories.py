@@ -12,6 +12,7 @@ from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.git import Checkouts
 from foretell.system.git.versions import VersionFiles
 from foretell.system.memory_cache import MemoryCache
+from foretell.system.network import UNRESTRICTED
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.testing.agents import make_context, make_side
 from foretell.text.urls import UrlOrPath, parse_url_or_path
@@ -25,7 +26,11 @@ def make_repositories(
 ) -> Repositories:
     """Allow only these addresses, as on a server. None allows all, as on the command line."""
     addresses = None if allowed is None else [parse_url_or_path(address) for address in allowed]
-    return Repositories(checkouts or Checkouts(cache), AllowedLocations(addresses), MemoryCache())
+    return Repositories(
+        checkouts or Checkouts(cache, roots=None, network=UNRESTRICTED),
+        AllowedLocations(addresses),
+        MemoryCache(),
+    )
 
 
 async def check_out(
@@ -152,7 +157,7 @@ class RecordingCheckouts(Checkouts):
     """Checkouts that record addresses instead of running git."""
 
     def __init__(self, cache: Path) -> None:
-        super().__init__(cache)
+        super().__init__(cache, roots=None, network=UNRESTRICTED)
         self.addresses: list[UrlOrPath] = []
 
     async def resolve(self, repository: UrlOrPath, revision: str, plan_id: str = "") -> str:

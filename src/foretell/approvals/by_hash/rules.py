@@ -152,7 +152,7 @@ async def _list_terraform_contexts(
     """Yield the Terraform agent's input for each target of the inventory. Nothing is planned."""
     checkout = Checkout(str(tree), "")
     workspace_id = make_workspace_id(inventories.head.workspace)
-    for inputs in inventories.make_plan_inputs(checkout, checkout):
+    for inputs in inventories.make_plan_inputs(checkout, checkout, authority="trusted"):
         plan = make_plan(
             workspace_id,
             inputs.deployment.id,

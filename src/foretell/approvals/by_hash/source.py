@@ -98,7 +98,7 @@ async def open_source(
         return
 
     locator = _make_locator(root, inventory)
-    tree = await Checkouts(settings.cache_dir / "checkouts").copy_worktree(root)
+    tree = await Checkouts.unrestricted(settings.cache_dir).copy_worktree(root)
     module = directory.relative_to(root)
 
     locator = locator.narrow(root)

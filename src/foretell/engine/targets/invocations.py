@@ -58,7 +58,7 @@ class InvocationBuilder:
         self._compare = (inputs.find_base_deployment() or inputs.deployment).plan.compare
 
         self._authority = None
-        if inputs.authority is not None:
+        if inputs.authority != "trusted":
             keys = {agent_type: check.keys for (agent_type, _), check in agent_checks.items()}
             self._authority = Authority(inputs.authority, inputs.deployment.slug, keys, matches)
 

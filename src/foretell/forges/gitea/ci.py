@@ -24,6 +24,7 @@ from foretell.forges.github.client import Github
 from foretell.forges.pipeline import CiSystem, require_env
 from foretell.system.clock import SystemClock
 from foretell.system.http import HttpClient, HttpOptions
+from foretell.system.network import UNRESTRICTED
 from foretell.system.rate_limit import InMemoryRateLimiter
 from foretell.system.settings import Settings
 
@@ -50,7 +51,7 @@ async def open_repository(
     """Open a client for the job's repository. Raises InvalidRequest without the token."""
     job_url = _read_job_url(environ)
     token = read_workflow_token(environ)
-    options = HttpOptions(secrets=frozenset({token}))
+    options = HttpOptions(secrets=frozenset({token}), network=UNRESTRICTED)
     async with HttpClient(require_env(environ, "GITHUB_API_URL"), options) as http:
         name = "Forgejo" if environ.get("FORGEJO_ACTIONS") else "Gitea"
         auth = TokenAuth(http, token, forge_name=name)

@@ -11,6 +11,7 @@ from foretell.forges.github.auth import AppAuth, Auth, TokenAuth
 from foretell.forges.github.client import Github
 from foretell.system.clock import Clock
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.system.network import UNRESTRICTED
 from foretell.system.rate_limit import RateLimiter
 from foretell.system.settings import Settings
 from foretell.text.urls import parse_url
@@ -38,7 +39,11 @@ async def open_github(
         yield None
         return
 
-    options = HttpOptions(secrets=frozenset({token} if token else ()), retry_policy=_RETRY_POLICY)
+    options = HttpOptions(
+        secrets=frozenset({token} if token else ()),
+        retry_policy=_RETRY_POLICY,
+        network=UNRESTRICTED,
+    )
     async with HttpClient(settings.github_api_url, options) as http:
         auth: Auth
         if token:

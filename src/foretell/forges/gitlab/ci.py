@@ -18,6 +18,7 @@ from foretell.model.conclusion import Conclusion
 from foretell.model.plan import CommitRef
 from foretell.report.markdown.check import CheckContent
 from foretell.system.http import HttpClient, HttpOptions
+from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import Settings
 
 _PASSING_CONCLUSIONS = (Conclusion.SUCCESS, Conclusion.NEUTRAL, Conclusion.SKIPPED)
@@ -141,6 +142,7 @@ async def open_project(
         headers={"PRIVATE-TOKEN": token},
         secrets=frozenset({token}),
         ca_file=environ.get("CI_SERVER_TLS_CA_FILE", ""),
+        network=UNRESTRICTED,
     )
     async with HttpClient(require_env(environ, "CI_API_V4_URL"), options) as http:
         path = f"projects/{require_env(environ, 'CI_PROJECT_ID')}"

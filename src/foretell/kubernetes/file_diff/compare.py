@@ -91,7 +91,7 @@ async def _read_revisions(sides: TwoRevisions) -> tuple[DiffSide, DiffSide]:
     absolute = Path(os.path.abspath(sides.path))
     path = absolute.parent.resolve() / absolute.name
 
-    checkouts = Checkouts(read_settings().cache_dir / "checkouts")
+    checkouts = Checkouts.unrestricted(read_settings().cache_dir)
     before = await read_revision(checkouts, path, sides.base)
     after = await read_revision(checkouts, path, sides.head)
     if not before.files and not after.files:

@@ -16,6 +16,7 @@ import msgspec
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Unavailable
 from foretell.operator.client.config import Context
 from foretell.system.http import HttpClient, HttpOptions, Response, RetryPolicy
+from foretell.system.network import UNRESTRICTED
 from foretell.system.retry import Attempt, call_with_retries
 
 Object = dict[str, Any]
@@ -198,7 +199,9 @@ class KubernetesClient:
 @asynccontextmanager
 async def connect(context: Context) -> AsyncIterator[KubernetesClient]:
     """Yield a client for the context's API server."""
-    options = HttpOptions(tls=context.make_tls_context(), proxy=context.proxy_url)
+    options = HttpOptions(
+        tls=context.make_tls_context(), proxy=context.proxy_url, network=UNRESTRICTED
+    )
     async with HttpClient(context.server, options) as http:
         yield KubernetesClient(http, context)
 

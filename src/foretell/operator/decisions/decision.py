@@ -72,7 +72,7 @@ class Snapshot:
     history: History = field(default_factory=History)
     plan: TerraformPlan | None = None
     exports: Exports | None = None
-    is_manual: bool = False
+    is_manual: bool = field(kw_only=True)
     is_paused: bool = False
     is_deleting: bool = False
     should_retain: bool = False

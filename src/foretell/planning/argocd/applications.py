@@ -12,6 +12,7 @@ from foretell.kubernetes.argocd.application_files import may_have_references
 from foretell.kubernetes.argocd.inventory import TOKEN_VARIABLE
 from foretell.kubernetes.argocd.repository import FileTree
 from foretell.system.git.changes import read_commit_files
+from foretell.system.network import UNRESTRICTED
 
 if TYPE_CHECKING:
     from foretell.kubernetes.argocd.server.client import ArgoCD
@@ -29,7 +30,7 @@ class ArgoServer:
         """Return a client. The caller closes it."""
         from foretell.kubernetes.argocd.server.client import connect  # slow to import
 
-        return connect(self.url, self.token, ca_file=self.ca_file)
+        return connect(self.url, self.token, ca_file=self.ca_file, network=UNRESTRICTED)
 
 
 def make_argo_server(url_or_host: str, ca_file: str = "") -> ArgoServer:

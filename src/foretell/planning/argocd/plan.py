@@ -48,7 +48,7 @@ async def plan_argo_cd(
     Raises ForetellError if Argo CD or the repository can't be read.
     """
     commit = await resolve_commit(
-        Checkouts(settings.cache_dir / "checkouts"),
+        Checkouts.unrestricted(settings.cache_dir),
         repository=argo.repository,
         revision=options.head,
         branch=argo.branch,
@@ -96,6 +96,7 @@ def _list_deployments(change: ArgoChange, only_deployment: str) -> DeploymentSet
             inventory=Inventory() if is_removed else proposed.inventory,
             base=current.inventory,
             assumptions=change.assumptions,
+            authority="trusted",
         )
         all_inputs.append(inputs)
 

@@ -41,4 +41,6 @@ def _find_standalone_sources(
     base = with_discovered_items(empty, sources.base)
     head = with_discovered_items(empty, sources.head)
     inventories = RevisionInventories(base, head, assumptions=sources.assumptions)
-    return inventories.make_plan_inputs(change.base, change.head, change.changes), sources
+    return inventories.make_plan_inputs(
+        change.base, change.head, change.changes, authority="trusted"
+    ), sources

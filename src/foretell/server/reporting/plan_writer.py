@@ -64,7 +64,7 @@ class ReporterOptions:
 
     prefix: str = "foretell"
     checks_limit: int = 20
-    signing_key: bytes = field(default=b"", repr=False)
+    signing_key: bytes = field(kw_only=True, repr=False)
     public_url: str = ""
 
     def make_url(self, report: PlanReport) -> str:

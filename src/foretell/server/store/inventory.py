@@ -273,4 +273,5 @@ def decode_plan_inputs(rows: Sequence[Row], deployment_id: DeploymentId) -> Plan
         deployment=deployments[deployment_id],
         inventory=inventory,
         deployed=_decode_records(row for row in rows if row["kind"] == "deployed"),
+        authority="trusted",
     )

@@ -80,8 +80,8 @@ class Checkouts:
         cache_root: Path,
         *,
         env: Mapping[str, str] = EMPTY_ENV,
-        roots: Sequence[Path] | None = None,
-        network: Network = UNRESTRICTED,
+        roots: Sequence[Path] | None,
+        network: Network,
         limit: CacheLimit = NO_CACHE_LIMIT,
     ) -> None:
         self._cache_limit = limit
@@ -93,6 +93,11 @@ class Checkouts:
         self._env = env
         self._extractions: dict[tuple[UrlOrPath, str], asyncio.Task[None]] = {}
         self._next_prune_at = 0.0
+
+    @classmethod
+    def unrestricted(cls, cache_dir: Path) -> "Checkouts":
+        """Return the checkouts of a user who has chosen the repositories and the revisions."""
+        return cls(cache_dir / "checkouts", roots=None, network=UNRESTRICTED)
 
     async def resolve(self, repository: UrlOrPath, revision: str, plan_id: str = "") -> str:
         """Return the full id of the commit that `revision` names now.

@@ -27,7 +27,7 @@ from foretell.system.isolation.process import (
     TimedOut,
     run,
 )
-from foretell.system.network import UNRESTRICTED, Network
+from foretell.system.network import Network
 from foretell.system.output import tail
 from foretell.system.tool_log import explain_tools
 from foretell.text.urls import HTTP_SCHEMES, Url
@@ -122,7 +122,7 @@ class Remote:
     """A repository by URL, and the network that git may use to reach it."""
 
     url: Url
-    network: Network = UNRESTRICTED
+    network: Network
 
     def make_config(self) -> dict[str, str]:
         """Return the configuration that makes git use this repository as `REMOTE`.

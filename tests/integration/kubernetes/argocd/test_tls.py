@@ -13,7 +13,7 @@ import pytest
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.argocd.server.client import connect
-from foretell.system.network import Network
+from foretell.system.network import UNRESTRICTED, Network
 from tests.support.services.argocd import ADMIN, FakeArgoCD
 
 
@@ -43,7 +43,7 @@ def server(certificate: Path) -> Iterator[str]:
 
 
 async def test_the_ca_file_makes_the_server_trusted(server: str, certificate: Path) -> None:
-    async with connect(server, "token", ca_file=str(certificate)) as argocd:
+    async with connect(server, "token", ca_file=str(certificate), network=UNRESTRICTED) as argocd:
         assert (await argocd.get_application("web")).name == "web"
 
 
@@ -66,7 +66,7 @@ async def test_a_server_checks_the_certificate_for_the_name_in_the_address(
 
 
 async def test_an_untrusted_certificate_is_a_permanent_error(server: str) -> None:
-    async with connect(server, "token") as argocd:
+    async with connect(server, "token", network=UNRESTRICTED) as argocd:
         with pytest.raises(InvalidRequest, match=r"not trusted: self.signed certificate"):
             await argocd.get_application("web")
 
@@ -74,11 +74,11 @@ async def test_an_untrusted_certificate_is_a_permanent_error(server: str) -> Non
 async def test_a_port_without_tls_is_a_permanent_error() -> None:
     async with FakeArgoCD({"token": ADMIN}).serve() as address:
         secure = address.replace("http://", "https://")
-        async with connect(secure, "token") as argocd:
+        async with connect(secure, "token", network=UNRESTRICTED) as argocd:
             with pytest.raises(InvalidRequest, match="doesn't use TLS"):
                 await argocd.get_application("web")
 
 
 def test_a_wrong_ca_file_is_named() -> None:
     with pytest.raises(InvalidRequest, match=r"/nowhere\.pem"):
-        connect("https://argo.example.test", "token", ca_file="/nowhere.pem")
+        connect("https://argo.example.test", "token", ca_file="/nowhere.pem", network=UNRESTRICTED)

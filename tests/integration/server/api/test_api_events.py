@@ -19,6 +19,7 @@ from foretell.model.roles import Role
 from foretell.report.document.schema import PlanEndDocument, ResultContentDocument, TargetDocument
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.system.network import UNRESTRICTED
 from tests.support.server.api_harness import (
     NO_WAIT,
     PLAN_PATH,
@@ -177,7 +178,11 @@ async def test_a_broken_connection_neither_loses_nor_repeats_events(api: ApiHarn
     proxy: Any = DisconnectingProxy(api.app, events=1)
     retry_policy = RetryPolicy(initial_delay=RetryPolicy().initial_delay / 250)
     token = api.tokens["viewer"]
-    options = HttpOptions(headers={"Authorization": f"Bearer {token}"}, retry_policy=retry_policy)
+    options = HttpOptions(
+        headers={"Authorization": f"Bearer {token}"},
+        retry_policy=retry_policy,
+        network=UNRESTRICTED,
+    )
     async with (
         asyncio.timeout(TIMEOUT),
         serve_locally(proxy) as address,

@@ -241,6 +241,7 @@ async def plan_against_base(
             checkout=Checkout("repo", "head"),
             base=before,
             base_checkout=Checkout("repo", "base"),
+            authority="trusted",
         )
     )
     return report, {str(context.side.resource["identifier"]): context for context in agent.contexts}
@@ -275,7 +276,9 @@ async def test_a_renamed_job_agent_is_compared_with_the_old_one(harness: EngineH
     renamed = replace(harness.specs[0], name="another-name")
     agent = ScriptedAgent()
     harness.agents = FakeAgents(agent)
-    inputs = PlanInputs(harness.deployment, replace(head, agents=(renamed,)), base=base)
+    inputs = PlanInputs(
+        harness.deployment, replace(head, agents=(renamed,)), base=base, authority="trusted"
+    )
     await harness.plan_in_memory(inputs)
     (context,) = agent.contexts
     assert context.agent.name == "another-name"
@@ -286,7 +289,9 @@ async def test_a_job_agent_of_another_type_makes_the_target_unknown(harness: Eng
     (resource,) = make_resources(1)
     head, base = make_inventory(harness, resource), make_inventory(harness, resource)
     other = replace(harness.specs[0], type="another-type")
-    inputs = PlanInputs(harness.deployment, replace(head, agents=(other,)), base=base)
+    inputs = PlanInputs(
+        harness.deployment, replace(head, agents=(other,)), base=base, authority="trusted"
+    )
     report = await harness.plan_in_memory(inputs)
     assert report.summary is not None
     assert (report.summary.unknown, report.summary.total) == (1, 1)

@@ -17,6 +17,7 @@ from structlog.testing import capture_logs
 from foretell.errors import InvalidRequest
 from foretell.server.auth.sign_in import IdentityProvider
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import make_settings, read_settings
 from tests.support.server.fleet import SAME_ORIGIN, Fleet
 from tests.support.server.pages import find_target
@@ -50,7 +51,9 @@ class FakeLogin:
 
     def restart_server(self, **settings: Any) -> None:
         options = HttpOptions(
-            retry_policy=RetryPolicy(attempts=1), transport=httpx.MockTransport(self._respond)
+            retry_policy=RetryPolicy(attempts=1),
+            transport=httpx.MockTransport(self._respond),
+            network=UNRESTRICTED,
         )
         provider = IdentityProvider(
             make_settings(**SETTINGS | settings),

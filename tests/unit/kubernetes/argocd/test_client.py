@@ -15,6 +15,7 @@ from foretell.kubernetes.argocd.server.concurrency import ConcurrencyLimit
 from foretell.kubernetes.argocd.server.connection import Connection
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.system.network import UNRESTRICTED
 from tests.support.waiting import TIMEOUT
 
 TOKEN = "canary-token-71c4"
@@ -35,6 +36,7 @@ class FakeServer:
             secrets=frozenset({TOKEN}),
             retry_policy=RetryPolicy(attempts=1),
             transport=httpx.MockTransport(self._reply),
+            network=UNRESTRICTED,
         )
         http = HttpClient("https://argo.example.test/base", options)
         return ArgoCD(Connection(http, ConcurrencyLimit(4), sleep=self._sleep))
@@ -205,4 +207,4 @@ async def test_a_canceled_wait_frees_its_slot() -> None:
 
 async def test_a_wrong_address_is_refused() -> None:
     with pytest.raises(InvalidRequest, match="expected a URL"):
-        connect("argo.example.test", TOKEN)
+        connect("argo.example.test", TOKEN, network=UNRESTRICTED)

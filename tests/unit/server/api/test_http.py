@@ -8,6 +8,7 @@ import pytest
 
 from foretell.errors import InvalidRequest, Unavailable
 from foretell.system.http import HttpClient, HttpOptions, Response, RetryPolicy
+from foretell.system.network import UNRESTRICTED
 
 CANARY = "c4n4ry-s3cr3t"
 
@@ -38,6 +39,7 @@ class FakeServer:
             secrets=frozenset({CANARY}),
             transport=httpx.MockTransport(self._respond),
             **overrides,  # type: ignore[arg-type]
+            network=UNRESTRICTED,
         )
         return HttpClient("https://host.test/below", options, sleep=sleep)
 
@@ -107,7 +109,9 @@ async def test_errors_and_reprs_do_not_contain_secrets() -> None:
     async with server.make_client() as http:
         with pytest.raises(Unavailable) as caught:
             await http.request("GET", f"x?token={CANARY}")
-        assert CANARY not in repr(http) + repr(HttpOptions(secrets=frozenset({CANARY})))
+        assert CANARY not in repr(http) + repr(
+            HttpOptions(secrets=frozenset({CANARY}), network=UNRESTRICTED)
+        )
     assert CANARY not in str(caught.value)
 
 
@@ -136,7 +140,7 @@ async def test_an_oversized_response_is_an_error() -> None:
 async def test_only_one_layer_of_gzip_is_unpacked(encoding: str, body: bytes) -> None:
     headers = {"Content-Encoding": encoding}
     response = httpx.Response(200, headers=headers, stream=httpx.ByteStream(body))
-    options = HttpOptions(transport=httpx.MockTransport(lambda _: response))
+    options = HttpOptions(transport=httpx.MockTransport(lambda _: response), network=UNRESTRICTED)
     async with HttpClient("https://host.test", options) as http:
         with pytest.raises(InvalidRequest, match="cannot unpack"):
             await http.request("GET", "x")
@@ -156,7 +160,7 @@ def test_delays_double_up_to_a_limit_or_follow_retry_after() -> None:
 )
 def test_an_invalid_address_is_refused_without_its_secrets(address: str) -> None:
     with pytest.raises(InvalidRequest, match="expected a URL") as caught:
-        HttpClient(address)
+        HttpClient(address, options=HttpOptions(network=UNRESTRICTED))
     assert CANARY not in str(caught.value)
 
 

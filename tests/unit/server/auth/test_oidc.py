@@ -32,7 +32,7 @@ from foretell.server.auth.issuer import (
 from foretell.server.auth.oidc import Oidc, is_jwt, matches_pattern
 from foretell.server.store.inventory import Workspace
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from foretell.system.network import Network
+from foretell.system.network import UNRESTRICTED, Network
 from foretell.system.settings import GITHUB_ISSUER, OidcGrant
 from foretell.testing.clock import ManualClock
 from tests.support.server.signing_keys import KEY, OTHER_KEY, make_jwk
@@ -72,7 +72,9 @@ class FakeProvider:
         transport = httpx.MockTransport(self.respond)
         return HttpClient(
             address,
-            HttpOptions(retry_policy=RetryPolicy(attempts=1), transport=transport),
+            HttpOptions(
+                retry_policy=RetryPolicy(attempts=1), transport=transport, network=UNRESTRICTED
+            ),
             sleep=skip_sleep,
         )
 

@@ -29,7 +29,7 @@ from foretell.kubernetes.argocd.server.models import (
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.model.plan import JsonObject
 from foretell.system.http import HttpClient, HttpOptions
-from foretell.system.network import UNRESTRICTED, Network
+from foretell.system.network import Network
 
 _NUMBERS = re.compile(r"\d+")
 _Model = TypeVar("_Model", bound=ArgoCdModel)
@@ -41,7 +41,7 @@ def connect(  # noqa: PLR0913 - the options are keyword-only
     *,
     ca_file: str = "",
     limit: ConcurrencyLimit | None = None,
-    network: Network = UNRESTRICTED,
+    network: Network,
     transport: Any = None,
     rate_limiter: RenderRateLimiter | None = None,
 ) -> "ArgoCD":
