@@ -1,9 +1,12 @@
 """The apply job: find the merged pull requests with stacks left, and apply those stacks."""
 
-from collections.abc import Callable, Mapping, Sequence
+import os
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
+from pathlib import Path
 
 from foretell.approvals.applier import StackApplier
 from foretell.approvals.finder import Merge, MergeFinder
@@ -12,11 +15,17 @@ from foretell.approvals.resume import identify_job
 from foretell.approvals.run import ApplyRun
 from foretell.approvals.schedule import StackProgress, choose_apply_exit_code
 from foretell.approvals.stacks import MergedRepository
+from foretell.engine.local import TrustedFiles, open_runner
+from foretell.errors import InvalidRequest
 from foretell.forges.history import BranchTip
 from foretell.forges.pipeline import JobTrigger, RepositoryClient, retry_request
+from foretell.forges.registry import open_repository
+from foretell.planning.local import describe_scope, locate_inventory, read_origin
 from foretell.system.git.changes import list_ancestors
+from foretell.system.settings import Settings, make_agent_settings
 from foretell.terraform.execution.operations import RunControl
 from foretell.terraform.local.settings import TerraformSettings
+from foretell.terraform.local.side import read_repository_key
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,3 +140,42 @@ def _find_own_pull_request(trigger: JobTrigger, merges: Sequence[Merge]) -> int 
         return trigger.number
     pulls = (merge.discussion.pull for merge in merges)
     return next((pull.number for pull in pulls if pull.commit == trigger.commit), None)
+
+
+@asynccontextmanager
+async def open_apply_pipeline(
+    settings: Settings,
+    log: Callable[[str], None],
+    *,
+    inventory: Path | None,
+    deployment: str,
+    branch: str,
+) -> AsyncIterator[tuple[ApplyPipeline, PendingMerges]]:
+    """Yield this CI job's pipeline, and the merges that it has to apply. Raises ForetellError.
+
+    The plan key, `inventory` and `deployment` must be those of the job that planned, because that
+    job signed its comments with them.
+    """
+    agent_settings = make_agent_settings(settings, trusted=True)
+    key = read_repository_key(agent_settings)
+    if key is None:
+        raise InvalidRequest(
+            "to apply merged pull requests, set FORETELL_PLAN_KEY as in the job that plans them. "
+            "To apply one stack by its hash, pass --expect-plan"
+        )
+
+    root, locator = locate_inventory(inventory)
+    for warning in locator.list_warnings(root):
+        log(f"warning: {warning}")
+    scope = describe_scope(inventory, deployment)
+
+    async with (
+        open_repository(settings, os.environ) as client,
+        open_runner(settings, TrustedFiles(), has_rules=True) as runner,
+    ):
+        repository = MergedRepository(root, await read_origin(root), locator, runner)
+        pipeline = ApplyPipeline(client, repository, agent_settings.get(TerraformSettings), log)
+        pending = await pipeline.find_pending(
+            key.encode(), branch=branch, scope=scope, deployment=deployment
+        )
+        yield pipeline, pending

@@ -1,28 +1,14 @@
-"""`foretell serve`, `worker` and `migrate`: run and update a server.
-
-`serve` and `worker` both end in `run_service`, which runs the queued jobs of plans. It also runs
-the *sweep*, the regular cleanup of the database. `foretell.server.setup` builds the `Backend`: the
-database, the agents and the tasks of one process.
-"""
+"""`foretell serve`, `worker` and `migrate`: run and update a server."""
 
 import asyncio
-import gc
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
-import structlog
 import typer
 
 from foretell.cli.signals import make_stop_event
-from foretell.errors import ForetellError, InvalidRequest
-from foretell.server.memory import release_memory
+from foretell.errors import InvalidRequest
 from foretell.system.log import configure_logging
 from foretell.system.settings import Settings, read_settings
-
-if TYPE_CHECKING:
-    from foretell.server.setup import Backend
-
-
-_log = structlog.get_logger()
 
 
 def serve(
@@ -68,7 +54,7 @@ def serve(
 async def _serve(settings: Settings, *, demo: bool, first_token: bool) -> None:
     from foretell.cli.demo.server import prepare_demo_settings, start_demo
     from foretell.server.auth.tokens import ensure_first_token
-    from foretell.server.setup import open_backend, serve_api
+    from foretell.server.setup import open_backend, run_service, serve_api
 
     configure_logging(settings)
     if demo:
@@ -83,7 +69,7 @@ async def _serve(settings: Settings, *, demo: bool, first_token: bool) -> None:
         if demo:
             typer.echo(await start_demo(backend, url))
 
-        await run_service(backend)
+        await run_service(backend, make_stop_event())
         typer.echo("Foretell has stopped")
 
 
@@ -102,48 +88,14 @@ def worker() -> None:
 
 
 async def _run_worker(settings: Settings) -> None:
-    from foretell.server.setup import open_backend, serve_metrics
+    from foretell.server.setup import open_backend, run_service, serve_metrics
 
     configure_logging(settings)
     async with open_backend(settings) as backend, serve_metrics(backend) as url:
         if url:
             typer.echo(f"Metrics are at {url}")
         typer.echo("The worker is running. Press Ctrl-C to stop")
-        await run_service(backend)
-
-
-async def run_service(backend: "Backend") -> None:
-    """Run jobs and regular sweeps until SIGTERM or SIGINT. Unfinished jobs are requeued."""
-    stopping = make_stop_event()
-    _log_broken_agents(backend)
-    queue = backend.make_queue()
-    async with asyncio.TaskGroup() as group:
-        group.create_task(queue.run())
-        group.create_task(_sweep_until(stopping, backend))
-        await stopping.wait()
-        await queue.stop()
-
-
-def _log_broken_agents(backend: "Backend") -> None:
-    for entry_point, problem in backend.agents.list_problems().items():
-        _log.warning("agent.not_loaded", entry_point=entry_point, problem=problem)
-
-
-async def _sweep_until(stopping: asyncio.Event, backend: "Backend") -> None:
-    """Sweep at startup, to clean up after earlier processes, and then at regular intervals."""
-    interval_seconds = backend.settings.sweep_interval.total_seconds()
-    gc.freeze()  # so that the garbage collector skips the imported modules
-    while not stopping.is_set():
-        try:
-            await backend.tasks.sweep()
-        except ForetellError as error:
-            _log.warning("sweep.failed", error=error.message)
-
-        release_memory()
-        try:
-            await asyncio.wait_for(stopping.wait(), interval_seconds)
-        except TimeoutError:
-            continue  # the interval has passed
+        await run_service(backend, make_stop_event())
 
 
 def migrate(
@@ -166,8 +118,10 @@ def migrate(
 
     settings = read_settings()
     if new_secret_key:
+        from foretell.server.setup import replace_installation_key
+
         _confirm_new_key(settings)
-        asyncio.run(_replace_secret_key(settings))
+        asyncio.run(replace_installation_key(settings))
         typer.echo("the installation has a new secret key: copy it to every worker")
         return
 
@@ -188,14 +142,3 @@ def _confirm_new_key(settings: Settings) -> None:
         f"Stop all servers and workers first. Use {source} from now on?",
         abort=True,
     )
-
-
-async def _replace_secret_key(settings: Settings) -> None:
-    """Record this machine's secret key as the installation's. Only the key's id is saved."""
-    from foretell.engine.installation_key import read_installation_key
-    from foretell.server.setup import make_installation_key_id
-    from foretell.server.store.postgres import open_database
-
-    key = read_installation_key(settings)
-    async with open_database(settings) as (_, store), store.begin() as tx:
-        await tx.replace_installation_key_id(make_installation_key_id(key))

@@ -5,16 +5,19 @@ Both kinds of process call `open_backend`, and run jobs with `Backend.make_queue
 """
 
 import asyncio
+import gc
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+import structlog
+
 from foretell.engine.agent.interface import Agents
 from foretell.engine.agent.registry import Registry, has_plugin_agents
 from foretell.engine.installation_key import FILE_NAME, read_installation_key
 from foretell.engine.local import OnServer, make_runner, make_tools
-from foretell.errors import Conflict
+from foretell.errors import Conflict, ForetellError
 from foretell.forges.github.client import Github
 from foretell.forges.github.connection import find_github_host, open_github
 from foretell.forges.github.forge import GithubForge
@@ -23,6 +26,7 @@ from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.model.digest import digest_with_key
 from foretell.policy.opa import Opa
+from foretell.server.memory import release_memory
 from foretell.server.metrics import create_series, record_github_failure
 from foretell.server.plans.repository_planner import RepositoryPlanner
 from foretell.server.reporting.reporter import make_reporters
@@ -50,6 +54,7 @@ Without a limit, jobs that wait for GitHub's rate limit could leave no capacity 
 """
 API_CONNECTIONS = 10
 """The API has its own pool, so that it responds even if the workers use all their connections."""
+_log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
@@ -251,3 +256,43 @@ async def verify_installation_key(settings: Settings, store: Store) -> bytes:
 def make_installation_key_id(key: bytes) -> str:
     """Return a digest that identifies the key in the database without revealing it."""
     return digest_with_key("key-id", key)
+
+
+async def run_service(backend: Backend, stopping: asyncio.Event) -> None:
+    """Run jobs and regular sweeps until `stopping` is set. Unfinished jobs are requeued."""
+    _log_broken_agents(backend)
+    queue = backend.make_queue()
+    async with asyncio.TaskGroup() as group:
+        group.create_task(queue.run())
+        group.create_task(_sweep_until(stopping, backend))
+        await stopping.wait()
+        await queue.stop()
+
+
+def _log_broken_agents(backend: Backend) -> None:
+    for entry_point, problem in backend.agents.list_problems().items():
+        _log.warning("agent.not_loaded", entry_point=entry_point, problem=problem)
+
+
+async def _sweep_until(stopping: asyncio.Event, backend: Backend) -> None:
+    """Sweep at startup, to clean up after earlier processes, and then at regular intervals."""
+    interval_seconds = backend.settings.sweep_interval.total_seconds()
+    gc.freeze()  # so that the garbage collector skips the imported modules
+    while not stopping.is_set():
+        try:
+            await backend.tasks.sweep()
+        except ForetellError as error:
+            _log.warning("sweep.failed", error=error.message)
+
+        release_memory()
+        try:
+            await asyncio.wait_for(stopping.wait(), interval_seconds)
+        except TimeoutError:
+            continue  # the interval has passed
+
+
+async def replace_installation_key(settings: Settings) -> None:
+    """Record this machine's secret key as the installation's. Only the key's id is saved."""
+    key = read_installation_key(settings)
+    async with open_database(settings) as (_, store), store.begin() as tx:
+        await tx.replace_installation_key_id(make_installation_key_id(key))

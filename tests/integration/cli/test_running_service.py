@@ -7,8 +7,9 @@ from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
 
-from foretell.cli.service import run_service
+from foretell.cli.signals import make_stop_event
 from foretell.errors import Unavailable
+from foretell.server.setup import run_service
 from tests.support.waiting import TIMEOUT
 
 
@@ -46,5 +47,5 @@ async def test_a_service_sweeps_at_its_start_and_regularly() -> None:
         tasks=tasks,
     )
     async with asyncio.timeout(TIMEOUT):
-        await run_service(backend)
+        await run_service(backend, make_stop_event())
     assert tasks.sweeps == 3

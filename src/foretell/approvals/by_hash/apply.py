@@ -23,6 +23,7 @@ from foretell.system.settings import PREFIX, Settings
 from foretell.system.toolchain import Toolchain
 from foretell.system.tree import make_private_directory
 from foretell.terraform.cli import choose_executable, find_terraform, find_terragrunt
+from foretell.terraform.driver import ERRORED_STATE
 from foretell.terraform.execution.apply_inputs import ApprovedApply
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import RunOptions
@@ -82,6 +83,13 @@ async def prepare_apply(
 
     Raises ForetellError if the stack, the inventory or Terraform can't be used.
     """
+    unsaved_state = request.directory / ERRORED_STATE
+    if unsaved_state.exists():
+        raise InvalidRequest(
+            f"{unsaved_state} is a state that an earlier apply couldn't save. Save it "
+            "with `terraform state push`, then delete the file"
+        )
+
     make_private_directory(settings.cache_dir)
     environment = _select_environment(request.plan_key)
     workspace = environment.get("TF_WORKSPACE") or DEFAULT_WORKSPACE

@@ -36,7 +36,6 @@ from foretell.errors import InvalidRequest
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.secrets.names import SecretNames
 from foretell.system.settings import Settings, make_agent_settings, read_settings
-from foretell.terraform.driver import ERRORED_STATE
 from foretell.terraform.execution.approved import ApplyOutcome, apply_approved
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import RunControl
@@ -161,7 +160,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         )
         raise CommandExit(asyncio.run(apply_merged(options)))
 
-    _check_arguments(directory, expect_plan)
+    _check_hash(expect_plan)
     request = HashApplyRequest(
         directory=directory.resolve(),
         plan_hash=expect_plan,
@@ -200,17 +199,11 @@ def _check_mode(ctx: typer.Context, *, has_hash: bool) -> None:
             raise InvalidRequest(f"{label} works only without --expect-plan")
 
 
-def _check_arguments(directory: Path, expect_plan: str) -> None:
-    """Raise InvalidRequest for a malformed hash, or if an earlier apply left an unsaved state."""
+def _check_hash(expect_plan: str) -> None:
     if not _PLAN_HASH.fullmatch(expect_plan):
         raise InvalidRequest(
             "--expect-plan: expected `p2:` and 64 hex digits. Copy the hash from the plan of the "
             "pull request, or from `foretell tfplan hash`"
-        )
-    if (directory / ERRORED_STATE).exists():
-        raise InvalidRequest(
-            f"{directory / ERRORED_STATE} is a state that an earlier apply couldn't save. Save it "
-            "with `terraform state push`, then delete the file"
         )
 
 
