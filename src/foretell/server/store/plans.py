@@ -214,7 +214,7 @@ class Plans(Overrides, QueuedJobs):
         await self.enqueue_unsettled_invocations(plan.id)
         await self.enqueue([Job(Step.REPORT, plan.id)])
 
-    # Rounds and reports. The two methods for the first round belong to `InvocationTx`.
+    # Rounds and reports
 
     async def end_first_round(self, plan_id: PlanId) -> bool:
         """Record that the plan is ready for `conclude`. Only the first call returns True."""
