@@ -21,9 +21,9 @@ from dataclasses import dataclass, field
 from foretell.model.context import DispatchContext
 
 
-@dataclass(frozen=True, slots=True, repr=False)
+@dataclass(slots=True, repr=False)
 class _Collector:
-    request_json: str
+    exempt_json: str = ""
     values: set[str] = field(default_factory=set)
 
 
@@ -31,19 +31,25 @@ _collector: ContextVar[_Collector | None] = ContextVar("target_secrets", default
 
 
 @contextmanager
-def collect_target_secrets(context: DispatchContext | None = None) -> Iterator[None]:
-    """Collect the block's secrets. A nested block shares the collector of the outermost one.
-
-    A secret that appears in the plan request of `context` isn't collected. Otherwise, someone could
-    send a guessed secret, and learn from the `***` in an error message that the guess is right.
-    """
-    sides = (context.current, context.proposed) if context else ()
-    request = [(side.version.to_dict(), dict(side.request_config)) for side in sides if side]
-    token = _collector.set(_collector.get() or _Collector(json.dumps(request, default=str)))
+def collect_target_secrets() -> Iterator[None]:
+    """Collect the block's secrets. A nested block shares the collector of the outermost one."""
+    token = _collector.set(_collector.get() or _Collector())
     try:
         yield
     finally:
         _collector.reset(token)
+
+
+def exempt_request_values(context: DispatchContext) -> None:
+    """Don't collect the secrets that also appear in the plan request.
+
+    This is for an agent whose errors quote the request. Otherwise, someone could send a guessed
+    secret, and learn from the `***` in an error message that the guess is right.
+    """
+    if collector := _collector.get():
+        sides = filter(None, (context.current, context.proposed))
+        request = [(side.version.to_dict(), dict(side.request_config)) for side in sides]
+        collector.exempt_json = json.dumps(request, default=str)
 
 
 def add_target_secrets(values: Iterable[str]) -> None:
@@ -51,7 +57,7 @@ def add_target_secrets(values: Iterable[str]) -> None:
     if collector := _collector.get():
         for value in values:
             # Search for the JSON string without its quotes, as the request has the same escapes.
-            if json.dumps(value)[1:-1] not in collector.request_json:
+            if json.dumps(value)[1:-1] not in collector.exempt_json:
                 collector.values.add(value)
 
 

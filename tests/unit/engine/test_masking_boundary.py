@@ -17,7 +17,12 @@ from foretell.model.result import Done, Outcome, Pending, Unmasked, Unsupported
 from foretell.reasons import Reason
 from foretell.system.log import configure_logging
 from foretell.system.settings import Settings
-from foretell.system.target_secrets import list_target_secrets
+from foretell.system.target_secrets import (
+    add_target_secrets,
+    collect_target_secrets,
+    exempt_request_values,
+    list_target_secrets,
+)
 from foretell.testing.agents import make_context, make_side
 from foretell.testing.scripted import make_result
 
@@ -69,14 +74,14 @@ async def test_a_resolved_secret_is_masked(respond: Respond) -> None:
     assert not list_target_secrets()
 
 
-async def test_notes_and_rules_share_the_secrets_of_the_config_and_the_render() -> None:
+async def test_a_render_can_neither_hide_a_note_nor_test_a_guess_with_a_rule() -> None:
     result = replace(make_result(), unmasked=Unmasked({}, {}, secrets=frozenset({"Harbor7!x"})))
 
     done = await plan(lambda _: Done((result,), notes=("found Harbor7!x",)))
 
     assert isinstance(done, Done)
-    assert done.notes == ("found ***",)
-    assert done.results[0].unmasked == Unmasked({}, {}, secrets=frozenset({"Harbor7!x", CANARY}))
+    assert done.notes == ("found Harbor7!x",)
+    assert done.results[0].unmasked == result.unmasked
 
 
 async def test_a_log_line_is_masked(capsys: pytest.CaptureFixture[str]) -> None:
@@ -94,6 +99,18 @@ async def test_a_log_line_is_masked(capsys: pytest.CaptureFixture[str]) -> None:
     assert "refused ***" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("values", [{"guess": CANARY}, {CANARY: 1}])
-async def test_a_mask_does_not_confirm_a_guess_in_the_request(values: JsonObject) -> None:
-    assert CANARY in str(await plan(AgentRejected, values=values))
+async def test_a_secret_in_the_request_is_masked_by_default() -> None:
+    assert "canary" not in str(await plan(AgentRejected, guess=CANARY))
+
+
+@pytest.mark.parametrize("password", ["pepper-51c7", "pep\\per-51c7", "pep'per\"51c7", "pép\n51c7"])
+@pytest.mark.parametrize("is_key", [False, True])
+def test_an_agent_can_keep_a_mask_from_confirming_a_guess(password: str, is_key: bool) -> None:
+    values = {password: ""} if is_key else {"guess": f"is it {password}?"}
+    side = replace(make_side({}), request_config={"values": values})
+
+    with collect_target_secrets():
+        exempt_request_values(make_context("helm", current=None, proposed=side))
+        add_target_secrets([password, "other-9d2e"])
+
+        assert list_target_secrets() == {"other-9d2e"}

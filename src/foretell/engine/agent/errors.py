@@ -5,7 +5,7 @@ An error's type decides the next step: AgentUnavailable is retried, and AgentRej
 
 import errno
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 
@@ -16,7 +16,7 @@ from foretell.errors import (
     ForetellError,
     MachineFailure,
 )
-from foretell.model.result import Done, KindResult, Outcome, Pending, Unsupported
+from foretell.model.result import Done, Outcome, Pending, Unsupported
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.system.target_secrets import collect_target_secrets, list_target_secrets
@@ -128,20 +128,13 @@ def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]
 
 def mask_outcome(outcome: Outcome) -> Outcome:
     """Mask the target's secrets in an outcome's messages. The agent must mask its diffs."""
-    collected = Secrets(values=list_target_secrets())
+    mask = Secrets(values=list_target_secrets()).mask_text
     if isinstance(outcome, Pending | Unsupported):
-        return replace(outcome, message=collected.mask_text(outcome.message))
-    return _mask_done(outcome, collected)
+        return replace(outcome, message=mask(outcome.message))
+    return _mask_done(outcome, mask)
 
 
-def _mask_done(done: Done, collected: Secrets) -> Done:
-    unmasked = (result.unmasked for result in done.results if result.unmasked)
-    rendered = Secrets(values=(value for result in unmasked for value in result.secrets))
-
-    def mask(text: str) -> str:
-        # An author controls the rendered secrets, and must not be able to hide a name with one.
-        return text and rendered.mask_title(collected.mask_text(text))
-
+def _mask_done(done: Done, mask: Callable[[str], str]) -> Done:
     diagnostics = tuple(
         replace(
             diagnostic,
@@ -153,20 +146,10 @@ def _mask_done(done: Done, collected: Secrets) -> Done:
     )
     return replace(
         done,
-        failure=mask(done.failure),
+        failure=done.failure and mask(done.failure),
         notes=tuple(map(mask, done.notes)),
         diagnostics=diagnostics,
-        results=tuple(map(_share_secrets_with_rules, done.results)),
         applications={
-            name: _mask_done(application, collected)
-            for name, application in done.applications.items()
+            name: _mask_done(application, mask) for name, application in done.applications.items()
         },
     )
-
-
-def _share_secrets_with_rules(result: KindResult) -> KindResult:
-    """Add the target's secrets to those that are masked in the messages of rules."""
-    if result.unmasked is None:
-        return result
-    secrets = result.unmasked.secrets | list_target_secrets()
-    return replace(result, unmasked=replace(result.unmasked, secrets=secrets))

@@ -28,7 +28,6 @@ from foretell.system.clock import Clock
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.rate_limit import RateLimiter
-from foretell.system.target_secrets import collect_target_secrets
 from foretell.system.toolchain import Toolchain
 
 EQUAL_INPUTS = Done((), is_affected=False)
@@ -113,7 +112,7 @@ class Agent(ABC):
     @final
     async def plan_masked(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Call `plan`, and mask the target's secrets in its errors and messages (ADR 65)."""
-        with collect_target_secrets(context), mask_errors():
+        with mask_errors():
             outcome: object = await self.plan(context, state)
             if not isinstance(outcome, Outcome):  # a third-party agent can return anything
                 raise TypeError

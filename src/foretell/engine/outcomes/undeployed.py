@@ -77,7 +77,7 @@ async def _compare_with_target_branch(agents: Agents, context: DispatchContext) 
     assert agent is not None, "the agent has responded"
     try:
         async with asyncio.timeout(_COMPARISON_TIMEOUT_SECONDS):
-            with collect_target_secrets(context):
+            with collect_target_secrets():
                 return await agent.compare_with_target_branch(_make_branch_context(context))
     except (ForetellError, TimeoutError) as error:
         # Log only the type, because the message may quote a secret.

@@ -43,6 +43,7 @@ from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
 from foretell.system.memory_cache import MemoryCache, await_both_sides
+from foretell.system.target_secrets import exempt_request_values
 from foretell.text.wording import abbreviate_hashes
 
 C = TypeVar("C", bound=BaseModel)
@@ -93,6 +94,7 @@ class KubernetesAgent(Agent, Generic[C]):
 
     async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
         """Render and compare both sides in one call."""
+        exempt_request_values(context)
         is_local = self.tools.settings.is_local
         with (
             limit_attempts(context.attempt, is_local=is_local),
