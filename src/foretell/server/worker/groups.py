@@ -22,38 +22,20 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Protocol
 from uuid import UUID
 
 from pgqueuer.core.qm import QueueManager
 from pgqueuer.domain.models import Job as DequeuedJob
 from pgqueuer.domain.types import QueueEntrypoint, QueueManagerId
-from pgqueuer.ports import RepositoryPort
 from pgqueuer.ports.repository import EntrypointExecutionParameter
+
+from foretell.server.store.queue.driver import PostgresQueueDriver
 
 _PAUSE_SECONDS_PER_JOB = 0.002
 """How long a worker pauses for each claimed follower, so that other workers get the next groups.
 
 The worker loses no time, because no job runs faster than this.
 """
-
-
-class GroupDriver(Protocol):
-    """The database operations that `GroupQueueManager` needs."""
-
-    def queries(self) -> RepositoryPort:
-        """Return pgqueuer's own operations, such as `dequeue`."""
-
-    async def claim_group(
-        self, worker_id: UUID, group: str, stale_after: timedelta
-    ) -> list[DequeuedJob]:
-        """Dequeue and return the jobs of a group that are waiting, or whose worker is dead."""
-
-    async def find_next_priority(self, steps: Sequence[str]) -> int | None:
-        """Return the highest priority of these steps' jobs that are ready, or None."""
-
-    async def give_back(self, worker_id: UUID, job_ids: Sequence[int]) -> None:
-        """Undo the dequeue of jobs that haven't started."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +55,7 @@ class _Follower:
 class GroupQueueManager(QueueManager):
     """pgqueuer's loop, extended with groups. Each handler must run inside `take_turn`."""
 
-    def __init__(self, driver: GroupDriver, worker_id: UUID, concurrency: int) -> None:
+    def __init__(self, driver: PostgresQueueDriver, worker_id: UUID, concurrency: int) -> None:
         queries = driver.queries()
         super().__init__(queries, channel=queries.qbe.settings.channel)
         self.queue_manager_id = QueueManagerId(worker_id)

@@ -14,18 +14,18 @@ library pgqueuer dequeues jobs, sends heartbeats, and deletes a job when its fun
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Set
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
-from typing import Protocol
 from uuid import UUID, uuid4
 
 import structlog
 from pgqueuer.domain.models import Job as DequeuedJob
 
 from foretell.server.store.queue import Step
-from foretell.server.worker.groups import GroupDriver, GroupQueueManager
+from foretell.server.store.queue.driver import PostgresQueue, PostgresQueueDriver
+from foretell.server.worker.groups import GroupQueueManager
 
 Handler = Callable[[str], Awaitable[None]]
 """Runs a step for the id of a plan, an invocation or a pull request."""
@@ -67,30 +67,6 @@ class QueueOptions:
         return min(self.retry_after * factor, self.max_retry_delay)
 
 
-class QueueDriver(GroupDriver, Protocol):
-    """An open connection to the queue. `connection_lost` is set when it's closed."""
-
-    connection_lost: asyncio.Event
-
-    async def measure_clock_skew(self) -> timedelta:
-        """Return how far this machine's clock is ahead of the database's."""
-
-    async def requeue_all(self, worker_id: UUID) -> None:
-        """Requeue all jobs that the worker holds, so that they can run again at once."""
-
-    async def requeue_interrupted(self, worker_id: UUID, job_id: int) -> None:
-        """Requeue one job, so that it can run again at once."""
-
-    async def requeue_failed(self, worker_id: UUID, job_id: int, delay: timedelta) -> None:
-        """Requeue one job with a delay, and count its failed attempt."""
-
-
-class QueueDatabase(Protocol):
-    """Opens connections to the queue."""
-
-    def open(self) -> AbstractAsyncContextManager[QueueDriver]: ...
-
-
 class Queue:
     """Runs the jobs of the steps in `handlers` until it's stopped. Reconnects to the database.
 
@@ -103,7 +79,7 @@ class Queue:
 
     def __init__(
         self,
-        database: QueueDatabase,
+        database: PostgresQueue,
         handlers: Mapping[Step, Handler],
         options: QueueOptions | None = None,
     ) -> None:
@@ -151,7 +127,7 @@ class Queue:
             await driver.requeue_all(self._worker_id)
             await self._take_jobs(driver)
 
-    async def _take_jobs(self, driver: QueueDriver) -> None:
+    async def _take_jobs(self, driver: PostgresQueueDriver) -> None:
         session = _Session(driver, self._handlers, self._options, self._worker_id)
         self.listening.set()
         self._reconnect_delay = self.INITIAL_RECONNECT_DELAY
@@ -167,7 +143,7 @@ class Queue:
             self.listening.clear()
             await session.close()
 
-    async def _wait_for_clock_skew(self, driver: QueueDriver) -> None:
+    async def _wait_for_clock_skew(self, driver: PostgresQueueDriver) -> None:
         """Return once the clock skew exceeds MAX_CLOCK_SKEW or can't be measured.
 
         The worker then reconnects.
@@ -205,7 +181,7 @@ class _Session:
 
     def __init__(
         self,
-        driver: QueueDriver,
+        driver: PostgresQueueDriver,
         handlers: Mapping[Step, Handler],
         options: QueueOptions,
         worker_id: UUID,

@@ -535,16 +535,16 @@ async def test_a_failed_job_is_kept_after_another_worker_took_it_over(dsn: str) 
 
 
 async def test_a_canceled_worker_ends_even_if_closing_its_connection_fails(dsn: str) -> None:
-    class FailsToClose:
+    class FailsToClose(PostgresQueue):
         @asynccontextmanager
         async def open(self) -> AsyncIterator[PostgresQueueDriver]:
             try:
-                async with PostgresQueue(dsn).open() as driver:
+                async with super().open() as driver:
                     yield driver
             finally:
                 raise ConnectionError
 
-    queue = Queue(FailsToClose(), {Step.SETTLE: RecordingHandler()}, FAST_OPTIONS)
+    queue = Queue(FailsToClose(dsn), {Step.SETTLE: RecordingHandler()}, FAST_OPTIONS)
     running = asyncio.create_task(queue.run())
     await queue.listening.wait()
     running.cancel()
