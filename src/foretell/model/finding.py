@@ -10,6 +10,7 @@ renames). The docstrings of `Finding`, `Severity` and the members of `Check` are
 `make reference` after editing them.
 """
 
+import dataclasses
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
@@ -51,8 +52,9 @@ class Finding:
     reason: str = ""
     validator: str = ""
     snippet: str = ""
-    kind: str = ""
-    name: str = ""
+    # Not compared, because older stored findings lack them.
+    kind: str = dataclasses.field(default="", compare=False)
+    name: str = dataclasses.field(default="", compare=False)
 
     def quotes(self, value: Any) -> bool:
         """Return whether the message shows this string as code."""

@@ -291,3 +291,7 @@ def test_warnings_do_not_displace_the_annotation_of_a_failure() -> None:
     levels = [annotation.level for annotation in make_plan_check(plan).annotations]
     assert len(levels) == ANNOTATIONS_LIMIT
     assert Level.FAILURE in levels
+
+
+def test_an_amendment_of_an_older_stored_finding_matches_the_new_one() -> None:
+    assert FAILS in {replace(FAILS, kind="", name="")}
