@@ -8,6 +8,7 @@ from typing import Annotated, Final
 import typer
 
 from foretell.cli.local_plan import run_locally
+from foretell.cli.log import show_warnings
 from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit, InventoryOption, Output
 from foretell.cli.output import write, write_report
 from foretell.forges.issue import sync_drift_issue
@@ -85,7 +86,9 @@ def _print_result(result: DriftReport, output: Output) -> None:
 
 async def _check_forge_access() -> None:
     """Fail a job without a token before the plans start."""
-    async with open_repository(read_settings(), os.environ):
+    settings = read_settings()
+    show_warnings(settings)
+    async with open_repository(settings, os.environ):
         pass
 
 
