@@ -40,3 +40,4 @@ def test_the_argument_is_required(function: Callable[..., object], name: str) ->
 
 def test_a_report_is_partial_by_default() -> None:
     assert assess_risk(CommitReport("v1", ())) is Risk.UNKNOWN
+    assert assess_risk(CommitReport("v1", (), is_whole=True)) is Risk.REVIEW

@@ -101,7 +101,7 @@ class CommitReport:
     base: str = field(default="", compare=False)
     files_url: str = field(default="", compare=False)
     risk: Risk | None = None
-    lists_files: bool = field(default=True, compare=False)
+    lists_files: bool = field(default=False, compare=False)
     suggestions: InventorySuggestions | None = None
     is_whole: bool = field(default=False, compare=False)
     change_digest: str = field(default="", compare=False, repr=False)

@@ -63,7 +63,10 @@ class DriftReport:
             elif targets:
                 plans.append(replace(plan, targets=targets, summary=summarize(targets)))
 
-        return cls(CommitReport(report.tag, tuple(plans)), tuple(dict.fromkeys(unchecked)))
+        return cls(
+            CommitReport(report.tag, tuple(plans), lists_files=True),
+            tuple(dict.fromkeys(unchecked)),
+        )
 
     @property
     def status(self) -> DriftStatus:

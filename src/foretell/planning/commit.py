@@ -123,7 +123,8 @@ async def conclude_commit(
     if not isinstance(change, PlannedChange):
         # Without checkouts there are no later rounds, and any other file may have changed too.
         report = CommitReport(planner.request.tag, tuple(first_round), is_whole=is_whole)
-        return replace(report, risk=assess_risk(replace(report, lists_files=False)))
+        # Scripts expect `changedFiles` in every local plan, so list none once the risk is known.
+        return replace(report, risk=assess_risk(report), lists_files=True)
 
     reports = [await exempt_reverts(change, planner, report) for report in first_round]
 
@@ -151,6 +152,7 @@ async def conclude_commit(
         inventory_changes=change.inventory_review.changes,
         is_whole=is_whole,
         approvals=approvals,
+        lists_files=True,
     )
 
     suggestions = collect_suggestions(change, report.targets, draft.suggestions)

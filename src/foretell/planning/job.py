@@ -71,7 +71,7 @@ async def plan_pull_request(
         structlog.get_logger().error("plan.crashed", stack_trace=format_stack(error))
         message = f"internal error ({name_type(error)}). {BUG_NOTICE}"
         failed = make_failed_plan(job, message, PlanReason.INTERNAL)
-        return CommitReport(failed.tag, (failed,), risk=Risk.BLOCKED)
+        return CommitReport(failed.tag, (failed,), risk=Risk.BLOCKED, lists_files=True)
 
 
 async def plan_job(

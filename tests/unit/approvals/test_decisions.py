@@ -226,7 +226,7 @@ def test_a_stack_whose_config_changes_is_recorded_once() -> None:
     target = make_target("prod", "eu", make_invocation(agent=replace(ARGO, type="terraform")))
     target = replace(target, resource_name="eu (base config)")  # the name decides nothing
     plan = Scenario([target, replace(target, is_base_config=True)]).report()
-    names = list(_find_stacks(CommitReport("", (plan,))))
+    names = list(_find_stacks(CommitReport("", (plan,), lists_files=True)))
     assert names == [f"{plan.deployment_slug} / prod / eu"]
 
 

@@ -86,7 +86,8 @@ def make_report(name: str, message: str, *changes: ResourceChange) -> PlanReport
 def test_a_note_of_several_deployments_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
     notes = {"web": "not synced", "api": "not synced", "db": "renamed"}
     write_report(
-        CommitReport("1", tuple(make_report(*note) for note in notes.items())), Output.TABLE
+        CommitReport("1", tuple(make_report(*note) for note in notes.items()), lists_files=True),
+        Output.TABLE,
     )
     output = capsys.readouterr().out
     assert output.count("not synced") == 1

@@ -37,7 +37,9 @@ def errored(message: str) -> InvocationState:
 
 
 def make_drift(*invocations: InvocationState, commit: str = "a" * 40) -> DriftReport:
-    return DriftReport.from_plans(CommitReport(commit, (make_plan("db", *invocations),)))
+    return DriftReport.from_plans(
+        CommitReport(commit, (make_plan("db", *invocations),), lists_files=True)
+    )
 
 
 @dataclass(frozen=True)
@@ -128,7 +130,9 @@ def test_no_drift_needs_a_known_result_for_each_checked_target() -> None:
     drift = make_drift(CLEAN, UNSUPPORTED)
     assert (drift.headline, drift.unchecked) == ("No drift in 1 target", ("db",))
     failed = replace(make_plan("web"), status=PlanStatus.FAILED)
-    with_failure = DriftReport.from_plans(CommitReport("", (*drift.report.plans, failed)))
+    with_failure = DriftReport.from_plans(
+        CommitReport("", (*drift.report.plans, failed), lists_files=True)
+    )
     partial = make_drift(drifted("large"), UNKNOWN)
     assert partial.headline == "Drift in 1 of 2 targets, and maybe in more"
     for incomplete in (make_drift(UNSUPPORTED), with_failure, partial):

@@ -50,7 +50,9 @@ def show(report: CommitReport, output: Output, capsys: pytest.CaptureFixture[str
 @pytest.mark.parametrize("output", READABLE)
 def test_unaffected_targets_are_one_line(output: Output, capsys) -> None:
     plan = make_plan("web", CHANGED, UNAFFECTED)
-    text = show(CommitReport("1", (plan, make_plan("idle", UNAFFECTED))), output, capsys)
+    text = show(
+        CommitReport("1", (plan, make_plan("idle", UNAFFECTED)), lists_files=True), output, capsys
+    )
     assert len(re.findall("other (?:targets are|application is) unaffected", text)) == 1
     assert "web0" in text
     assert "web1" not in text
@@ -64,7 +66,9 @@ def test_unaffected_targets_are_one_line(output: Output, capsys) -> None:
 @pytest.mark.parametrize(("tag", "footer"), [("a" * 40, "aaaaaaa"), ("v2", "v2 · aaaaaaa")])
 def test_a_commit_that_is_the_version_is_named_once(tag: str, footer: str) -> None:
     ref = CommitRef("acme", "shop", "a" * 40, 7)
-    comment = format_commit_comment(CommitReport(tag, (make_plan("web", CHANGED),), github=ref))
+    comment = format_commit_comment(
+        CommitReport(tag, (make_plan("web", CHANGED),), github=ref, lists_files=True)
+    )
     assert comment.endswith(f"<sub>{footer}</sub>\n")
 
 
@@ -82,7 +86,7 @@ def test_json_tells_which_targets_are_affected() -> None:
 
 def test_a_commit_that_affects_nothing_succeeds() -> None:
     readme = ChangedFile("README.md", Coverage.NO_INPUT)
-    report = CommitReport("1", (make_plan("web", UNAFFECTED),), (readme,))
+    report = CommitReport("1", (make_plan("web", UNAFFECTED),), (readme,), lists_files=True)
     check = make_commit_check(report)
     assert (check.title, check.conclusion) == ("No changes", Conclusion.SUCCESS)
     assert "1 changed file: 1 not deployment input" in check.summary
@@ -92,7 +96,9 @@ def test_a_commit_that_affects_nothing_succeeds() -> None:
 
 @pytest.mark.parametrize("output", Output)
 def test_a_file_that_is_not_covered_is_never_no_changes(output: Output, capsys) -> None:
-    report = CommitReport("1", (make_plan("web", UNAFFECTED),), (JSONNET,), ("Is eu a site?",))
+    report = CommitReport(
+        "1", (make_plan("web", UNAFFECTED),), (JSONNET,), ("Is eu a site?",), lists_files=True
+    )
     text = show(report, output, capsys)
     assert JSONNET.path in text
     assert "Is eu a site?" in text
@@ -103,7 +109,7 @@ def test_a_file_that_is_not_covered_is_never_no_changes(output: Output, capsys) 
 
 
 def test_without_a_deployment_a_file_that_is_not_covered_is_reported(capsys) -> None:
-    report = CommitReport("1", (), (JSONNET,))
+    report = CommitReport("1", (), (JSONNET,), lists_files=True)
     document = json.loads(show(report, Output.JSON, capsys))
     assert (document["plans"], document["changedFiles"][0]["coverage"]) == ([], "not-covered")
     assert (report.choose_exit_code(), report.choose_exit_code(detailed=True)) == (0, 2)
@@ -112,7 +118,7 @@ def test_without_a_deployment_a_file_that_is_not_covered_is_reported(capsys) -> 
 
 @pytest.mark.parametrize("output", READABLE)
 def test_without_a_deployment_a_report_names_no_selection(output: Output, capsys) -> None:
-    text = show(CommitReport("1", ()), output, capsys)
+    text = show(CommitReport("1", (), lists_files=True), output, capsys)
     assert "There is no deployment to plan" in text
     assert "target selected" not in text
     assert ("foretell inventory discover" in text) is (output is Output.TABLE)
@@ -121,7 +127,7 @@ def test_without_a_deployment_a_report_names_no_selection(output: Output, capsys
 @pytest.mark.parametrize("names", [(), ("web",), ("api", "web")])
 def test_json_is_one_object_for_any_number_of_plans(names: tuple[str, ...], capsys) -> None:
     plans = tuple(make_plan(name, CHANGED) for name in names)
-    report = CommitReport("1", plans, (JSONNET,), risk=Risk.UNKNOWN)
+    report = CommitReport("1", plans, (JSONNET,), risk=Risk.UNKNOWN, lists_files=True)
 
     document = json.loads(show(report, Output.JSON, capsys))
 
@@ -147,7 +153,9 @@ def test_checksums_of_each_target_share_a_group(name: str, group_count: int) -> 
 
 def test_the_headline_of_a_removed_application_names_no_object() -> None:
     deletions = map(make_deletion, ("ConfigMap/a/web", "Deployment/a/web"))
-    title = make_commit_check(CommitReport("1", (make_plan("web", invoke(*deletions)),))).title
+    title = make_commit_check(
+        CommitReport("1", (make_plan("web", invoke(*deletions)),), lists_files=True)
+    ).title
     assert title == "web is removed"
 
 
@@ -159,8 +167,11 @@ def test_the_headline_has_the_worst_risk_of_all_deployments() -> None:
         make_plan("api", make_invocation(status=Status.ERRORED)),
         Scenario(status=PlanStatus.FAILED, message="bad selector", name="dns").report(),
     )
-    report = CommitReport("1", plans)
-    titles = [make_commit_check(CommitReport("1", plans[:count])).title for count in (1, 2, 3, 4)]
+    report = CommitReport("1", plans, lists_files=True)
+    titles = [
+        make_commit_check(CommitReport("1", plans[:count], lists_files=True)).title
+        for count in (1, 2, 3, 4)
+    ]
     assert titles == [
         "web is scaled to 0",
         "db loses the namespace data on db0",
@@ -176,7 +187,9 @@ def test_the_headline_has_the_worst_risk_of_all_deployments() -> None:
 
 @pytest.mark.parametrize("output", [Output.TABLE, Output.MARKDOWN])
 def test_a_change_of_several_deployments_is_shown_once(output: Output, capsys) -> None:
-    report = CommitReport("1", (make_plan("web", CHANGED), make_plan("api", CHANGED)))
+    report = CommitReport(
+        "1", (make_plan("web", CHANGED), make_plan("api", CHANGED)), lists_files=True
+    )
     text = show(report, output, capsys)
     assert text.count("+  image: payment-api:v1.2.4") == 1
     assert "web and api: payment-api v1.2.3 → v1.2.4 on web0 and api0" in text
@@ -197,7 +210,7 @@ def test_new_chart_versions_are_listed(kind, template, old, expected, output, ca
     plan = make_plan("web", invoke(update(f"{kind}/a/redis", template, old, "2.0.0")))
     targets = (plan.targets[0].target.id,)
     file = ChangedFile("Chart.yaml", Coverage.PLANNED, targets, charts=("db 1.0 → 1.1",))
-    text = show(CommitReport("1", (plan,), (file,)), output, capsys)
+    text = show(CommitReport("1", (plan,), (file,), lists_files=True), output, capsys)
     assert (f"redis {old} → 2.0.0" in text) is expected
     assert "db 1.0 → 1.1" in text
 
@@ -220,6 +233,7 @@ def test_an_unknown_target_shows_each_changed_input(output: Output, tmp_path: Pa
                 * 3,
             ),
         ),
+        lists_files=True,
     )
     text = show(report, output, capsys)
     assert "+image: web:2" in text
@@ -244,7 +258,9 @@ def test_a_resource_that_is_named_after_its_deployment_is_not_repeated() -> None
 
 def test_a_change_does_not_hide_that_a_chart_was_not_rendered() -> None:
     problem = replace(make_result("unrendered"), has_changes=None)
-    report = CommitReport("1", (make_plan("web", make_invocation(*CHANGED.results, problem)),))
+    report = CommitReport(
+        "1", (make_plan("web", make_invocation(*CHANGED.results, problem)),), lists_files=True
+    )
     check = make_commit_check(report)
     assert check.title == "web: payment-api v1.2.3 → v1.2.4 (partly unknown)"
 
@@ -252,7 +268,9 @@ def test_a_change_does_not_hide_that_a_chart_was_not_rendered() -> None:
 def test_a_file_shows_the_most_dangerous_group_first(capsys) -> None:
     deletion = invoke(make_deletion("PersistentVolumeClaim/a/data"))
     page = show(
-        CommitReport("1", (make_plan("web", CHANGED, CHANGED, deletion),)), Output.HTML, capsys
+        CommitReport("1", (make_plan("web", CHANGED, CHANGED, deletion),), lists_files=True),
+        Output.HTML,
+        capsys,
     )
     assert "PersistentVolumeClaim <code>data</code> is deleted" in page.split("<h2")[1]
 
@@ -273,7 +291,9 @@ def test_an_application_is_named_after_its_cluster() -> None:
 def test_the_comment_and_the_check_fit_and_are_well_formed(seed: int, limit: int) -> None:
     plans = tuple(RandomValues(seed * 10 + number).report() for number in range(4))
     files = tuple(ChangedFile(text * 40, Coverage.NOT_COVERED, note=text) for text in HOSTILE_TEXTS)
-    report = CommitReport("1", plans, files, tuple(text * 40 for text in HOSTILE_TEXTS))
+    report = CommitReport(
+        "1", plans, files, tuple(text * 40 for text in HOSTILE_TEXTS), lists_files=True
+    )
     check = make_commit_check(report, limit)
     for text in (format_commit_comment(report, limit), check.summary, check.text):
         assert len(text) <= limit

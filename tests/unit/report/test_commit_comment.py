@@ -61,7 +61,9 @@ def deploy(
 
 
 def commit(risk: Risk, *targets: TargetState, name: str = "web") -> CommitReport:
-    return CommitReport("04e7f92" * 4, (Scenario(targets, name=name).report(),), risk=risk)
+    return CommitReport(
+        "04e7f92" * 4, (Scenario(targets, name=name).report(),), risk=risk, lists_files=True
+    )
 
 
 def add(title: str) -> ResourceChange:
@@ -149,7 +151,7 @@ def terraform() -> CommitReport:
     denial = deny("keep-databases", "keep it")
     data = plan_stack("data", recreate("aws_db_instance//orders"), verdicts=[denial])
     plans = data, plan_stack("app", recreate("aws_instance//web"), add("aws_sqs_queue//jobs"))
-    return CommitReport("04e7f92", plans, risk=Risk.BLOCKED)
+    return CommitReport("04e7f92", plans, risk=Risk.BLOCKED, lists_files=True)
 
 
 @pytest.mark.parametrize(
@@ -225,7 +227,12 @@ def test_the_first_line_has_the_first_form_that_fits(targets: list[TargetState],
     ],
 )
 def test_the_first_line_names_the_stack(changes: list[ResourceChange], line: str) -> None:
-    assert ReportLayout(CommitReport("1", (plan_stack("shop", *changes),))).headline.text == line
+    assert (
+        ReportLayout(
+            CommitReport("1", (plan_stack("shop", *changes),), lists_files=True)
+        ).headline.text
+        == line
+    )
 
 
 @pytest.mark.parametrize(
@@ -434,7 +441,7 @@ def test_terraform_updates_share_a_diff_only_for_the_same_block(
         plan_samples.change("x.b", "update", make_state("b"), make_state("b", second)),
     )
     stack = plan_stack("shop", *make_plan_result(plan).result.resources)
-    comment = format_commit_comment(CommitReport("1", (stack,)))
+    comment = format_commit_comment(CommitReport("1", (stack,), lists_files=True))
     assert f'name = "{second}"' in comment
     assert ("The same in 1 other object" in comment) is is_shared
 

@@ -229,7 +229,7 @@ def test_an_annotation_is_at_the_field_or_else_at_the_first_changed_line(
     plan = Scenario([target_with("eu", replace(FAILS, field=field))]).report()
     changed = [ChangedFile("seed.yaml", Coverage.PLANNED)]
     files = locate_findings(changed, plan.targets, tmp_path / "base", tmp_path / "head")
-    first = make_commit_check(CommitReport("1", (plan,), files)).annotations[0]
+    first = make_commit_check(CommitReport("1", (plan,), files, lists_files=True)).annotations[0]
     assert (first.line, first.end_line) == (line, line)
 
 
@@ -260,7 +260,7 @@ def test_a_finding_names_its_cause_if_that_is_clear(values: str, cause: str, tmp
         ChangedFile("other.yaml", Coverage.PLANNED),
     ]
     files = locate_findings(changed, plan.targets, tmp_path / "base", tmp_path / "head")
-    report = CommitReport("1", (plan,), files)
+    report = CommitReport("1", (plan,), files, lists_files=True)
     note = f"(immutable-field) `{cause}`\n" if cause else "(immutable-field)\n"
     assert note in format_commit_comment(report)
     linked = format_commit_comment(replace(report, files_url="https://forge.test/blob/1/"))

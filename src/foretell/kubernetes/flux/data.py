@@ -43,7 +43,7 @@ class ObjectData:
     entries: Mapping[str, str] = field(default_factory=dict, repr=False)
     is_secret: bool = False
     is_in_git: bool = True
-    is_complete: bool = True
+    is_complete: bool = field(kw_only=True)
     version: str = field(default="", repr=False)
     placeholders: tuple[Placeholder, ...] = ()
 

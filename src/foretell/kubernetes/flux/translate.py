@@ -105,7 +105,10 @@ def _read_variables(
     """
     entries = post_build.get_str_map("substitute")
     inline = ObjectData(
-        deployer.title, entries, placeholders=tuple(list_own_placeholders(deployer))
+        deployer.title,
+        entries,
+        placeholders=tuple(list_own_placeholders(deployer)),
+        is_complete=True,
     )
     known = _merge_variables([*sources, inline])
 

@@ -131,6 +131,7 @@ def _merge_reports(
         inventory_changes=tuple(text for part in parts for text in part.inventory_changes),
         suggestions=next((part.suggestions for part in parts if part.suggestions), None),
         files_url=f"{request.webhook.repository_url}/blob/{request.tag}/",
+        lists_files=True,
     )
     if merged.is_computing or not any(part.lists_files for part in parts):
         return merged

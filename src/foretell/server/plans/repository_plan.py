@@ -45,6 +45,7 @@ def _make_repository_report(plan_report: PlanReport, record: RepositoryRecord) -
         github=plan_report.github,
         inventory_changes=record.inventory_changes,
         suggestions=record.suggestions,
+        lists_files=True,
     )
 
 

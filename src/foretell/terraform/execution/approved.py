@@ -121,7 +121,7 @@ async def apply_approved(
         unit = _prepare_unit(apply, work, tmp, is_confined=is_confined)
         if unit:  # Run Terragrunt, which runs Terraform.
             environment = unit.adapt_environment(root.environment)
-            root = RootModule((str(unit.executable),), unit.module, environment)
+            root = RootModule((str(unit.executable),), unit.module, environment, confinement=None)
         # Cleanups run in reverse order, so this one runs before `staging` is deleted.
         cleanup.callback(keep_errored_state, root.directory, apply.directory)
 
@@ -161,7 +161,7 @@ def _prepare_root_module(apply: ApprovedApply, work: Path, tmp: Path) -> RootMod
     command = (str(apply.executable),)
     environment = {"HOME": str(tmp), **apply.environment, "TMPDIR": str(tmp)}
     if apply.stack is None:
-        return RootModule(command, apply.directory, environment)
+        return RootModule(command, apply.directory, environment, confinement=None)
 
     copy = apply.stack.copy_to(work / "tree")
     environment["TF_DATA_DIR"] = DATA_DIR
@@ -172,7 +172,7 @@ def _prepare_root_module(apply: ApprovedApply, work: Path, tmp: Path) -> RootMod
     workspace_dir = Path(WORKSPACES_DIR, environment.get("TF_WORKSPACE", ""))
     if (apply.directory / workspace_dir).is_dir():
         (copy / workspace_dir).mkdir(parents=True, exist_ok=True)
-    return RootModule(command, copy, environment)
+    return RootModule(command, copy, environment, confinement=None)
 
 
 def _prepare_unit(

@@ -104,7 +104,7 @@ def _make_runner(
     if (root / _TFVARS_FILE).exists():
         options = replace(request.options, plan_options=(f"-var-file={_TFVARS_FILE}",))
         request = replace(request, options=options)
-    module = RootModule(command, root, environment)
+    module = RootModule(command, root, environment, confinement=None)
     return Runner(request, module, masker, control, plan_key=plan_key, plan_directory=pod.workdir)
 
 

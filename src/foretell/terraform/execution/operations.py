@@ -94,7 +94,7 @@ class RootModule:
     command: tuple[str, ...]
     directory: Path
     environment: Mapping[str, str]
-    confinement: Confinement | None = None
+    confinement: Confinement | None
 
 
 class PlanReview(Protocol):
