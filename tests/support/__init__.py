@@ -4,7 +4,7 @@ To test a plan, use the cheapest helper that reaches the behavior:
 
     kubernetes/manifests.py       compares two lists of objects
     kubernetes/gitops.py          runs one agent on two directories
-    engine/harness.py             runs the engine's steps one by one, with PostgreSQL
+    engine/harness.py             runs the queue's steps one by one, with PostgreSQL
     server/stepped_server.py      adds the API, the webhook and a fake GitHub to those steps
     everyday/plans.py             runs `foretell plan` in a git repository
     server/hosted_repository.py   sends a pull request to a server's webhook

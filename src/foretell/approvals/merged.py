@@ -135,13 +135,6 @@ class ApplyPipeline:
         return AppliedMerges(await run.execute(), _find_own_pull_request(trigger, pending.merges))
 
 
-def _find_own_pull_request(trigger: JobTrigger, merges: Sequence[Merge]) -> int | None:
-    if trigger.number is not None:
-        return trigger.number
-    pulls = (merge.discussion.pull for merge in merges)
-    return next((pull.number for pull in pulls if pull.commit == trigger.commit), None)
-
-
 @asynccontextmanager
 async def open_apply_pipeline(
     settings: Settings,
@@ -179,3 +172,10 @@ async def open_apply_pipeline(
             key.encode(), branch=branch, scope=scope, deployment=deployment
         )
         yield pipeline, pending
+
+
+def _find_own_pull_request(trigger: JobTrigger, merges: Sequence[Merge]) -> int | None:
+    if trigger.number is not None:
+        return trigger.number
+    pulls = (merge.discussion.pull for merge in merges)
+    return next((pull.number for pull in pulls if pull.commit == trigger.commit), None)

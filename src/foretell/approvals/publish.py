@@ -50,6 +50,26 @@ _SET_UP_KEY: Final = (
 )
 
 
+async def publish_pull_request(
+    report: CommitReport,
+    options: LocalPlanOptions,
+    settings: Settings,
+    *,
+    show: ShowReport,
+    log: Callable[[str], None],
+) -> int:
+    """Show and publish the report, and return the exit code. Raises ForetellError."""
+    agent_settings = make_agent_settings(settings, trusted=False)
+    async with open_pull_request(settings, os.environ) as client:
+        scope = describe_scope(options.inventory, options.deployment)
+        publisher = Publisher(client, scope, show, log=log)
+        if not agent_settings.get(TerraformSettings).plan_key:
+            return await publisher.publish_unsigned(report)
+
+        clone, _ = locate_inventory(options.inventory)
+        return await publisher.publish_signed(report, agent_settings, clone)
+
+
 @dataclass(frozen=True, slots=True)
 class Publisher:
     """Publishes the report of one job.
@@ -173,23 +193,3 @@ def _append_to_job_file(variable: str, text: str) -> None:
     if path := os.environ.get(variable):
         with open(path, "a", encoding="utf-8") as file:
             file.write(text)
-
-
-async def publish_pull_request(
-    report: CommitReport,
-    options: LocalPlanOptions,
-    settings: Settings,
-    *,
-    show: ShowReport,
-    log: Callable[[str], None],
-) -> int:
-    """Show and publish the report, and return the exit code. Raises ForetellError."""
-    agent_settings = make_agent_settings(settings, trusted=False)
-    async with open_pull_request(settings, os.environ) as client:
-        scope = describe_scope(options.inventory, options.deployment)
-        publisher = Publisher(client, scope, show, log=log)
-        if not agent_settings.get(TerraformSettings).plan_key:
-            return await publisher.publish_unsigned(report)
-
-        clone, _ = locate_inventory(options.inventory)
-        return await publisher.publish_signed(report, agent_settings, clone)

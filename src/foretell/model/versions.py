@@ -60,6 +60,9 @@ _WORD_SEPARATOR = re.compile(r"""([\s="']++)""")
 
 _Update = tuple[str, str]
 """An old and a new version, such as `("1.2.0", "1.3.0")`."""
+_CHART_VERSION = re.compile(r"[~^>=< ]*v?\d+\.[\dx*][\w.+*,~^<>=| -]{0,60}")
+"""Matches a version or a range, such as `v1.2.3` or `>=1.x`, but not a branch or a commit."""
+_DEPENDENCY_VERSION = re.compile(r"(?:dependencies|helmCharts)\[(?P<chart>[^]]+)\]\.version")
 
 
 class NewVersions:
@@ -224,3 +227,26 @@ def _extract_update(old: str, new: str) -> _Update | None:
     same_prefix = old[: old_number.start()] == new[: new_number.start()]
     same_suffix = old[old_number.end() :] == new[new_number.end() :]
     return (old_number.group(), new_number.group()) if same_prefix and same_suffix else None
+
+
+def list_new_dependencies(fields: Iterable[FieldChange]) -> Iterator[str]:
+    """Describe each new chart version in the fields of a Chart.yaml or a kustomization.
+
+    The texts are stored in `ChangedFile.charts`, and `parse_dependency` reads them back.
+    """
+    for field in fields:
+        match = _DEPENDENCY_VERSION.fullmatch(field.path)
+        if match and changes_chart_version(field):
+            yield f"{match['chart']} {field.old} → {field.new}"
+
+
+def parse_dependency(text: str) -> tuple[str, str, str]:
+    """Split `redis 19.6.4 → 20.0.1` into the chart's name, old version and new version."""
+    name_and_old, _, new = text.partition(" → ")
+    name, _, old = name_and_old.partition(" ")
+    return name, old, new
+
+
+def changes_chart_version(field: FieldChange) -> bool:
+    """Return whether the old and the new value are both a version or a range."""
+    return all(_CHART_VERSION.fullmatch(str(version)) for version in (field.old, field.new))

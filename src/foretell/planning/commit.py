@@ -44,7 +44,8 @@ class LocalPlanOptions:
 
     Attributes:
         inventory: The value of `--file`, or None for the default file, if it exists.
-        base: A revision, or "" for the merge base with the default branch.
+        base: A revision, or "" for the merge base with the default branch. With `--argocd`, ""
+            plans all Applications.
         head: A revision, or `WORKTREE` to include uncommitted changes.
         deployment: The only deployment to plan, or "" for all.
         tag: The name of the planned version, or "" for the head's revision.

@@ -50,6 +50,22 @@ from foretell.terraform.local.settings import TerraformSettings
 from foretell.text.wording import pluralize
 
 
+@dataclass(frozen=True, slots=True)
+class _JobChange:
+    """The pull request of a CI job.
+
+    Attributes:
+        revisions: The tip of the target branch, and the head before it's merged with that tip.
+        files: The differences between the tip and the result of the merge.
+    """
+
+    job: CiJob
+    revisions: Revisions
+    files: Changes
+    change: PlannedChange
+    request: PlanRequest
+
+
 async def plan_pull_request(
     options: LocalPlanOptions, settings: Settings, observer: PlanObserver
 ) -> CommitReport:
@@ -70,7 +86,7 @@ async def plan_pull_request(
 
         structlog.get_logger().error("plan.crashed", stack_trace=format_stack(error))
         message = f"internal error ({name_type(error)}). {BUG_NOTICE}"
-        failed = make_failed_plan(job, message, PlanReason.INTERNAL)
+        failed = _make_failed_plan(job, message, PlanReason.INTERNAL)
         return CommitReport(failed.tag, (failed,), risk=Risk.BLOCKED, lists_files=True)
 
 
@@ -149,22 +165,6 @@ def _make_sandbox() -> FunctionSandbox:
     return FunctionSandbox(max_processes=max((os.cpu_count() or 1) // 2, 1))
 
 
-@dataclass(frozen=True, slots=True)
-class _JobChange:
-    """The pull request of a CI job.
-
-    Attributes:
-        revisions: The tip of the target branch, and the head before it's merged with that tip.
-        files: The differences between the tip and the result of the merge.
-    """
-
-    job: CiJob
-    revisions: Revisions
-    files: Changes
-    change: PlannedChange
-    request: PlanRequest
-
-
 async def _read_job_change(
     job: CiJob,
     options: LocalPlanOptions,
@@ -225,7 +225,7 @@ async def _complete_report(
     job = job_change.job
     review = job_change.change.inventory_review
     if error := await _find_rule_error(review.head_policies, settings):
-        plans = (*report.plans, make_failed_plan(job, error))
+        plans = (*report.plans, _make_failed_plan(job, error))
         report = replace(report, plans=plans, risk=Risk.BLOCKED)
 
     if report.risk is Risk.BLOCKED:  # an override is only valid for the same changed files
@@ -235,7 +235,7 @@ async def _complete_report(
     return replace(report, base=base, files_url=job.files_url, approvers=review.approvers)
 
 
-def make_failed_plan(job: CiJob, message: str, reason: PlanReason | None = None) -> PlanReport:
+def _make_failed_plan(job: CiJob, message: str, reason: PlanReason | None = None) -> PlanReport:
     """Return a plan that shows an error of the whole repository, rather than of a deployment."""
     now = SystemClock().now()
     return PlanReport(

@@ -1,6 +1,6 @@
 """Set up the store, the agents and the API for a server and its workers.
 
-Both kinds of process call `open_backend`, and run jobs with `Backend.make_queue`. A server adds
+Both kinds of process call `open_backend`, and run jobs with `run_service`. A server adds
 `serve_api`, and a worker adds `serve_metrics`. `foretell.cli.service` calls these functions.
 """
 
@@ -26,7 +26,6 @@ from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.model.digest import digest_with_key
 from foretell.policy.opa import Opa
-from foretell.server.memory import release_memory
 from foretell.server.metrics import create_series, record_github_failure
 from foretell.server.plans.repository_planner import RepositoryPlanner
 from foretell.server.reporting.reporter import make_reporters
@@ -59,11 +58,11 @@ _log = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class Backend:
-    """The store, the agents and the engine's steps, started and connected.
+    """The store, the agents and the queue's steps, started and connected.
 
     Attributes:
         dsn: The connection string of the database, which may be the embedded one.
-        request_isolation: The API's sandbox, for inventories and selectors. The engine's steps have
+        request_isolation: The API's sandbox, for inventories and selectors. The queue's steps have
             a separate sandbox, so that API requests don't wait for them.
         github: None if GitHub isn't configured.
     """
@@ -253,6 +252,13 @@ async def verify_installation_key(settings: Settings, store: Store) -> bytes:
     return key
 
 
+async def replace_installation_key(settings: Settings) -> None:
+    """Record this machine's secret key as the installation's. Only the key's id is saved."""
+    key = read_installation_key(settings)
+    async with open_database(settings) as (_, store), store.begin() as tx:
+        await tx.replace_installation_key_id(make_installation_key_id(key))
+
+
 def make_installation_key_id(key: bytes) -> str:
     """Return a digest that identifies the key in the database without revealing it."""
     return digest_with_key("key-id", key)
@@ -291,8 +297,15 @@ async def _sweep_until(stopping: asyncio.Event, backend: Backend) -> None:
             continue  # the interval has passed
 
 
-async def replace_installation_key(settings: Settings) -> None:
-    """Record this machine's secret key as the installation's. Only the key's id is saved."""
-    key = read_installation_key(settings)
-    async with open_database(settings) as (_, store), store.begin() as tx:
-        await tx.replace_installation_key_id(make_installation_key_id(key))
+def release_memory() -> None:
+    """Collect garbage, and return free memory pages to the system.
+
+    Python collects garbage only when it allocates objects, so an idle process never does. Only
+    with PYTHONMALLOC=malloc can all pages be returned: see docs/guides/server.md.
+    """
+    import ctypes
+
+    gc.collect()
+    malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+    if malloc_trim is not None:
+        malloc_trim(0)

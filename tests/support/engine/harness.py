@@ -1,4 +1,4 @@
-"""A small inventory on a real database, and methods that run the engine's steps."""
+"""A small inventory on a real database, and methods that run the queue's steps."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence

@@ -3,7 +3,7 @@
 import gc
 import weakref
 
-from foretell.server.memory import release_memory
+from foretell.server.setup import release_memory
 
 
 class InterruptedStep:

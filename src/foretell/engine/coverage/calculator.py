@@ -35,8 +35,8 @@ from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
+from foretell.model.versions import list_new_dependencies
 from foretell.policy.suite_files import is_example_of, is_rule_file, read_example
-from foretell.report.changes.charts import list_new_dependencies
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.yaml import load_documents
 

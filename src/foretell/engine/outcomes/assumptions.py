@@ -154,6 +154,6 @@ def _report_certain_errors(done: Done, context: DispatchContext) -> Done:
     check = Check.RENDER_ERROR.value
     findings = [Finding(severity, check, object="", field="", message=text) for text in errors]
 
-    first, *others = done.results  # `invoke` rejects an outcome without results
+    first, *others = done.results  # `run_attempt` rejects an outcome without results
     first = replace(first, findings=sort_findings((*first.findings, *findings)))
     return replace(done, results=(first, *others))

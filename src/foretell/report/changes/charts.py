@@ -1,9 +1,10 @@
 """Find the new versions of Helm charts and OCI artifacts in changed fields."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 from foretell.model.change import Action, ResourceChange
+from foretell.model.versions import changes_chart_version
 from foretell.text.diff.fields import FieldChange
 
 _DECLARED_VERSIONS = {
@@ -14,9 +15,6 @@ _DECLARED_VERSIONS = {
 """The fields that select a chart's version, by kind. Reading them needs no rendered chart."""
 _ARTIFACT_VERSIONS = {"OCIRepository": re.compile(r"spec\.ref\.(?:tag|semver)")}
 """Separate from charts, because an OCI artifact may also hold plain manifests."""
-_VERSION = re.compile(r"[~^>=< ]*v?\d+\.[\dx*][\w.+*,~^<>=| -]{0,60}")
-"""Matches a version or a range, such as `v1.2.3` or `>=1.x`, but not a branch or a commit."""
-_DEPENDENCY_VERSION = re.compile(r"(?:dependencies|helmCharts)\[(?P<chart>[^]]+)\]\.version")
 
 
 def list_new_charts(change: ResourceChange) -> Iterator[str]:
@@ -27,24 +25,6 @@ def list_new_charts(change: ResourceChange) -> Iterator[str]:
 def list_new_artifacts(change: ResourceChange) -> Iterator[str]:
     """Like `list_new_charts`, for the OCI artifacts of Flux."""
     return _list_new_versions(change, _ARTIFACT_VERSIONS)
-
-
-def list_new_dependencies(fields: Iterable[FieldChange]) -> Iterator[str]:
-    """Like `list_new_charts`, for the fields of a Chart.yaml or a kustomization.
-
-    The texts are stored in `ChangedFile.charts`, and `parse_dependency` reads them back.
-    """
-    for field in fields:
-        match = _DEPENDENCY_VERSION.fullmatch(field.path)
-        if match and _changes_version(field):
-            yield f"{match['chart']} {field.old} → {field.new}"
-
-
-def parse_dependency(text: str) -> tuple[str, str, str]:
-    """Split `redis 19.6.4 → 20.0.1` into the chart's name, old version and new version."""
-    name_and_old, _, new = text.partition(" → ")
-    name, _, old = name_and_old.partition(" ")
-    return name, old, new
 
 
 def list_declared_versions(change: ResourceChange) -> Iterator[FieldChange]:
@@ -67,9 +47,5 @@ def _list_version_fields(
         return
 
     for field in change.fields:
-        if path_pattern.fullmatch(field.path) and _changes_version(field):
+        if path_pattern.fullmatch(field.path) and changes_chart_version(field):
             yield field
-
-
-def _changes_version(field: FieldChange) -> bool:
-    return all(_VERSION.fullmatch(str(version)) for version in (field.old, field.new))

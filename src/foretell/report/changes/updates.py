@@ -14,8 +14,8 @@ from foretell.model.changed_file import ChangedFile
 from foretell.model.images import list_image_changes, split_image
 from foretell.model.impact import changes_image, is_metadata
 from foretell.model.rollup import TargetRollup
-from foretell.model.versions import NewVersions, is_checksum
-from foretell.report.changes.charts import list_declared_versions, parse_dependency
+from foretell.model.versions import NewVersions, is_checksum, parse_dependency
+from foretell.report.changes.charts import list_declared_versions
 from foretell.text.diff.fields import FieldChange
 
 # Manifests are untrusted. The bounds of 200 and the possessive `+` only limit the matching time.

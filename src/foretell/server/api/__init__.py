@@ -6,7 +6,7 @@ passes through these modules:
     middleware.py                 assigns an id, logs, and catches crashes
     routes/, webhook.py           the handlers; `server/auth/` checks the tokens for `routes/`
     requests.py, bodies.py        read and validate the body
-    services.py                   the store, the engine, and lookups that routes share
+    services.py                   the store, the agents, and lookups that routes share
     responses.py, documents.py    build the response
     problems.py                   converts an exception to an error response
 

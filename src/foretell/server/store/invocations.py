@@ -270,7 +270,7 @@ class Invocations(Session):
 
     async def get_context(self, invocation_id: InvocationId) -> DispatchContext | None:
         """Return the agent's input. None for a skipped invocation, or that of an application."""
-        context = await self.fetch_value("dispatch_context", {"invocation_id": invocation_id})
+        context = await self.fetch_value("agent_context", {"invocation_id": invocation_id})
         return decode(DispatchContext, context) if context else None
 
     async def list_results(self, invocation_id: InvocationId) -> tuple[KindResult, ...]:

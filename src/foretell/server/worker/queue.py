@@ -162,7 +162,7 @@ class Queue:
 
 
 def _log_clock_skew(skew: timedelta) -> None:
-    # The engine uses the database's clock, but certificate checks, tokens and timestamps in
+    # The steps use the database's clock, but certificate checks, tokens and timestamps in
     # rendered charts depend on this machine's clock.
     _log.warning(
         "worker.wrong_clock",

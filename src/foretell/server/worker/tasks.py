@@ -1,4 +1,4 @@
-"""Job handlers. Each calls one step of the engine, and passes it its dependencies.
+"""Job handlers. Each calls one step of a plan, and passes it its dependencies.
 
     [pull_request →] submit → fan_out → invoke → settle [→ conclude] → report
 
@@ -48,7 +48,7 @@ from foretell.system.isolation.sandbox import Isolation
 
 @dataclass(frozen=True, slots=True)
 class Tasks:
-    """The engine's steps with everything they need.
+    """The queue's steps with everything they need.
 
     Attributes:
         validator: Evaluates the rules of policies.

@@ -95,7 +95,7 @@ class TerraformCloudAgent(Agent):
         if side is None:
             return Unsupported(_REMOVAL_UNSUPPORTED)
 
-        resolved = await self._resolve_config(context, side)
+        resolved = await CONFIG.resolve(side, self._tools, context.workspace_id)
         invocation = self._make_invocation(context, side, resolved)
         progress = read_progress(state)
         if progress.run:
@@ -115,7 +115,9 @@ class TerraformCloudAgent(Agent):
             return None
 
         base, head = [
-            self._make_invocation(context, side, await self._resolve_config(context, side))
+            self._make_invocation(
+                context, side, await CONFIG.resolve(side, self._tools, context.workspace_id)
+            )
             for side in (context.current, context.side)
         ]
         if base.config.template != head.config.template:
@@ -143,7 +145,7 @@ class TerraformCloudAgent(Agent):
         if not state and not self._created_runs.was_attempted(context.invocation_id):
             return  # The invocation never started.
 
-        resolved = await self._resolve_config(context, side)
+        resolved = await CONFIG.resolve(side, self._tools, context.workspace_id)
         invocation = self._make_invocation(context, side, resolved)
         run_id = progress.run or await find_lost_run_id(invocation, progress)
         if run_id:
@@ -182,10 +184,6 @@ class TerraformCloudAgent(Agent):
             return False
         self._swept_at[key] = now
         return True
-
-    async def _resolve_config(self, context: DispatchContext, side: Side) -> ResolvedValue:
-        """Return the config with its templates rendered and its secret references resolved."""
-        return await CONFIG.resolve(side, self._tools, context.workspace_id)
 
     def _make_invocation(
         self, context: DispatchContext, side: Side, resolved: ResolvedValue

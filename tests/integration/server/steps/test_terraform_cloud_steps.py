@@ -1,4 +1,4 @@
-"""Terraform Cloud plans with the engine's steps."""
+"""Terraform Cloud plans with the queue's steps."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence

@@ -4,7 +4,7 @@ The driver has one connection for queries and one for notifications. With a sing
 LISTEN would hold the lock that every query needs: 1,000 empty jobs took 48 s instead of 0.5 s.
 
 It also adds operations that pgqueuer lacks, such as `claim_group`. Their `.sql` files are here.
-`worker/groups.py` defines groups of jobs. `Job` in this module is pgqueuer's row, not the engine's
+`worker/groups.py` defines groups of jobs. `Job` in this module is pgqueuer's row, not the store's
 class of that name.
 """
 

@@ -86,7 +86,7 @@ WHERE (id = %(invocation_id)s OR (invocation_id = %(invocation_id)s AND position
     AND part.current IS NOT NULL
 ORDER BY position
 
--- name: dispatch_context
+-- name: agent_context
 SELECT agent_context FROM deployment_plan_target_result WHERE id = %(invocation_id)s
 
 -- name: save_pending
