@@ -6,7 +6,7 @@
 import shutil
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.cli.demo.tools import find_demo_helm
@@ -20,13 +20,10 @@ from foretell.model.inventory import InventoryKind
 from foretell.model.plan import PlanRequest, WorkspaceId, make_page_path
 from foretell.model.roles import Role
 from foretell.model.target import select_inventory_targets
-from foretell.server.auth.sessions import SESSION_TTL, create_login_code
-from foretell.server.auth.tokens import Grant, create_token
-from foretell.server.setup import Backend
-from foretell.server.steps.record import Recording, record
-from foretell.server.steps.submit import Submission, submit
-from foretell.server.store.inventory import Workspace
 from foretell.system.settings import Settings
+
+if TYPE_CHECKING:
+    from foretell.server.setup import Backend
 
 # Lines of `files/before/foretell.yaml`, after which `add_repository_fields` inserts fields.
 _SLUG_LINE: Final = "    slug: storefront\n"
@@ -58,7 +55,7 @@ async def prepare_demo_settings(settings: Settings) -> Settings:
     return settings.model_copy(update=overrides)
 
 
-async def start_demo(backend: Backend, url: str) -> str:
+async def start_demo(backend: "Backend", url: str) -> str:
     """Create the example, submit its plan, and return how to see it on the server at `url`."""
     inventory = await create_example(backend)
     access = await _submit_demo_plan(backend)
@@ -66,7 +63,7 @@ async def start_demo(backend: Backend, url: str) -> str:
     return _format_next_steps(url, link, access.token, inventory)
 
 
-async def create_example(backend: Backend) -> Path:
+async def create_example(backend: "Backend") -> Path:
     """Create the demo repository and workspace, and return the inventory file.
 
     Deletes the repository that an earlier `foretell serve --demo` created, even if it was edited.
@@ -84,8 +81,12 @@ async def create_example(backend: Backend) -> Path:
     return file
 
 
-async def _submit_demo_plan(backend: Backend) -> _DemoAccess:
+async def _submit_demo_plan(backend: "Backend") -> _DemoAccess:
     """Submit the demo plan, and create the credentials to see it."""
+    from foretell.server.auth.sessions import SESSION_TTL, create_login_code
+    from foretell.server.auth.tokens import Grant, create_token
+    from foretell.server.steps.submit import Submission, submit
+
     store = backend.store
     clock = backend.clock
     workspace_id = WorkspaceId(make_workspace_id("demo"))
@@ -116,7 +117,9 @@ def add_repository_fields(inventory: str, repository: Path) -> str:
     return with_source.replace(_SLUG_LINE, _SLUG_LINE + metadata)
 
 
-async def _save_inventory(backend: Backend, loaded: LoadedInventory) -> None:
+async def _save_inventory(backend: "Backend", loaded: LoadedInventory) -> None:
+    from foretell.server.store.inventory import Workspace
+
     slug = loaded.workspace
     workspace = Workspace(WorkspaceId(make_workspace_id(slug)), slug, "Demo")
     async with backend.store.begin() as tx:
@@ -125,7 +128,9 @@ async def _save_inventory(backend: Backend, loaded: LoadedInventory) -> None:
             await tx.put_items(workspace.id, [*index_items(loaded.inventory, kind).values()])
 
 
-async def _record_base_version_as_deployed(backend: Backend, loaded: LoadedInventory) -> None:
+async def _record_base_version_as_deployed(backend: "Backend", loaded: LoadedInventory) -> None:
+    from foretell.server.steps.record import Recording, record
+
     inventory = loaded.inventory
     tasks = backend.tasks
     for deployment in inventory.deployments:
