@@ -16,6 +16,7 @@ from datetime import datetime, timedelta
 
 from foretell.bugs import BUG_NOTICE, format_stack, name_type
 from foretell.engine.agent.diffs import add_missing_diffs
+from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
 from foretell.engine.outcomes.baseline import add_baseline
 from foretell.engine.planned import FinalStatus
@@ -29,7 +30,6 @@ from foretell.model.result import Done, Pending, Unsupported, find_kind_problem
 from foretell.model.rule_input import RESERVED_INPUT_KEYS
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log
-from foretell.system.target_secrets import collect_target_secrets
 from foretell.system.tool_log import explain_tools, report_activity
 from foretell.text.wording import pluralize
 
@@ -100,7 +100,7 @@ async def abandon_invocation(agents: Agents, invocation: Invocation) -> None:
     Ignores errors, even those of a broken plug-in: the sweep removes the rest later.
     """
     if agent := agents.find(invocation.context.agent.type):
-        with suppress(Exception), collect_target_secrets():
+        with suppress(Exception), mask_errors():
             await agent.abandon(_make_attempt_context(invocation), invocation.state)
 
 
