@@ -258,3 +258,8 @@ def test_a_removed_setting_is_an_error(tmp_path: Path, name: str) -> None:
         read_settings({"FORETELL_CONFIG": str(file)})
     with pytest.raises(InvalidRequest, match="no longer a setting: use FORETELL_"):
         read_settings({f"FORETELL_{name.upper()}": "0"})
+
+
+def test_the_replacement_of_a_number_of_days_names_the_unit() -> None:
+    with pytest.raises(InvalidRequest, match="such as 7d"):
+        read_settings({"FORETELL_APPROVAL_DAYS": "7"})

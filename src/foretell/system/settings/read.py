@@ -22,7 +22,7 @@ PREFIX: Final = "FORETELL_"
 _CLI_ENV_VARS: Final = ("config", "url", "token", "workspace", "deployment")
 """`FORETELL_` variables that commands read themselves."""
 _REMOVED_ENV_VARS: Final = {
-    "FORETELL_APPROVAL_DAYS": "FORETELL_APPROVAL_TTL",
+    "FORETELL_APPROVAL_DAYS": "FORETELL_APPROVAL_TTL with a unit, such as 7d",
     "FORETELL_DOWNLOAD_PROGRAMS": "FORETELL_DOWNLOAD_TOOLS",
     "FORETELL_PROGRAM_CHANNEL": "FORETELL_TOOL_CHANNEL",
 }
