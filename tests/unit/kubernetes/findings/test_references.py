@@ -233,6 +233,12 @@ def test_finding_names_the_user_and_its_field() -> None:
     )
 
 
+def test_finding_has_the_kind_and_name_that_locate_it() -> None:
+    (finding,) = find([CONFIG, reader()], [reader()])
+
+    assert (finding.kind, finding.name) == ("Deployment", "api")
+
+
 def test_unrendered_source_may_have_the_object() -> None:
     assert summarize(find([CONFIG, reader()], [reader()], has_render_problems=True)) == [
         "note missing-object"
