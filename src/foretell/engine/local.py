@@ -45,7 +45,7 @@ class InPipeline:
 
 @dataclass(frozen=True, slots=True)
 class OnServer:
-    """Like `InPipeline`, and even the inventory can use only what the settings allow."""
+    """The files are untrusted, and the server's settings also restrict the inventory."""
 
     sandbox: Isolation
 

@@ -73,12 +73,12 @@ class SecretResolver:
         A file's trailing newline is removed. Raises AgentRejected if a secret is missing or its
         reference isn't allowed. The secrets are masked in the current target's messages.
         """
-        resolved = self.resolve_unmasked(value)
+        resolved = self.resolve_without_collecting(value)
         add_target_secrets(resolved.secrets)
         return resolved
 
-    def resolve_unmasked(self, value: Any) -> ResolvedValue:
-        """Like `resolve`, for a caller that decides itself which of the values to mask."""
+    def resolve_without_collecting(self, value: Any) -> ResolvedValue:
+        """Like `resolve`, but don't add the secrets to the target's collector."""
         secrets: set[str] = set()
         resolved = self._replace_references(value, secrets)
         return ResolvedValue(resolved, frozenset(secrets))

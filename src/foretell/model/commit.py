@@ -21,7 +21,6 @@ from foretell.model.conclusion import (
     EXIT_ERROR,
     EXIT_OK,
     Conclusion,
-    choose_conclusion,
     choose_exit_code,
     needs_comment,
 )
@@ -189,9 +188,7 @@ class CommitReport:
         if self.is_computing:
             return None
 
-        conclusions = {
-            choose_conclusion(plan.status, plan.reason, plan.summary) for plan in self.plans
-        }
+        conclusions = {plan.conclusion for plan in self.plans}
         if self.has_unplanned_changes:
             conclusions.add(Conclusion.FAILURE if self.blocking_files else Conclusion.NEUTRAL)
 

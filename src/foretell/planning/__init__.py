@@ -16,7 +16,7 @@ After `planner.py` has planned the known targets, these run in order:
     suggestions.py      proposes the settings that would resolve the warnings
     risk.py             rates the commit in one word
 
-Two modules plan no commit:
+These modules serve other commands:
 
     render.py           renders one revision
     example_change.py   chooses the first change to plan in a new repository

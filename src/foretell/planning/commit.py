@@ -122,10 +122,11 @@ async def conclude_commit(
             may belong to one of the others, so it gets no fallback render.
     """
     if not isinstance(change, PlannedChange):
-        # Without checkouts there are no later rounds, and any other file may have changed too.
+        # The later rounds need checkouts. The changed files are unknown, which raises the risk.
         report = CommitReport(planner.request.tag, tuple(first_round), is_whole=is_whole)
-        # Scripts expect `changedFiles` in every local plan, so list none once the risk is known.
-        return replace(report, risk=assess_risk(report), lists_files=True)
+        risk = assess_risk(report)
+        # Scripts expect `changedFiles` in the JSON of every local plan, even if it's empty.
+        return replace(report, risk=risk, lists_files=True)
 
     reports = [await exempt_reverts(change, planner, report) for report in first_round]
 

@@ -106,9 +106,10 @@ def _group_base_inputs(configs: PullRequestConfigs, files: PullRequestFiles) -> 
     """Return each deployment's inputs under the trusted configs, those of `original` first."""
     inputs_by_slug: dict[str, list[PlanInputs]] = {}
     for config in filter(None, (configs.original, configs.lost)):
-        for inputs in config.make_plan_inputs(
+        all_inputs = config.make_plan_inputs(
             files.base, files.head, files.changes, authority="trusted"
-        ):
+        )
+        for inputs in all_inputs:
             inputs_by_slug.setdefault(inputs.deployment.slug, []).append(inputs)
     return inputs_by_slug
 

@@ -8,8 +8,9 @@ masks an error or a log line doesn't depend on anybody passing that value along:
 ...     list_target_secrets()
 frozenset({'plum7-harbor'})
 
-Tasks and threads inherit the collector, but the sandbox's processes don't. A cached task that
-several targets await has that of the first one, so it must mask the secrets that it resolves.
+Tasks and threads inherit the collector, but the sandbox's processes don't. If several targets
+await one cached task, only the first target collects its secrets. Such a task must therefore mask
+its own errors.
 """
 
 import json

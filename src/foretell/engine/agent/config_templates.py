@@ -117,7 +117,7 @@ async def _render_keys(
             "and a `version.tag` without slashes or spaces: write the value into the inventory"
         ) from error
 
-    # An omitted value doesn't fail a template that has a `default`, which would hide its change.
+    # A template's `default` would silently replace an unsafe value, and so hide its change.
     if side.borrowed_keys and safe_values != side.variables:
         recorded_variables = _make_variables(side, safe_version, side.variables, placeholders)
         recorded = await templates.render(restricted_config, recorded_variables)

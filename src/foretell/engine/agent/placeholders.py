@@ -60,7 +60,7 @@ class Placeholders(ABC):
         cache_key = (*reference, pattern)
         if cache_key not in self._placeholder_by_reference:
             # No tool gets this value. Masking it would confirm a guess that a chart prints.
-            secret = self._secrets.resolve_unmasked(value).value
+            secret = self._secrets.resolve_without_collecting(value).value
             self._placeholder_by_reference[cache_key] = self._register_secret(secret, pattern)
         return self._placeholder_by_reference[cache_key]
 

@@ -41,6 +41,7 @@ def _find_standalone_sources(
     base = with_discovered_items(empty, sources.base)
     head = with_discovered_items(empty, sources.head)
     inventories = RevisionInventories(base, head, assumptions=sources.assumptions)
-    return inventories.make_plan_inputs(
+    all_inputs = inventories.make_plan_inputs(
         change.base, change.head, change.changes, authority="trusted"
-    ), sources
+    )
+    return all_inputs, sources

@@ -56,7 +56,7 @@ class HeadReporter:
                         self.options.prefix, self.head.workspace_id, pull.base, pull.default_branch
                     )
                     reports_by_check[check].append(report)
-                await writer.keep_lease()  # a few slow comments would outlast it
+                await writer.keep_lease()  # it could expire while the comments are written
 
             for (external_id, name), reports in reports_by_check.items():
                 await writer.write_check(NamedCheck(external_id, name, _make_head_check(reports)))

@@ -114,12 +114,12 @@ class TerraformCloudAgent(Agent):
         if context.current is None:
             return None
 
-        base, head = [
-            self._make_invocation(
-                context, side, await CONFIG.resolve(side, self._tools, context.workspace_id)
-            )
-            for side in (context.current, context.side)
-        ]
+        invocations = []
+        for side in (context.current, context.side):
+            resolved = await CONFIG.resolve(side, self._tools, context.workspace_id)
+            invocations.append(self._make_invocation(context, side, resolved))
+
+        base, head = invocations
         if base.config.template != head.config.template:
             return None
 

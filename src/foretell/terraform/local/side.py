@@ -88,7 +88,7 @@ def select_env_variables(
         if entry.value is not None:
             variables[entry.name] = entry.value
         elif not entry.optional or secrets.is_set(source):
-            value = secrets.resolve_unmasked({"env": source}).value
+            value = secrets.resolve_without_collecting({"env": source}).value
             variables[entry.name] = value
             if any(_may_hold_secret(name, value, secret_names) for name in (entry.name, source)):
                 secret_values.add(value)

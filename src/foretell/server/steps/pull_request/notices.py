@@ -77,7 +77,7 @@ async def save_state(services: PullRequestServices, tx: Tx, state: PullRequestSt
         for head in heads:
             await _report_requested_plans(tx, head, except_number=state.pull_request.number)
         if state.head:
-            # While it was closed or had another head, others may have overwritten its denials.
+            # After a reopening, restore the denials that other pull requests have overwritten.
             plan_ids = await tx.list_reported_plans(state.head, state.pull_request.number)
             await tx.enqueue([Job(Step.REPORT, plan_id) for plan_id in plan_ids])
 
