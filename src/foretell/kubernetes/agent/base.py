@@ -163,7 +163,7 @@ class KubernetesAgent(Agent, Generic[C]):
         sides = await self._configure_sides(context)
 
         sides.phases.begin("render")
-        configs = (side.config.model_dump(exclude_none=True) for side in sides.existing)
+        configs = (side.config.model_dump(exclude_none=True) for side in sides)
         if self.shares_results and not any(map(self.reads_live_state, configs)):
             diff = await self._diffs.get_or_create(
                 sides.digest(), lambda: self._diff_or_report_unknown(sides)
@@ -214,8 +214,8 @@ class ManifestAgent(KubernetesAgent[C]):
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
         """Render both sides, and compare them."""
         current, proposed = await await_both_sides(
-            self._render_current(sides.current, sides.proposed),
-            self._render_proposed(sides.proposed),
+            self._render_current(sides.base, sides.head),
+            self._render_proposed(sides.head),
         )
         sides.phases.begin("compare")
         return await self.compare_sides(current, proposed, sides.context, sides.placeholders)

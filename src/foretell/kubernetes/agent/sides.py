@@ -17,6 +17,7 @@ from foretell.kubernetes.inputs import encode
 from foretell.model.context import ComparisonMode, DispatchContext, Side
 from foretell.model.digest import digest
 from foretell.model.plan import InvocationId
+from foretell.model.sides import Sides
 from foretell.system.clock import PhaseTimer
 from foretell.text.nested import find_strings
 
@@ -41,39 +42,33 @@ class ConfiguredSide(Generic[C]):
 
 
 @dataclass(frozen=True)
-class ConfiguredSides(Generic[C]):
-    """Both sides of a target. At least one of them exists."""
+class ConfiguredSides(Sides[ConfiguredSide[C]]):
+    """The current (`base`) and the proposed (`head`) side of a target."""
 
-    current: ConfiguredSide[C] | None
-    proposed: ConfiguredSide[C] | None
     context: DispatchContext
     phases: PhaseTimer
 
     @property
-    def existing(self) -> list[ConfiguredSide[C]]:
-        return [side for side in (self.current, self.proposed) if side]
-
-    @property
     def have_same_config(self) -> bool:
         """Whether both sides exist and have equal configs. It's always False with `--all`."""
-        if self.current is None or self.proposed is None or self.context.plans_all:
+        if self.base is None or self.head is None or self.context.plans_all:
             return False
-        return encode(self.current.config.model_dump()) == encode(self.proposed.config.model_dump())
+        return encode(self.base.config.model_dump()) == encode(self.head.config.model_dump())
 
     @cached_property
     def placeholders(self) -> frozenset[str]:
         """The strings that a renderer gets in place of secrets."""
-        return frozenset(placeholder for side in self.existing for placeholder in side.placeholders)
+        return frozenset(placeholder for side in self for placeholder in side.placeholders)
 
     @cached_property
     def outside_git(self) -> tuple[str, ...] | None:
         """The strings that come from a server's inventory or a request, or None if unknown."""
         if self.context.mode is ComparisonMode.REVISIONS:
             return ()  # the inventory is a file of the repository
-        if self.current is None:
+        if self.base is None:
             # The agent may compare with a live Helm release, whose values can come from anywhere.
             return None
-        configs = [side.config.model_dump() for side in self.existing]
+        configs = [side.config.model_dump() for side in self]
         return tuple(sorted({text.strip() for text in find_strings(configs)}))
 
     def digest(self) -> str:
@@ -86,7 +81,7 @@ class ConfiguredSides(Generic[C]):
             base_identities=(),
             invocation_id=InvocationId(""),
         )
-        sides = [_list_inputs(side) if side else None for side in (self.current, self.proposed)]
+        sides = [_list_inputs(side) if side else None for side in (self.base, self.head)]
         return digest("inputs", encode([shared_context, sides]))
 
 

@@ -30,7 +30,7 @@ from foretell.kubernetes.diff.minor_changes import classify_minor_changes, has_n
 from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.quantities import normalize_quantities
-from foretell.kubernetes.diff.sides import Sides
+from foretell.kubernetes.diff.sides import PreparedObjects
 from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.secrets.change_notes import annotate_changes
@@ -113,7 +113,7 @@ class _Display:
 class Differ:
     """Compares pairs of objects, with the options and secrets of one comparison."""
 
-    def __init__(self, options: CompareOptions, sides: Sides) -> None:
+    def __init__(self, options: CompareOptions, sides: PreparedObjects) -> None:
         self._options = options
         self._unstable = sides.unstable
         self._secrets = sides.secrets

@@ -17,7 +17,7 @@ from foretell.kubernetes.diff.helm_objects import find_unmanaged_crds
 from foretell.kubernetes.diff.identity import CRD, Identity, ObjectKey
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
-from foretell.kubernetes.diff.sides import Sides
+from foretell.kubernetes.diff.sides import PreparedObjects
 
 _UNKNOWN_RELEASE = ReleaseObjects(DeployerRules(DeployTool.UNKNOWN))
 _UNKNOWN_DEPLOYER = DeployerChange(_UNKNOWN_RELEASE, _UNKNOWN_RELEASE)
@@ -34,7 +34,7 @@ class ObjectClaims(NamedTuple):
 
 
 def find_claims(
-    deployers: Sequence[DeployerChange], diffs: Sequence[ObjectDiff], sides: Sides
+    deployers: Sequence[DeployerChange], diffs: Sequence[ObjectDiff], sides: PreparedObjects
 ) -> dict[Identity, ObjectClaims]:
     """Return the claims on the object of each diff."""
     base = _DeployerIndex(

@@ -14,7 +14,7 @@ from foretell.kubernetes.diff.identity import KubeObject, summarize_titles
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
 from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.secret_values import is_redacted_by_server
-from foretell.kubernetes.diff.sides import Sides, read_sides
+from foretell.kubernetes.diff.sides import PreparedObjects, read_sides
 from foretell.kubernetes.diff.variants import make_variant
 from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
@@ -158,7 +158,7 @@ def compare(
 
 
 def _collect_changes(
-    diffs: Sequence[ObjectDiff], sides: Sides
+    diffs: Sequence[ObjectDiff], sides: PreparedObjects
 ) -> tuple[tuple[ResourceChange, ...], Unmasked]:
     """Return the masked changes for reports, and the real values for policy rules.
 
@@ -221,7 +221,7 @@ def are_all_deleted(changes: Iterable[ResourceChange]) -> bool:
     return Effect.DELETED in effects and Effect.KEPT not in effects
 
 
-def _find_redacted_secrets(sides: Sides) -> list[str]:
+def _find_redacted_secrets(sides: PreparedObjects) -> list[str]:
     """Return the titles of the Secrets whose values Argo CD has masked."""
     identities = {
         identity

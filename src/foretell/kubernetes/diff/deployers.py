@@ -34,7 +34,7 @@ from foretell.kubernetes.diff.ignored_fields import (
 )
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects, find_release_moves
-from foretell.kubernetes.diff.sides import Sides
+from foretell.kubernetes.diff.sides import PreparedObjects
 from foretell.kubernetes.diff.upgrades import MoveOutcome, find_moves
 from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.change_summary import assess_change
@@ -118,7 +118,7 @@ class Deployers:
         }
 
     def predict(
-        self, diffs: Sequence[ObjectDiff], differ: Differ, sides: Sides
+        self, diffs: Sequence[ObjectDiff], differ: Differ, sides: PreparedObjects
     ) -> tuple[list[ObjectDiff], list[str]]:
         """Return the diffs with the effect on each object, and warnings about the deployers."""
         claims = find_claims(self._deployers, diffs, sides)
@@ -148,7 +148,9 @@ class Deployers:
         resumed = (deployer.title for deployer in self._deployers if deployer.is_resumed)
         return [Diagnostic(Reason.RESUMED, describe_resumption(title), title) for title in resumed]
 
-    def _make_object(self, diff: ObjectDiff, claims: ObjectClaims, sides: Sides) -> _ComparedObject:
+    def _make_object(
+        self, diff: ObjectDiff, claims: ObjectClaims, sides: PreparedObjects
+    ) -> _ComparedObject:
         old = sides.old.get(diff.identity)
         new = sides.new.get(diff.identity)
         change = diff.change
@@ -278,7 +280,7 @@ def _decide(
 
 
 def _apply_prediction(
-    obj: _ComparedObject, prediction: Prediction, differ: Differ, sides: Sides
+    obj: _ComparedObject, prediction: Prediction, differ: Differ, sides: PreparedObjects
 ) -> ObjectDiff:
     """Return the object's diff with the predicted action, reason and impact."""
     effect = prediction.effect

@@ -26,7 +26,7 @@ from foretell.text.nested import format_path, is_equal
 
 
 @dataclass(frozen=True, slots=True)
-class Sides:
+class PreparedObjects:
     """The objects of both revisions. They aren't masked yet.
 
     Attributes:
@@ -74,7 +74,7 @@ class _RenderedRevision:
 
 def read_sides(
     current: ManifestInput, proposed: ManifestInput, options: CompareOptions, secrets: Secrets
-) -> Sides:
+) -> PreparedObjects:
     """Parse and normalize the current and proposed manifests. Add their secrets to `secrets`.
 
     For an invalid manifest, raises InvalidRequest with its document, source and line.
@@ -105,7 +105,7 @@ def read_sides(
         if identity in uncertain or not is_equal(old.get(identity), new.get(identity)):
             variants += head.list_definitions(identity)
 
-    return Sides(
+    return PreparedObjects(
         old=old,
         new=new,
         unstable=unstable,

@@ -1,14 +1,10 @@
 """The base class of the agents that render from files, such as `helm` and `kustomize`.
 
-A subclass turns its config into *sources*: directories, charts or files that render to objects.
-`SourceAgent.diff_sides` renders and compares them for the two *sides* of a plan, `current` and
-`proposed`. `ComparisonMode` defines where the sides come from:
+A subclass turns its config into sources. `SourceAgent.diff_sides` renders and compares them for
+both sides of a plan. `ComparisonMode` defines where the sides come from:
 
     REVISIONS    the base and the head of a pull request; unaffected sources are skipped
     VERSIONS     the deployed version and a requested one, such as the tags v1 and v2
-
-A new or removed deployment has only one side. Lists of sides hold those that exist, `current`
-first, so the last is the proposed side unless the deployment is removed.
 """
 
 from abc import abstractmethod
@@ -37,7 +33,7 @@ from foretell.kubernetes.gitops.installs import list_installs, render_installs
 from foretell.kubernetes.gitops.name_references import align_references
 from foretell.kubernetes.gitops.origins import add_origins
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePairs
-from foretell.kubernetes.gitops.walk.repeat import Start, walk_sources
+from foretell.kubernetes.gitops.walk.repeat import walk_sources
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.sources.config import DirectoryConfig
@@ -48,12 +44,12 @@ from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import Checkout, ComparisonMode, DispatchContext, Revisions
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import Done
+from foretell.model.sides import Sides
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.tree import is_empty_directory
 
 C = TypeVar("C", bound=BaseModel)
-NO_AFFECTED_SOURCES: Sequence[Sequence[ObjectSource]] = ()
 _MAX_FINDERS = 4
 """A worker plans only a few commits at a time."""
 
@@ -71,22 +67,6 @@ class OpenSide:
     context: RenderContext
     notes: tuple[Diagnostic, ...] = ()
     links_files: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class _RenderedSides:
-    """The renders of both sides, and the files that they come from.
-
-    Attributes:
-        cascade: The indirect effects, such as the pruning of a removed Application's objects.
-        last_context: The last side's context, with the clusters and CRDs that the walk has found.
-    """
-
-    pairs: SourcePairs
-    cascade: Cascade
-    last_context: RenderContext
-    opened: Sequence[OpenSide]
-    finder: InputFinder | None
 
 
 class SourceAgent(KubernetesAgent[C]):
@@ -109,12 +89,12 @@ class SourceAgent(KubernetesAgent[C]):
 
     @abstractmethod
     async def list_sources(
-        self, sides: ConfiguredSides[C], opened: Sequence[OpenSide], finder: InputFinder | None
-    ) -> Sequence[Sequence[ObjectSource]]:
+        self, sides: ConfiguredSides[C], opened: Sides[OpenSide], finder: InputFinder | None
+    ) -> Sides[Sequence[ObjectSource]] | None:
         """Return a list of sources for each opened side, starting with the path in the config.
 
-        Return `NO_AFFECTED_SOURCES` if the change provably can't affect them. `finder` is None if
-        the changed files are unknown.
+        Return None if the change provably can't affect them. `finder` is None if the changed files
+        are unknown.
         """
 
     async def add_deployed(
@@ -130,90 +110,60 @@ class SourceAgent(KubernetesAgent[C]):
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
         """Walk from the config to all sources, and compare their renders."""
         dispatch = sides.context
-        is_elsewhere = any(self.reads_other_repository(side.config) for side in sides.existing)
+        is_elsewhere = any(self.reads_other_repository(side.config) for side in sides)
         if dispatch.mode is ComparisonMode.REVISIONS and is_elsewhere and sides.have_same_config:
             return UNAFFECTED
 
+        # Render the config's sources, and those that their Flux and Argo CD objects deploy.
         opened = await self._open_sides(sides)
         finder = await self._make_finder(dispatch, opened)
         sources = await self.list_sources(sides, opened, finder)
-        if not sources:
+        if sources is None:
             return UNAFFECTED
-        rendered = await self._render(sides, opened, sources, finder)
-
-        diff = await self._build_result(sides, rendered)
-        return await self.add_results(diff, rendered.pairs, sides) if diff.is_affected else diff
-
-    async def _render(
-        self,
-        sides: ConfiguredSides[C],
-        opened: Sequence[OpenSide],
-        sources: Sequence[Sequence[ObjectSource]],
-        finder: InputFinder | None,
-    ) -> _RenderedSides:
-        """Render the sources, and those that their Flux and Argo CD objects deploy."""
-        current = Start(opened[0].context, sources[0]) if sides.current else None
-        proposed = Start(opened[-1].context, sources[-1]) if sides.proposed else None
-        pairs, last_context = await walk_sources(current, proposed, finder, sides.context)
-        if sides.context.mode is ComparisonMode.VERSIONS:
+        contexts = opened.map(lambda side: side.context)
+        pairs, context = await walk_sources(sources, contexts, finder, dispatch)
+        if dispatch.mode is ComparisonMode.VERSIONS:
             _raise_error_of_root(pairs)
-        if sides.current is None:
-            pairs = await self.add_deployed(pairs, sides, last_context)
+        if sides.base is None:
+            pairs = await self.add_deployed(pairs, sides, context)
 
-        pairs, cascade = await self._render_new_releases(pairs, sides.context, last_context)
-        if opened[-1].links_files:
-            pairs = await add_origins(pairs, last_context)
-        return _RenderedSides(pairs, cascade, last_context, opened, finder)
-
-    async def _render_new_releases(
-        self, pairs: SourcePairs, dispatch: DispatchContext, context: RenderContext
-    ) -> tuple[SourcePairs, Cascade]:
-        """Render new Helm releases as installs. Return the final pairs with their cascade."""
+        # Find the indirect effects, such as the pruning of a removed Application's objects.
         cascade = await follow_cascade(pairs, self.tools.isolation)
-        installs = list_installs(pairs, cascade, dispatch)
-        if not installs:
-            return pairs, cascade
-        with_installs = await render_installs(pairs, installs, context)
-        return with_installs, await follow_cascade(with_installs, self.tools.isolation)
-
-    async def _build_result(self, sides: ConfiguredSides[C], rendered: _RenderedSides) -> Done:
-        dispatch = sides.context
-        opened = rendered.opened
-        last_side = opened[-1]
+        if installs := list_installs(pairs, cascade, dispatch):
+            pairs = await render_installs(pairs, installs, context)
+            cascade = await follow_cascade(pairs, self.tools.isolation)
+        if opened.latest.links_files:
+            pairs = await add_origins(pairs, context)
 
         # Report anything that the renders couldn't determine, such as an unreachable chart.
         sides.phases.begin("compare")
-        change = TargetChange(
-            rendered.pairs,
-            compares_revisions=dispatch.mode is ComparisonMode.REVISIONS,
-            has_mandatory_rules=dispatch.has_mandatory_rules,
-            knows_clusters=rendered.last_context.clusters is not None,
-            assumed_aliases=dispatch.side.guesses.assumed_aliases,
-            assumes_sources=dispatch.assumes_sources,
-        )
-        diagnostics = _find_source_diagnostics(change, sides)
+        diagnostics = _diagnose_sources(pairs, context, dispatch)
         diagnostics += dict.fromkeys(note for side in opened for note in side.notes)
 
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
             context=dispatch,
-            config=rendered.last_context.config,
+            config=context.config,
             subject=self.subject,
-            name=last_side.checkout.name,
-            links_files=last_side.links_files,
+            name=opened.latest.checkout.name,
+            links_files=opened.latest.links_files,
             placeholders=sides.placeholders,
             outside_git=sides.outside_git,
-            changes=rendered.finder.changes if rendered.finder else None,
+            changes=finder.changes if finder else None,
             unknown_current_hint=self.unknown_current_hint,
         )
-        diff = await self._compare_without_left_out(target, rendered, diagnostics)
-        return replace(diff, compared=_list_commits(sides, opened))
+        diff = await self._compare_without_left_out(target, pairs, cascade, diagnostics)
+        diff = replace(diff, compared=_list_commits(opened))
+        return await self.add_results(diff, pairs, sides) if diff.is_affected else diff
 
     async def _compare_without_left_out(
-        self, target: ComparedTarget, rendered: _RenderedSides, diagnostics: list[Diagnostic]
+        self,
+        target: ComparedTarget,
+        pairs: SourcePairs,
+        cascade: Cascade,
+        diagnostics: list[Diagnostic],
     ) -> Done:
         """Compare the objects, except for those that only one side could render."""
-        pairs = rendered.pairs
         left_out = find_left_out_objects(pairs)
         diagnostics = [*diagnostics, *diagnose_duplicate_objects(pairs)]
         diagnostics += diagnose_shared_objects(pairs, left_out)
@@ -225,7 +175,7 @@ class SourceAgent(KubernetesAgent[C]):
             diagnostics += alignments
             left_out = find_left_out_objects(pairs)  # the old set has the objects' unaligned texts
         return await ApplicationComparer(
-            self.tools, target, pairs, rendered.cascade, left_out, diagnostics
+            self.tools, target, pairs, cascade, left_out, diagnostics
         ).compare()
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
@@ -248,15 +198,15 @@ class SourceAgent(KubernetesAgent[C]):
                     return None
         return compared
 
-    async def _open_sides(self, sides: ConfiguredSides[C]) -> list[OpenSide]:
-        opened = []
-        for side in sides.existing:
-            with mask_errors(prefix=CURRENT_ERROR_PREFIX if side is sides.current else ""):
-                opened.append(await self.open_side(side))
-        return opened
+    async def _open_sides(self, sides: ConfiguredSides[C]) -> Sides[OpenSide]:
+        with mask_errors(prefix=CURRENT_ERROR_PREFIX):
+            base = await self.open_side(sides.base) if sides.base else None
+        with mask_errors():
+            head = await self.open_side(sides.head) if sides.head else None
+        return Sides(base, head)
 
     async def _make_finder(
-        self, dispatch: DispatchContext, opened: Sequence[OpenSide]
+        self, dispatch: DispatchContext, opened: Sides[OpenSide]
     ) -> InputFinder | None:
         """Return the tracker of changed files, or None unless the sides are the base and head."""
         if dispatch.revisions is None:
@@ -307,16 +257,6 @@ class SourceAgent(KubernetesAgent[C]):
         )
 
 
-def _list_commits(sides: ConfiguredSides[C], opened: Sequence[OpenSide]) -> ComparedRevisions:
-    current = opened[0].checkout
-    proposed = opened[-1].checkout
-    return ComparedRevisions(
-        current_commit=current.commit if sides.current else "",
-        proposed_commit=proposed.commit if sides.proposed else "",
-        merged_into=proposed.merged_into,
-    )
-
-
 def _raise_error_of_root(pairs: SourcePairs) -> None:
     """Fail the plan if the path or chart in the config doesn't render on one of the sides.
 
@@ -332,10 +272,28 @@ def _raise_error_of_root(pairs: SourcePairs) -> None:
                     raise problem.cause.error
 
 
-def _find_source_diagnostics(change: TargetChange, sides: ConfiguredSides[C]) -> list[Diagnostic]:
+def _diagnose_sources(
+    pairs: SourcePairs, context: RenderContext, dispatch: DispatchContext
+) -> list[Diagnostic]:
     """Return the diagnostics of the affected sources, or with `--all` those of all sources."""
+    change = TargetChange(
+        pairs,
+        compares_revisions=dispatch.mode is ComparisonMode.REVISIONS,
+        has_mandatory_rules=dispatch.has_mandatory_rules,
+        knows_clusters=context.clusters is not None,
+        assumed_aliases=dispatch.side.guesses.assumed_aliases,
+        assumes_sources=dispatch.assumes_sources,
+    )
     diagnostics = []
-    for pair in change.pairs.pairs:
-        if pair.is_affected or sides.context.plans_all:
+    for pair in pairs.pairs:
+        if pair.is_affected or dispatch.plans_all:
             diagnostics += find_diagnostics(pair, change)
     return diagnostics
+
+
+def _list_commits(opened: Sides[OpenSide]) -> ComparedRevisions:
+    return ComparedRevisions(
+        current_commit=opened.base.checkout.commit if opened.base else "",
+        proposed_commit=opened.head.checkout.commit if opened.head else "",
+        merged_into=opened.latest.checkout.merged_into,
+    )

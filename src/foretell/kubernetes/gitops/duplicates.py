@@ -50,9 +50,10 @@ def find_overwritten_objects(
 
 def diagnose_duplicate_objects(pairs: SourcePairs) -> Iterator[Diagnostic]:
     """Yield a diagnostic for each object whose diff may hide the change of another definition."""
-    revisions = [_group_definitions(list_objects(renders)) for renders in pairs.sides]
-    # The base is checked against the head, and vice versa. A single revision is its own opposite.
-    for revision, other_revision in zip(revisions, reversed(revisions), strict=True):
+    revisions = pairs.sides.map(list_objects).map(_group_definitions)
+    for revision in revisions:
+        # The base is checked against the head, and vice versa. A single one is its own opposite.
+        other_revision = revisions.latest if revision is revisions.base else revisions.earliest
         for key, definitions in revision.items():
             if diagnostic := _diagnose_definitions(definitions, other_revision.get(key, [])):
                 yield diagnostic

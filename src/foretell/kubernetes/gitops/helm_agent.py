@@ -39,6 +39,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import derive_key_with_id, digest
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult
+from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.secrets.masking import MASK
 from foretell.secrets.names import get_name_patterns
@@ -146,14 +147,11 @@ class HelmAgent(SourceAgent[HelmConfig]):
     async def list_sources(
         self,
         sides: ConfiguredSides[HelmConfig],
-        opened: Sequence[OpenSide],
+        opened: Sides[OpenSide],
         finder: InputFinder | None,
-    ) -> Sequence[Sequence[ObjectSource]]:
+    ) -> Sides[Sequence[ObjectSource]] | None:
         """Return one source for each side: the release."""
-        return [
-            [self._make_source(side, open_side)]
-            for side, open_side in zip(sides.existing, opened, strict=True)
-        ]
+        return sides.combine(opened, lambda side, files: [self._make_source(side, files)])
 
     def _make_source(self, side: ConfiguredSide[HelmConfig], opened: OpenSide) -> ObjectSource:
         config = side.config
@@ -179,7 +177,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         self, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig], context: RenderContext
     ) -> SourcePairs:
         """Add the live release as the current side, if the config has a kubeconfig."""
-        side = sides.existing[-1]
+        side = sides.latest
         (pair,) = pairs.pairs
         if side.config.kubeconfig is None or pair.head is None:
             return pairs
@@ -201,7 +199,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         (pair,) = pairs.pairs
         diff = _flag_deployers(diff, pair.latest)
         # Without a current side, only `add_deployed` can have supplied a current render.
-        is_live = pair.base is not None and sides.current is None
+        is_live = pair.base is not None and sides.base is None
         if is_live or not pair.latest.charts:
             return diff
         return replace(diff, results=(*diff.results, await self._compare_values(pair, sides)))
@@ -217,8 +215,8 @@ class HelmAgent(SourceAgent[HelmConfig]):
         values = ComparedValues(
             current=pair.base.merged_values if pair.base else None,
             proposed=pair.head.merged_values if pair.head else None,
-            manifests=[join_documents(render.objects) for render in pair.renders],
-            related=[layer for render in pair.renders for layer in render.other_values],
+            manifests=[join_documents(render.objects) for render in pair],
+            related=[layer for render in pair for layer in render.other_values],
             secrets=sorted(transformed.union(sides.placeholders)),
             outside_git=sides.outside_git,
         )

@@ -24,6 +24,7 @@ from foretell.kubernetes.sources.specs import (
     SourceSpec,
     Variables,
 )
+from foretell.model.sides import Sides
 
 
 class ManifestsAgent(SourceAgent[DirectoryConfig]):
@@ -86,11 +87,11 @@ class ManifestsAgent(SourceAgent[DirectoryConfig]):
     async def list_sources(
         self,
         sides: ConfiguredSides[DirectoryConfig],
-        opened: Sequence[OpenSide],
+        opened: Sides[OpenSide],
         finder: InputFinder | None,
-    ) -> Sequence[Sequence[ObjectSource]]:
+    ) -> Sides[Sequence[ObjectSource]] | None:
         """Return one source for each side: the path."""
-        return [[self._make_source(side.context.config, side.checkout.path)] for side in opened]
+        return opened.map(lambda side: [self._make_source(side.context.config, side.checkout.path)])
 
     def _make_source(self, config: DirectoryConfig, path: str) -> ObjectSource:
         values = {name: str(value) for name, value in config.substitute.items()}

@@ -20,6 +20,7 @@ from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, Release
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import RemoteVersion
+from foretell.model.sides import Sides
 
 DeployerKey = tuple[str, ObjectKey | None]
 """The cluster of a deployer's objects, and the deployer, which is None for the root."""
@@ -162,7 +163,7 @@ class Render:
 
 
 @dataclass(frozen=True, slots=True)
-class SourcePair:
+class SourcePair(Sides[Render]):
     """The renders of one source. A revision that lacks the source has None.
 
     Attributes:
@@ -173,8 +174,6 @@ class SourcePair:
             its raw files must be masked.
     """
 
-    base: Render | None
-    head: Render | None
     is_affected: bool = True
     changed_files: frozenset[str] = frozenset()
     excluded_files: frozenset[str] = frozenset()
@@ -183,7 +182,7 @@ class SourcePair:
     @property
     def is_incomplete_or_empty(self) -> bool:
         """Whether each revision's render is incomplete, empty or skipped."""
-        return all(render.lacks_objects or not render.objects for render in self.renders)
+        return all(render.lacks_objects or not render.objects for render in self)
 
     @property
     def has_same_spec(self) -> bool:
@@ -193,19 +192,9 @@ class SourcePair:
         return bool(old and new and old.source.spec == new.source.spec)
 
     @property
-    def renders(self) -> list[Render]:
-        """The one or two renders that exist, the base first."""
-        return [render for render in (self.base, self.head) if render]
-
-    @property
-    def latest(self) -> Render:
-        """The render of the head, or of the base if the change removes the source."""
-        return self.renders[-1]
-
-    @property
     def problems(self) -> list[RenderProblem]:
         """The render problems of both revisions."""
-        return [problem for render in self.renders for problem in render.problems]
+        return [problem for render in self for problem in render.problems]
 
     @property
     def source(self) -> ObjectSource:
@@ -259,14 +248,9 @@ class SourcePairs:
         return [pair for pair in self.pairs if pair.is_affected]
 
     @property
-    def sides(self) -> list[list[Render]]:
-        """The renders of each revision that has the target, the base first."""
-        sides = []
-        if self.has_base:
-            sides.append(self.base)
-        if self.has_head:
-            sides.append(self.head)
-        return sides
+    def sides(self) -> Sides[list[Render]]:
+        """The renders of each revision that has the target."""
+        return Sides(self.base if self.has_base else None, self.head if self.has_head else None)
 
 
 def _sort_renders(renders: Iterable[Render]) -> list[Render]:

@@ -19,7 +19,7 @@ from pydantic import field_validator
 from foretell.engine.agent.field_types import OneLine
 from foretell.engine.agent.interface import AgentTools
 from foretell.kubernetes.agent.sides import ConfiguredSides
-from foretell.kubernetes.gitops.agent import NO_AFFECTED_SOURCES, OpenSide
+from foretell.kubernetes.gitops.agent import OpenSide
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.gitops.walk.word_search import may_deploy_files
@@ -32,6 +32,7 @@ from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.reads import Changes
@@ -76,49 +77,45 @@ class HelmfileAgent(ManifestsAgent):
     async def list_sources(
         self,
         sides: ConfiguredSides[DirectoryConfig],
-        opened: Sequence[OpenSide],
+        opened: Sides[OpenSide],
         finder: InputFinder | None,
-    ) -> Sequence[Sequence[ObjectSource]]:
-        """Return the sources of each revision, or nothing if the change can't affect them."""
+    ) -> Sides[Sequence[ObjectSource]] | None:
+        """Return the sources of each revision, or None if the change can't affect them."""
         is_strict = sides.context.has_mandatory_rules
         may_skip = sides.have_same_config and not is_strict  # a template can compute any path
         if may_skip and finder and await _is_untouched(finder, opened):
-            return NO_AFFECTED_SOURCES
+            return None
 
         reason = "a mandatory rule applies" if is_strict else "the change may affect it"
         with explain_tools(f"to list the releases of the helmfile, because {reason}"):
             computed = await self._compute_sides(opened, finder, is_strict=is_strict)
-        release_sets, notes = _reconcile(
-            base=computed[0] if sides.current else None,
-            head=computed[-1] if sides.proposed else None,
-            is_strict=is_strict,
-        )
+        release_sets, notes = _reconcile(computed, is_strict=is_strict)
 
         contexts = {
             release.kube_context for release_set in release_sets for release in release_set.releases
         }
-        sources = []
-        for side, release_set in zip(opened, release_sets, strict=True):
-            maker = HelmfileSources(side, release_set, finder, has_clusters=len(contexts) > 1)
-            # A note that the base has too would be reported as pre-existing.
-            sources.append(await maker.list_sources(notes if side is opened[-1] else ()))
-        return sources
+        makers = opened.combine(
+            release_sets, partial(HelmfileSources, finder=finder, has_clusters=len(contexts) > 1)
+        )
+        # A note that the base has too would be reported as pre-existing.
+        return await makers.map_async(
+            lambda maker: maker.list_sources(notes if maker is makers.latest else ())
+        )
 
     async def _compute_sides(
-        self, opened: Sequence[OpenSide], finder: InputFinder | None, *, is_strict: bool
-    ) -> list[ReleaseSet]:
-        """Return the releases of each revision, base first. Run helmfile once if that suffices."""
+        self, opened: Sides[OpenSide], finder: InputFinder | None, *, is_strict: bool
+    ) -> Sides[ReleaseSet]:
+        """Return the releases of each revision. Run helmfile once if that suffices."""
         compute = partial(self._compute_side, tries_variables=is_strict)
-        if len(opened) == 1:  # the environment is new or removed
-            return [await compute(opened[0])]
+        if not (opened.base and opened.head):  # the environment is new or removed
+            return await opened.map_async(compute)
 
-        base, head = opened
-        head_releases = await compute(head)
-        if finder and base.context.config == head.context.config:
+        head_releases = await compute(opened.head)
+        if finder and opened.base.context.config == opened.head.context.config:
             read_files = head_releases.opened
             if await asyncio.to_thread(_edits_only_other_files, finder.changes, read_files):
-                return [head_releases, head_releases]
-        return [await compute(base), head_releases]
+                return Sides(head_releases, head_releases)
+        return Sides(await compute(opened.base), head_releases)
 
     async def _compute_side(self, side: OpenSide, *, tries_variables: bool) -> ReleaseSet:
         config = side.context.config
@@ -143,7 +140,7 @@ class HelmfileAgent(ManifestsAgent):
         )
 
 
-async def _is_untouched(finder: InputFinder, opened: Sequence[OpenSide]) -> bool:
+async def _is_untouched(finder: InputFinder, opened: Sides[OpenSide]) -> bool:
     """Return whether no changed file is near enough for the helmfile or its releases to read."""
     for side in opened:
         inputs, _ = await finder.run(side.checkout.root, add_named_inputs, side.checkout.path)
@@ -167,12 +164,12 @@ def _is_regular_file(path: Path) -> bool:
 
 
 def _reconcile(
-    *, base: ReleaseSet | None, head: ReleaseSet | None, is_strict: bool
-) -> tuple[list[ReleaseSet], list[Diagnostic]]:
-    """Adjust the revisions to each other. Return them, base first, and notes about the change.
+    computed: Sides[ReleaseSet], *, is_strict: bool
+) -> tuple[Sides[ReleaseSet], list[Diagnostic]]:
+    """Adjust the revisions to each other. Return them, and notes about the change."""
+    base = computed.base
+    head = computed.head
 
-    `base` is None for a new environment, and `head` for a removed one.
-    """
     # This comes first: it clears `unevaluated_steps`, which `_flag_new_uses` adds to. And if
     # helmfile has failed for the head, `_mark_abandoned` would report every release of the base.
     if base and head:
@@ -183,7 +180,7 @@ def _reconcile(
     notes: list[Diagnostic] = []
     if base:
         base, notes = _mark_abandoned(base, head or ReleaseSet())
-    return [release_set for release_set in (base, head) if release_set], notes
+    return Sides(base, head), notes
 
 
 def _keep_comparable(base: ReleaseSet, head: ReleaseSet) -> tuple[ReleaseSet, ReleaseSet]:

@@ -34,6 +34,7 @@ from foretell.kubernetes.gitops.pairs import (
 )
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.sides import Sides
 
 NO_APPLICATION = ""
 """The name of the group with the objects that belong to no application."""
@@ -82,12 +83,12 @@ class ApplicationObjects:
     diagnostics: list[Diagnostic] = field(default_factory=list)
 
     @property
-    def revisions(self) -> list[ApplicationRevision]:
-        return [revision for revision in (self.base, self.head) if revision]
+    def revisions(self) -> Sides[ApplicationRevision]:
+        return Sides(self.base, self.head)
 
     @property
     def latest(self) -> ApplicationRevision:
-        return self.revisions[-1]
+        return self.revisions.latest
 
     @property
     def is_unaffected(self) -> bool:

@@ -82,7 +82,7 @@ class FailedSources:
     def _failed_pairs(self) -> list[SourcePair]:
         failed = []
         for pair in self.pairs.affected:
-            lacks_objects = any(render.lacks_objects for render in pair.renders)
+            lacks_objects = any(render.lacks_objects for render in pair)
             # After a failed `required`, all objects exist, but with a placeholder for the value.
             has_error = any(problem.is_error for problem in list_differing_problems(pair))
             if lacks_objects or has_error:
@@ -93,7 +93,7 @@ class FailedSources:
         """Return the Flux and Argo CD objects above these sources, and the ConfigMaps they read."""
         deployers = set[ObjectKey | None]()
         for pair in pairs:
-            for render in pair.renders:
+            for render in pair:
                 deployers.update(render.source.deployers)
 
         config_maps = set[str]()

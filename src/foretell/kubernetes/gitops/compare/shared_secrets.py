@@ -79,7 +79,7 @@ async def guess_transformed_secrets(
     for pair in pairs.affected:
         old_values = list(pair.base.values) if pair.base else []
         new_values = list(pair.head.values) if pair.head else []
-        if not any(render.charts for render in pair.renders):
+        if not any(render.charts for render in pair):
             continue
 
         # Compare the raw text: the diff ignores a salted hash, because it differs on each render.

@@ -73,7 +73,7 @@ def list_uses(
             diagnostic=diagnostic,
             missing_source=mask(missing_source),
             may_read_mirror=any(may_be_mirror(location, target.config) for location in locations),
-            passes_values=any(_passes_values(render.source) for render in pair.renders),
+            passes_values=any(_passes_values(render.source) for render in pair),
         )
 
 
@@ -83,7 +83,7 @@ def list_idle_uses(target: ComparedTarget, pairs: SourcePairs) -> Iterator[Sourc
     These are the other branches and tags that deployers track, and the files that they exclude.
     """
     mask = target.make_mask(target.placeholders)
-    latest_renders = pairs.sides[-1]
+    latest_renders = pairs.sides.latest
     revisions = {
         _find_other_revision(list_git_paths(render.source), target.config)
         for render in latest_renders
@@ -129,7 +129,7 @@ def _find_blocking_problem(pair: SourcePair) -> RenderProblem | None:
     # Any rendered object shows that the deployer was followed. But an ApplicationSet or ResourceSet
     # may have generated only some of its objects.
     is_generator = deployer.kind.endswith("Set")
-    if list_objects(pair.renders) and not is_generator:
+    if list_objects(pair) and not is_generator:
         return None
     # If the change adds or fixes an error, the deployer was followed to a source that is invalid.
     if any(problem.is_error for problem in list_differing_problems(pair)):
@@ -150,7 +150,7 @@ def _find_undefined_git_repository(pairs: SourcePairs, source: ObjectSource) -> 
     references = list_git_repository_references(source)
     if not references:
         return ""
-    latest_renders = pairs.sides[-1]
+    latest_renders = pairs.sides.latest
     defined = {FluxReference.to(obj) for obj in list_objects(latest_renders)}
     return min((reference.name for reference in references - defined), default="")
 

@@ -180,7 +180,7 @@ def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange
             return False  # something other than a file affects the source
         # Editing `deployment.yaml` affects only the objects rendered from it. Any other file, such
         # as a patch or `kustomization.yaml`, may affect the hidden objects too.
-        files = {obj.file for obj in list_objects(pair.renders)}
+        files = {obj.file for obj in list_objects(pair)}
         manifests = {file for file in files if posixpath.basename(file) not in KUSTOMIZATION_FILES}
         return pair.changed_files <= manifests
     return False

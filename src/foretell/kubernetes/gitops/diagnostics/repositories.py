@@ -31,8 +31,8 @@ def diagnose_assumed_repositories(pair: SourcePair, change: TargetChange) -> Ite
 
     title = pair.source.title
     # An added or removed source has only one render, so its repositories count as unchanged.
-    old = _list_repositories(pair.renders[0].source)
-    new = _list_repositories(pair.renders[-1].source)
+    old = _list_repositories(pair.earliest.source)
+    new = _list_repositories(pair.latest.source)
     for name in _find_assumed_names(old | new, change):
         if old == new:
             yield _describe_assumption(name, title)

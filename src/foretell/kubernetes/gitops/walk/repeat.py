@@ -8,7 +8,7 @@ pass reuses those that the new facts don't change.
 
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePairs
@@ -19,6 +19,7 @@ from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.model.context import DispatchContext
+from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.system.tool_log import explain_tools
 
@@ -35,17 +36,9 @@ _OUTDATED_VARIABLES = RenderProblem(
 _REPEAT_REASON = "again, with the CRDs, clusters or variables that other sources have shown"
 
 
-@dataclass(frozen=True, slots=True)
-class Start:
-    """The sources that a target's config names in one revision, and their render context."""
-
-    context: RenderContext
-    sources: Sequence[ObjectSource]
-
-
 async def walk_sources(
-    base: Start | None,
-    head: Start | None,
+    sources: Sides[Sequence[ObjectSource]],
+    configured: Sides[RenderContext],
     finder: InputFinder | None,
     context: DispatchContext,
 ) -> tuple[SourcePairs, RenderContext]:
@@ -54,8 +47,6 @@ async def walk_sources(
     An error in a source is recorded in its `Render.problems`, and isn't raised.
 
     Args:
-        base: None if the target is new, or its deployed version is unknown.
-        head: None if the target is removed.
         finder: None if the changed files are unknown. Every source then counts as affected.
 
     Returns:
@@ -65,15 +56,15 @@ async def walk_sources(
         AgentRejected: A revision is too large.
         AgentUnavailable, MachineFailure: A render failed for a reason other than its source.
     """
-    contexts = [start.context for start in (base, head) if start]
+    contexts = list(configured)
     facts = ClusterFacts.from_configs(contexts)
     values_to_mask: list[Mapping[str, Any]] = []
 
     for pass_number in range(_MAX_PASSES):
         contexts = facts.apply(contexts)
         # If only one revision exists, its context is both the first and the last.
-        base_side = WalkedSide(contexts[0], base.sources) if base else None
-        head_side = WalkedSide(contexts[-1], head.sources) if head else None
+        base_side = WalkedSide(contexts[0], sources.base) if sources.base else None
+        head_side = WalkedSide(contexts[-1], sources.head) if sources.head else None
         with explain_tools(_REPEAT_REASON) if pass_number > 0 else nullcontext():
             pairs = await WalkPass(base_side, head_side, finder, context).run()
 

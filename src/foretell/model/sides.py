@@ -1,0 +1,62 @@
+"""One value for each of the two states that a plan compares."""
+
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+T_co = TypeVar("T_co", covariant=True)
+U = TypeVar("U")
+V = TypeVar("V")
+
+
+@dataclass(frozen=True)
+class Sides(Generic[T_co]):
+    """A value before and after a change. At least one exists, and iteration yields those that do.
+
+    >>> removed = Sides(base="web", head=None)
+    >>> removed.map(str.upper), removed.latest, list(removed)
+    (Sides(base='WEB', head=None), 'web', ['web'])
+
+    Attributes:
+        base: The value in the base revision or the current version. None if it's new or unknown.
+        head: The value in the head revision or the proposed version. None if it's removed.
+    """
+
+    base: T_co | None
+    head: T_co | None
+
+    def __iter__(self) -> Iterator[T_co]:
+        return (value for value in (self.base, self.head) if value is not None)
+
+    @property
+    def earliest(self) -> T_co:
+        """The base, or the head if there is no base."""
+        value = self.head if self.base is None else self.base
+        assert value is not None, "one of the sides must exist"
+        return value
+
+    @property
+    def latest(self) -> T_co:
+        """The head, or the base if there is no head."""
+        return self.earliest if self.head is None else self.head
+
+    def map(self, function: Callable[[T_co], U]) -> "Sides[U]":
+        """Apply a function to each side that exists."""
+        return Sides(
+            base=None if self.base is None else function(self.base),
+            head=None if self.head is None else function(self.head),
+        )
+
+    async def map_async(self, function: Callable[[T_co], Awaitable[U]]) -> "Sides[U]":
+        """Like `map`, but await the base and then the head."""
+        return Sides(
+            base=None if self.base is None else await function(self.base),
+            head=None if self.head is None else await function(self.head),
+        )
+
+    def combine(self, other: "Sides[U]", function: Callable[[T_co, U], V]) -> "Sides[V]":
+        """Apply a function to both bases and to both heads. `other` must have the same sides."""
+        return Sides(
+            base=None if self.base is None else function(self.base, other.earliest),
+            head=None if self.head is None else function(self.head, other.latest),
+        )
