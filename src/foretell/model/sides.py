@@ -60,3 +60,12 @@ class Sides(Generic[T_co]):
             base=None if self.base is None else function(self.base, other.earliest),
             head=None if self.head is None else function(self.head, other.latest),
         )
+
+    async def combine_async(
+        self, other: "Sides[U]", function: Callable[[T_co, U], Awaitable[V]]
+    ) -> "Sides[V]":
+        """Like `combine`, but await the base and then the head."""
+        return Sides(
+            base=None if self.base is None else await function(self.base, other.earliest),
+            head=None if self.head is None else await function(self.head, other.latest),
+        )

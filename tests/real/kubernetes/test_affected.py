@@ -11,7 +11,7 @@ from foretell.errors import AgentRejected, MachineFailure
 from foretell.kubernetes.agent.compare import TARGET_ADDED_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
-from foretell.kubernetes.gitops.walk import single_pass
+from foretell.kubernetes.gitops.walk import tree
 from foretell.model.context import Revisions
 from foretell.model.finding import Check
 from foretell.model.result import Done
@@ -480,7 +480,7 @@ async def test_a_release_that_lacks_values_reads_the_files_of_its_helm_chart(
 async def test_the_inputs_of_all_sources_have_a_limit(
     planner: Planner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(single_pass, "MAX_INPUT_BYTES", 100_000)
+    monkeypatch.setattr(tree, "MAX_INPUT_BYTES", 100_000)
     root = "".join(application(f"app{number}", path="plugin", plugin={}) for number in range(50))
     files = {ROOT: root, **{f"plugin/{number}.cue": "" for number in range(50)}}
     with pytest.raises(AgentRejected, match="read too many files"):
@@ -678,21 +678,25 @@ async def test_a_file_that_an_invalid_secret_generator_loses_is_masked(
     assert_absent(CANARY, repr(done))
 
 
-async def test_a_chain_of_variables_that_is_too_long_is_unknown(planner: Planner) -> None:
+@pytest.mark.parametrize(("length", "has_changes"), [(7, True), (12, None)])
+async def test_a_chain_of_variables_is_followed_up_to_a_limit(
+    planner: Planner, length: int, has_changes: bool | None
+) -> None:
     """Each Kustomization passes `A` to the next one, so `web` really gets `default0`."""
     files = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "${A:=none}"})}
-    root = flux("web", postBuild=substitute_from("vars6"))
-    for link in range(7):
+    root = flux("web", postBuild=substitute_from(f"vars{length - 1}"))
+    for link in range(length):
         root = flux(f"k{link}", postBuild=substitute_from(f"vars{link - 1}")) + root
         variables = {"A": f"${{A:=default{link}}}"}
         files[f"k{link}/vars.yaml"] = manifest("ConfigMap", f"vars{link}", data=variables)
 
-    edits = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "default1"})}
+    edits = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "default2"})}
     done = await planner.commit(files | {ROOT: root}, edits)
-    assert done.results[0].has_changes is None
+    assert done.results[0].has_changes is has_changes
+    assert ("-  a: default0" in str(done.results[0].diff)) == bool(has_changes)
 
 
-async def test_a_variable_from_a_config_map_that_gets_another_name_is_unknown(
+async def test_a_variable_from_a_config_map_that_gets_another_name_is_unset(
     planner: Planner,
 ) -> None:
     files = {
@@ -704,7 +708,7 @@ async def test_a_variable_from_a_config_map_that_gets_another_name_is_unknown(
         "web/web.yaml": manifest("ConfigMap", "web", data={"a": "${A:=none}"}),
     }
     edits = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "stale"})}
-    assert (await planner.commit(files, edits)).results[0].has_changes is None
+    assert "-  a: none\n+  a: stale" in str((await planner.commit(files, edits)).results[0].diff)
 
 
 async def test_only_the_secrets_among_estimated_inputs_count_as_values(planner: Planner) -> None:

@@ -2,6 +2,7 @@
 
 import os
 import re
+from dataclasses import dataclass, replace
 from random import Random
 from typing import Any
 
@@ -12,7 +13,7 @@ from foretell.model.result import Done
 from foretell.text.yaml import dump
 from tests.support.helm.remote import FakeRemote, pack_chart
 from tests.support.kubernetes.fleets import make_fleet, mutate
-from tests.support.kubernetes.gitops import Planner
+from tests.support.kubernetes.gitops import Planner, manifest
 from tests.support.kubernetes.workload_fleets import CHANGES, REMOTE_TEMPLATE, WorkloadFleet
 
 _FLEETS = int(os.environ.get("TEST_FLEETS", "6"))
@@ -83,3 +84,71 @@ async def test_both_modes_have_the_same_findings(
         assert {item.check for _, item in list_findings(affected)} - {"restart"}, names
         if "lost key" in names:
             assert any("remote" in item.object for _, item in list_findings(affected))
+
+
+@dataclass(frozen=True)
+class Link:
+    """The Kustomization `kN`. Its ConfigMap `varsN` appends a suffix to the variable `A`.
+
+    Attributes:
+        parent: The number of the Kustomization that deploys it, or None for the root.
+        reads: The numbers of the ConfigMaps in its `substituteFrom`, which may not exist.
+    """
+
+    parent: int | None
+    reads: list[int]
+    suffix: str = "old"
+
+
+def write_links(links: dict[int, Link]) -> dict[str, str]:
+    files = {}
+    for number, link in links.items():
+        references = [
+            {"kind": "ConfigMap", "name": f"vars{n}", "optional": True} for n in link.reads
+        ]
+        directory = "cluster" if link.parent is None else f"k{link.parent}"
+        files[f"{directory}/k{number}.yaml"] = manifest(
+            "Kustomization",
+            f"k{number}",
+            path=f"./k{number}",
+            interval="1m",
+            prune=True,
+            targetNamespace="default",
+            sourceRef={"kind": "GitRepository", "name": "flux-system"},
+            postBuild={"substitute": {"B": "b"}, "substituteFrom": references},
+        )
+        data = {"A": f"${{A:=none}}.{link.suffix}{number}"}
+        files[f"k{number}/vars.yaml"] = manifest("ConfigMap", f"vars{number}", data=data)
+    return files
+
+
+def compute_value(links: dict[int, Link], number: int) -> str:
+    """Return `A` as Flux would: the last ConfigMap that exists has precedence."""
+    existing = [read for read in links[number].reads if read in links]
+    inherited = compute_value(links, existing[-1]) if existing else "none"
+    return f"{inherited}.{links[number].suffix}{number}"
+
+
+@pytest.mark.parametrize("seed", range(3 * _FLEETS))
+async def test_variables_reach_their_users_from_anywhere_in_the_tree(
+    planner: Planner, seed: int
+) -> None:
+    random = Random(seed)
+    base: dict[int, Link] = {}
+    for number in random.sample(range(2, 8), 6):
+        base[number] = Link(
+            random.choice([None, None, *base]), random.sample(range(number), random.randint(0, 2))
+        )
+    edited = random.choice(list(base))
+    head = base | {edited: replace(base[edited], suffix="new")}
+
+    done = await planner.commit(write_links(base), write_links(head))
+
+    expected = {}
+    for number in base:
+        values = [compute_value(base, number), compute_value(head, number)]
+        if len(set(values)) > 1:
+            expected[f"ConfigMap/default/vars{number}"] = values
+    shown = {title: re.findall(r"(?m)^[-+]  A: (.*)", diff) for title, diff in list_diffs(done)}
+    assert shown == expected
+    assert "depend on each other" not in repr(done.diagnostics)

@@ -33,7 +33,7 @@ from foretell.kubernetes.gitops.installs import list_installs, render_installs
 from foretell.kubernetes.gitops.name_references import align_references
 from foretell.kubernetes.gitops.origins import add_origins
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePairs
-from foretell.kubernetes.gitops.walk.repeat import walk_sources
+from foretell.kubernetes.gitops.walk.loop import walk_sources
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.sources.config import DirectoryConfig

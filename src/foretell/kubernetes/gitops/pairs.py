@@ -13,7 +13,6 @@ from typing import Any, Self
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.identity import ObjectKey, format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
-from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, DeployerChain, RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -34,7 +33,6 @@ class ObjectSource:
         spec: The directories or charts to render, or the reason why they can't be determined.
         rules: How the objects are applied and pruned. None for a deployment step that has no
             objects, such as a helmfile hook.
-        references: The objects that a Flux deployer refers to. Empty if its spec is complete.
         inputs: The files that an agent read to compute this source, such as a helmfile.
         notes: The agent's notes about this source, for the report.
         settings: The config values whose diff is shown if the source can't be rendered.
@@ -43,7 +41,6 @@ class ObjectSource:
     deployer: RenderedObject | None
     spec: DeploySpec | RenderProblem
     rules: ReleaseObjects | None
-    references: Sequence[FluxReference] = ()
     inputs: Inputs = field(default_factory=Inputs)
     notes: tuple[Diagnostic, ...] = ()
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
@@ -71,11 +68,6 @@ class ObjectSource:
     @property
     def key(self) -> DeployerKey:
         return self.cluster, self.deployed_by
-
-    @property
-    def sort_key(self) -> tuple[int, tuple[str, ...]]:
-        """Sorts the outermost sources first, and then by title."""
-        return len(self.deployers), tuple(map(format_title, self.deployers))
 
     @property
     def has_manifest(self) -> bool:
@@ -255,7 +247,12 @@ class SourcePairs:
 
 def _sort_renders(renders: Iterable[Render]) -> list[Render]:
     # The last definition of a duplicate object wins, which must not depend on the walk's order.
-    return sorted(renders, key=lambda render: render.source.sort_key)
+    return sorted(renders, key=lambda render: make_sort_key(render.source.deployers))
+
+
+def make_sort_key(deployers: DeployerChain) -> tuple[int, tuple[str, ...]]:
+    """Return a key that sorts the outermost sources first, and then by title."""
+    return len(deployers), tuple(map(format_title, deployers))
 
 
 def list_objects(

@@ -94,16 +94,11 @@ _RULE_READERS = {kind: read_rules for (_, kind), (_, read_rules) in _SUPPORTED.i
 
 @dataclass(frozen=True, slots=True)
 class DeployerReading:
-    """The result of reading one deployer.
-
-    Attributes:
-        references: The objects that it refers to, for the walk to search for. Empty if the spec is
-            complete.
-    """
+    """The result of reading one deployer. `references` are the objects that it refers to."""
 
     spec: DeploySpec | RenderProblem
     rules: ReleaseObjects
-    references: Sequence[FluxReference] = ()
+    references: frozenset[FluxReference]
 
 
 def read_deployers(
@@ -135,6 +130,7 @@ def _read_deployer(deployer: RenderedObject, objects: Sequence[RenderedObject]) 
     is_argo = deployer.group == "argoproj.io"
     placeholders = deployer.placeholders if is_argo else tuple(list_own_placeholders(deployer))
 
+    references = frozenset(() if is_argo else list_references(deployer, objects))
     rules = ReleaseObjects(APPLY, deployer=deployer.object_key)  # used if they're unreadable
     try:
         if deployer.kind in _RULE_READERS:
@@ -142,7 +138,7 @@ def _read_deployer(deployer: RenderedObject, objects: Sequence[RenderedObject]) 
         spec = SPEC_READERS[deployer.group, deployer.kind](deployer, objects)
     except ForetellError as error:
         problem = make_problem(deployer, error, may_be_spurious=bool(placeholders))
-        return DeployerReading(problem, rules, list_references(deployer, objects))
+        return DeployerReading(problem, rules, references)
 
     if placeholders:
         used = find_placeholders(
@@ -150,7 +146,6 @@ def _read_deployer(deployer: RenderedObject, objects: Sequence[RenderedObject]) 
         )
         spec = replace(spec, placeholders=(*spec.placeholders, *used))
     spec = replace(spec, may_fail=bool(spec.placeholders))
-    references = list_references(deployer, objects) if spec.lacks_references else ()
     return DeployerReading(spec, rules, references)
 
 

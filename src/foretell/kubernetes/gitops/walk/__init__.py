@@ -8,23 +8,22 @@ of those are *deployers* (Kustomizations, HelmReleases, Applications) of further
     ├── Kustomization/edge   -> apps/edge    routes to web: rendered once, for the checks
     └── Kustomization/batch  -> apps/batch   unrelated: skipped
 
-docs/adr/0023-render-only-what-a-commit-can-affect.md explains why skipping is safe.
+One loop renders the sources that *selectors* return, until they return nothing new. A source that
+is skipped then has the same spec and files on both sides, and its words show no object that the
+plan needs. See ADR 66 for the design, and ADR 23 for the limits of searching for words.
 
-The entry point is `walk_sources` in `repeat.py`, which repeats a pass over the tree until its
-`cluster_facts.py` stop changing. Start reading at `single_pass.py`. A pass consists of:
+    loop.py         `walk_sources`, the only code that advances the state
+    selectors.py    all reasons to render a source. Those for the checks are in `related.py`
+    state.py        the read-only view that selectors get
+    tree.py         the sources of one side, which follow from the renders so far
 
-    State       side.py, node.py       the tree of one revision
-                definitions.py         the ConfigMaps etc. that were rendered too early
-                bootstrap.py           the Kustomization that deploys itself
-                selection.py           the sources to render, each with its reason
-    Selecting   inputs.py              the files that a source reads
-                word_search.py         the objects that an unrendered source may have
-                field_search.py        the namespaces and kinds in a file
-                deploying_charts.py    remote charts that deploy this repository
-                own_repositories.py    undefined GitRepositories that are this repository
-                consequences.py        sources that matter because an object has changed
-                related.py             sources that only the checks need
-    Rendering   renderer.py            renders an unaffected source once for both revisions
-    Result      pairing.py             matches the sources of the base and the head
-                result.py              adds data for masking (`values.py`) and for the checks
+The other modules each compute one thing, and keep no state:
+
+    inputs.py              the files that a source reads
+    word_search.py         the objects that an unrendered source may have
+    deploying_charts.py    the remote charts that deploy this repository
+    own_repositories.py    the undefined GitRepositories that are this repository
+    cluster_facts.py       the CRDs, clusters and variables that change other renders
+    pairing.py             the counterpart of each source on the other side
+    result.py              the final pairs, with data for masking (`values.py`) and for the checks
 """

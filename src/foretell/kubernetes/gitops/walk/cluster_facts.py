@@ -4,8 +4,7 @@ Any directory or chart can deploy a CRD that another chart tests for in `.Capabi
 Argo CD cluster Secret that an ApplicationSet generates from. And only both revisions together
 show which Flux variables and Helm values are known in just one of them.
 
-`repeat.py` applies these facts to the render contexts, renders, and learns from the result, until
-the facts stay the same.
+The walk applies these facts to its render contexts, and starts over if the renders change them.
 """
 
 import re
@@ -24,6 +23,7 @@ from foretell.kubernetes.sources.problems import MissingValue, ValueOrigin
 from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Directory, GitPath
+from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_field, get_map, get_maps
@@ -40,38 +40,41 @@ class ClusterFacts:
     """The values for the `RenderContext` fields of the same names.
 
     Attributes:
-        clusters: For each revision (the base first), Argo CD's clusters, or None if unknown.
-        crd_apis: For each revision, the APIs that the CRDs of each cluster serve.
+        clusters: Argo CD's clusters. If neither side has any, they're unknown, because they may be
+            registered outside of git.
+        crd_apis: The APIs that the CRDs of each cluster serve.
         unresolved_variables: By Flux Kustomization, the variables that stay `${NAME}`.
         assumed_values: The Helm values that get a placeholder, such as `("image", "tag")`.
     """
 
-    clusters: Sequence[list[ArgoCluster] | None]
-    crd_apis: Sequence[_ApisByCluster]
+    clusters: Sides[list[ArgoCluster]]
+    crd_apis: Sides[_ApisByCluster]
     unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
     assumed_values: tuple[tuple[str, ...], ...] = ()
 
     @classmethod
-    def from_configs(cls, contexts: Sequence[RenderContext]) -> Self:
-        """Return the facts for the first pass: only the clusters that the config lists."""
-        clusters = [_list_configured_clusters(context) for context in contexts]
-        return cls(clusters=_unknown_if_all_empty(clusters), crd_apis=[{} for _ in contexts])
+    def from_configs(cls, contexts: Sides[RenderContext]) -> Self:
+        """Return the initial facts: only the clusters that the config lists."""
+        return cls(contexts.map(_list_configured_clusters), crd_apis=contexts.map(lambda _: {}))
 
-    def apply(self, contexts: Sequence[RenderContext]) -> list[RenderContext]:
-        """Return a copy of each revision's context with these facts."""
-        return [
-            replace(
+    def apply(self, contexts: Sides[RenderContext]) -> Sides[RenderContext]:
+        """Return a copy of each side's context with these facts."""
+
+        def add_facts(context: RenderContext, clusters: list[ArgoCluster]) -> RenderContext:
+            return replace(
                 context,
-                clusters=clusters,
-                crd_apis=apis,
+                clusters=clusters if any(self.clusters) else None,
                 unresolved_variables=self.unresolved_variables,
                 assumed_values=self.assumed_values,
             )
-            for context, clusters, apis in zip(contexts, self.clusters, self.crd_apis, strict=True)
-        ]
 
-    async def learn(self, pairs: SourcePairs, contexts: Sequence[RenderContext]) -> Self:
-        """Return the facts after a pass. They differ from `self` only if another pass is needed."""
+        contexts = contexts.combine(self.clusters, add_facts)
+        return contexts.combine(
+            self.crd_apis, lambda context, apis: replace(context, crd_apis=apis)
+        )
+
+    async def learn(self, pairs: SourcePairs, contexts: Sides[RenderContext]) -> Self:
+        """Return the facts after these renders. They differ only if a render may be outdated."""
         return replace(
             self,
             # These two are kept once found: applying them can remove the difference behind them.
@@ -81,23 +84,21 @@ class ClusterFacts:
             clusters=await self._learn_clusters(pairs, contexts),
         )
 
-    def _learn_apis(self, pairs: SourcePairs) -> Sequence[_ApisByCluster]:
+    def _learn_apis(self, pairs: SourcePairs) -> Sides[_ApisByCluster]:
         """Return the APIs of the rendered CRDs, or the old ones if no render would change."""
         renders = pairs.renders
         if not any(map(reads_cluster_apis, renders)):
             return self.crd_apis
-        apis = [_list_apis(objects) for objects in _list_objects_by_revision(pairs)]
+        apis = _list_objects_by_revision(pairs).map(_list_apis)
         changed = _find_changed_apis(self.crd_apis, apis)
         return apis if any(_may_depend_on(render, changed) for render in renders) else self.crd_apis
 
     async def _learn_clusters(
-        self, pairs: SourcePairs, contexts: Sequence[RenderContext]
-    ) -> Sequence[list[ArgoCluster] | None]:
+        self, pairs: SourcePairs, contexts: Sides[RenderContext]
+    ) -> Sides[list[ArgoCluster]]:
         if not any(map(may_use_clusters, list_objects(pairs.renders))):
             return self.clusters
-        revisions = zip(contexts, _list_objects_by_revision(pairs), strict=True)
-        clusters = [await _find_clusters(context, objects) for context, objects in revisions]
-        return _unknown_if_all_empty(clusters)
+        return await contexts.combine_async(_list_objects_by_revision(pairs), _find_clusters)
 
 
 def _find_variables_to_hide(pairs: SourcePairs) -> dict[str, list[str]]:
@@ -159,8 +160,8 @@ def _list_apis(objects: Sequence[RenderedObject]) -> dict[str, tuple[str, ...]]:
     return {cluster: tuple(sorted(names)) for cluster, names in apis.items()}
 
 
-def _find_changed_apis(old: Sequence[_ApisByCluster], new: Sequence[_ApisByCluster]) -> set[str]:
-    """Return the APIs that differ between two passes, in any revision and cluster."""
+def _find_changed_apis(old: Sides[_ApisByCluster], new: Sides[_ApisByCluster]) -> set[str]:
+    """Return the APIs that were added or removed, in any revision and cluster."""
     changed = set[str]()
     for old_apis, new_apis in zip(old, new, strict=True):
         for cluster in old_apis.keys() | new_apis.keys():
@@ -181,31 +182,20 @@ def _may_depend_on(render: Render, apis: set[str]) -> bool:
     return False
 
 
-def _list_objects_by_revision(pairs: SourcePairs) -> list[list[RenderedObject]]:
+def _list_objects_by_revision(pairs: SourcePairs) -> Sides[list[RenderedObject]]:
     """Return each revision's objects, plus those that only the other revision could render.
 
     If an operator's chart fails in the head, for example, its CRDs must not count as removed.
     """
-    revisions = list(map(list_objects, pairs.sides))
-    if len(revisions) == 1:
+    revisions = pairs.sides.map(list_objects)
+    if revisions.base is None or revisions.head is None:
         return revisions
 
     left_out = find_left_out_objects(pairs)
     only_in_base = sorted(left_out.base, key=lambda manifest: manifest.key)
     only_in_head = sorted(left_out.head, key=lambda manifest: manifest.key)
-    base, head = revisions
     # A revision's own objects come last, because the last cluster of each name wins.
-    return [[*only_in_head, *base], [*only_in_base, *head]]
-
-
-def _unknown_if_all_empty(
-    revisions: Sequence[list[ArgoCluster]],
-) -> Sequence[list[ArgoCluster] | None]:
-    """Return None ("unknown") for each revision if none of them defines a cluster.
-
-    The clusters may then be registered outside of git. Otherwise, `[]` means "no clusters".
-    """
-    return revisions if any(revisions) else [None] * len(revisions)
+    return Sides([*only_in_head, *revisions.base], [*only_in_base, *revisions.head])
 
 
 def _list_configured_clusters(context: RenderContext) -> list[ArgoCluster]:

@@ -22,9 +22,17 @@ from typing import Any, NamedTuple
 
 from foretell.errors import ForetellError
 from foretell.kubernetes.file_search import read_input
+from foretell.kubernetes.flux.resolver import BOOTSTRAP_REPOSITORY
 from foretell.kubernetes.inputs import TokenIndex
-from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
+from foretell.kubernetes.sources.config import DirectoryConfig
+from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.remotes import (
+    is_same_repository,
+    list_planned_urls,
+    parse_source_url,
+)
 from foretell.system.tree import join_without_links
+from foretell.text.nested import get_field
 from foretell.text.yaml import load_documents
 
 _PATH_KEY = re.compile(r"(?i)(?:paths?|dirs?|director(?:y|ies)|folders?)\Z")
@@ -98,6 +106,22 @@ class RepositoryNames:
         names = (*self.git_repositories, *(posixpath.basename(url.repository) for url in urls))
         text = content.decode(errors="replace").lower()
         return any(name.lower() in text for name in names)
+
+
+def list_repository_names(
+    config: DirectoryConfig, definitions: Iterable[RenderedObject]
+) -> RepositoryNames:
+    """Return the URLs of the planned repository, and the GitRepositories that may point to it."""
+    planned_urls = list_planned_urls(config)
+
+    names = {BOOTSTRAP_REPOSITORY}
+    for candidate in definitions:
+        if candidate.kind != "GitRepository":
+            continue
+        url = parse_source_url(str(get_field(candidate.value, "spec", "url") or ""))
+        if url is None or any(is_same_repository(url, planned) for planned in planned_urls):
+            names.add(candidate.name)
+    return RepositoryNames(planned_urls, names)
 
 
 def may_have_deploying_chart(repository: RepositoryNames, source: TokenIndex) -> bool:

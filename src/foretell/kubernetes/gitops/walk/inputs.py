@@ -1,20 +1,19 @@
 """Find the files and settings that a source reads, without fetching or rendering it.
 
-A source (one app's files or charts) is skipped if none of these inputs has changed, so listing too
-few causes a false "No changes". If its deployer (its Flux or Argo CD object) can't be read, the
-inputs are therefore overestimated as everything below the paths that the deployer names.
+A source is skipped if none of these inputs has changed, so listing too few causes a false
+"No changes". If its deployer can't be read, the inputs are therefore overestimated as everything
+below the paths that the deployer names.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from foretell.kubernetes.argocd import named_paths as argo
 from foretell.kubernetes.flux import references as flux
-from foretell.kubernetes.gitops.pairs import Render
-from foretell.kubernetes.gitops.walk.selection import SourceEntry
-from foretell.kubernetes.gitops.walk.side import WalkedSide
-from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render
+from foretell.kubernetes.gitops.walk.deploying_charts import DeployingChart
+from foretell.kubernetes.inputs import Inputs, encode
 from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem, UnreadableDeployers
@@ -26,12 +25,13 @@ from foretell.text.yaml import dump
 _DATA_FILE = re.compile(r".*\.(?:ya?ml|json|tpl|env|properties|conf|toml|ini)")
 
 
-async def find_source_inputs(finder: InputFinder, entry: SourceEntry) -> Inputs:
+async def find_source_inputs(
+    inspector: SourceInspector, source: ObjectSource, definitions: Sequence[RenderedObject]
+) -> Inputs:
     """Return the inputs that are known before the source is rendered."""
-    source = entry.source
-    spec = entry.source.spec
+    spec = source.spec
     if isinstance(spec, RenderProblem):
-        return await _estimate_unreadable_source(finder, entry)
+        return await _estimate_unreadable_source(inspector, source, definitions)
 
     # `word_search.py` searches the settings. Leave out the fields that name referenced objects, or
     # a source that only uses `ConfigMap/vars` would seem to define it.
@@ -39,14 +39,18 @@ async def find_source_inputs(finder: InputFinder, entry: SourceEntry) -> Inputs:
     searchable_spec = replace(spec, variables=variables, placeholders=(), notes=())
     settings = encode((searchable_spec, {"namespace": spec.namespace or "default"}))
 
-    inspector = SourceInspector(finder, entry.side.context)
     inputs = source.inputs | Inputs(settings=settings)
     for source_spec in spec.sources:
         inputs |= await inspector.find_inputs(source_spec)
     return inputs
 
 
-async def find_hidden_inputs(finder: InputFinder, entry: SourceEntry, render: Render) -> Inputs:
+async def find_hidden_inputs(
+    inspector: SourceInspector,
+    render: Render,
+    chart: DeployingChart | None,
+    definitions: Sequence[RenderedObject],
+) -> Inputs:
     """Return the files that the deployers which are missing from an incomplete render may read.
 
     For example, an ApplicationSet whose generator fails has no Applications to follow. An edit
@@ -54,15 +58,13 @@ async def find_hidden_inputs(finder: InputFinder, entry: SourceEntry, render: Re
     """
     inputs = Inputs()
     for deployer in _list_unfollowed_deployers(render):
-        inputs |= await _estimate_from_paths(finder, entry.side, deployer)
+        inputs |= await _estimate_from_paths(inspector, deployer, definitions)
 
     # A remote chart that failed may have deployers too: see `deploying_charts.py`.
-    chart = entry.deploying_chart
     if chart is None or not render.lacks_objects:
         return inputs
     if chart.may_deploy_any_file:
-        return inputs | Inputs(frozenset(filter(_may_be_deployed, finder.changes.files)))
-    inspector = SourceInspector(finder, entry.side.context)
+        return inputs | Inputs(frozenset(filter(_may_be_deployed, inspector.finder.changes.files)))
     return inputs | await inspector.find_possible_inputs(map(GitPath, chart.directories))
 
 
@@ -73,36 +75,36 @@ def _may_be_deployed(path: str) -> bool:
     return bool(_DATA_FILE.fullmatch(path)) or is_renderer_code(path)
 
 
-async def _estimate_unreadable_source(finder: InputFinder, entry: SourceEntry) -> Inputs:
-    source = entry.source
-    side = entry.side
+async def _estimate_unreadable_source(
+    inspector: SourceInspector, source: ObjectSource, definitions: Sequence[RenderedObject]
+) -> Inputs:
     if not (source.deployer and source.has_manifest):
         return source.inputs
 
-    inputs = await _estimate_from_paths(finder, side, source.deployer)
+    inputs = await _estimate_from_paths(inspector, source.deployer, definitions)
     # For a HelmRelease with `chartRef`, the chart's path is in the HelmChart.
-    for chart in side.referable_objects:
-        if chart.kind == "HelmChart" and flux.FluxReference.to(chart) in source.references:
-            inputs |= await _estimate_from_paths(finder, side, chart)
+    references = flux.list_references(source.deployer, definitions)
+    for chart in definitions:
+        if chart.kind == "HelmChart" and flux.FluxReference.to(chart) in references:
+            inputs |= await _estimate_from_paths(inspector, chart, definitions)
     return inputs
 
 
 async def _estimate_from_paths(
-    finder: InputFinder, side: WalkedSide, manifest: RenderedObject
+    inspector: SourceInspector, manifest: RenderedObject, definitions: Sequence[RenderedObject]
 ) -> Inputs:
     """Return all files that may be read through the paths in a deployer or HelmChart."""
-    inspector = SourceInspector(finder, side.context)
     if manifest.group == "argoproj.io":
-        paths = await finder.compute(manifest.text, argo.estimate_paths, manifest)
+        paths = await inspector.finder.compute(manifest.text, argo.estimate_paths, manifest)
         return await inspector.find_possible_inputs(paths)
 
     # The groups are `source.toolkit.fluxcd.io` and `source.extensions.fluxcd.io`.
     flux_sources = [
         candidate
-        for candidate in side.referable_objects
+        for candidate in definitions
         if candidate.cluster == manifest.cluster and "source." in candidate.group
     ]
-    locations = await finder.isolation.run(flux.list_paths, manifest, flux_sources)
+    locations = await inspector.finder.isolation.run(flux.list_paths, manifest, flux_sources)
     return add_ignore_files(await inspector.find_possible_inputs(locations))
 
 

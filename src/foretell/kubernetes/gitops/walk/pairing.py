@@ -1,73 +1,74 @@
 """Match each source of the base with its counterpart in the head.
 
 Sources match if they have the same cluster and deployer, such as `Kustomization/flux-system/web`,
-even if the commit points that deployer to another directory. A `SourceEntry` is one source (a
-directory or chart) in one revision, and the `SourceSelection` has all entries that the walk found.
+even if the commit points that deployer to another directory.
 """
 
-from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import replace
-from typing import NamedTuple
 
-from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePair, SourcePairs
-from foretell.kubernetes.gitops.walk.selection import SourceEntry, SourceSelection
-from foretell.kubernetes.gitops.walk.side import WalkedSide
+from foretell.kubernetes.gitops.pairs import (
+    Render,
+    SourcePair,
+    SourcePairs,
+    make_sort_key,
+)
+from foretell.kubernetes.gitops.walk.tree import Node, Tree
 from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.model.sides import Sides
 from foretell.system.reads import Changes
 from foretell.text.paths import list_parents
 
 
-class _PairKey(NamedTuple):
-    deployer: DeployerKey
-    is_step: bool
-    """A step without objects, such as a helmfile hook, must not be paired with a release."""
-
-
 def make_pairs(
-    selection: SourceSelection,
-    get_render: Callable[[SourceEntry], Render] = lambda entry: entry.node.result,
+    trees: Sides[Tree],
+    is_affected: Callable[[Node], bool],
+    get_render: Callable[[Node], Render] = lambda node: node.result,
 ) -> SourcePairs:
     """Return a pair of renders for each source that the walk has found, the outermost first."""
-    changes = selection.finder.changes if selection.finder else None
+    finder = trees.latest.finder
+    base = _index_nodes(trees.base.admitted, is_affected) if trees.base else {}
+    head = _index_nodes(trees.head.admitted, is_affected) if trees.head else {}
+
     pairs = []
-    for entries in _match_entries(selection):
-        pair = SourcePair(
-            base=get_render(entries[selection.base]) if selection.base in entries else None,
-            head=get_render(entries[selection.head]) if selection.head in entries else None,
-            is_affected=any(map(selection.is_affected, entries.values())),
-        )
+    for key in base | head:
+        nodes = Sides(base.get(key), head.get(key))
+        renders = nodes.map(get_render)
+        pair = SourcePair(renders.base, renders.head, is_affected=any(map(is_affected, nodes)))
         pair = _discard_if_omissions_differ(pair)
-        if changes:
-            pair = _add_changed_files(pair, entries.values(), changes)
+        if finder:
+            pair = _add_changed_files(pair, nodes, finder.changes)
         pairs.append(pair)
 
     return SourcePairs(
-        sorted(pairs, key=lambda pair: pair.source.sort_key),
-        has_base=selection.base is not None,
-        has_head=selection.head is not None,
-        tracks_files=bool(changes),
+        sorted(pairs, key=lambda pair: make_sort_key(pair.source.deployers)),
+        has_base=trees.base is not None,
+        has_head=trees.head is not None,
+        tracks_files=finder is not None,
     )
 
 
-def _match_entries(selection: SourceSelection) -> Iterable[dict[WalkedSide, SourceEntry]]:
-    """Return the entries of each pair, by revision.
+def _index_nodes(
+    nodes: Iterable[Node], is_affected: Callable[[Node], bool]
+) -> dict[Hashable, Node]:
+    """Return one side's nodes by a key that their counterparts have too.
 
-    If a revision defines a deployer several times, its nth definition matches the nth one of the
-    other revision. The unaffected definitions are counted first, so that they match each other:
+    If a side defines a deployer several times, its nth definition matches the nth one of the other
+    side. The unaffected definitions are counted first, so that they match each other:
 
         base    web (path: a)    web (path: b)
         head    web (path: b)    web (path: c)      b matches b, so a matches c
     """
-    occurrences = Counter[tuple[WalkedSide, _PairKey]]()
-    matched = defaultdict[tuple[_PairKey, int], dict[WalkedSide, SourceEntry]](dict)
-    unaffected_first = sorted(selection.entries, key=selection.is_affected)
-    for entry in unaffected_first:
-        key = _PairKey(entry.source.key, is_step=entry.source.rules is None)
-        occurrences[entry.side, key] += 1
-        position = occurrences[entry.side, key]
-        matched[key, position][entry.side] = entry
-    return matched.values()
+    occurrences = Counter[Hashable]()
+    indexed: dict[Hashable, Node] = {}
+    for node in sorted(nodes, key=is_affected):
+        # A step without objects, such as a helmfile hook, must not be paired with a release.
+        is_step = node.source.rules is None
+        key = node.source.key, is_step
+        occurrences[key] += 1
+        indexed[key, occurrences[key]] = node
+    return indexed
 
 
 def _discard_if_omissions_differ(pair: SourcePair) -> SourcePair:
@@ -98,16 +99,14 @@ def _discard_if_incomplete(render: Render) -> Render:
     return Render(render.source, problems=problems, values=render.values)
 
 
-def _add_changed_files(
-    pair: SourcePair, entries: Iterable[SourceEntry], changes: Changes
-) -> SourcePair:
+def _add_changed_files(pair: SourcePair, nodes: Iterable[Node], changes: Changes) -> SourcePair:
     """Record the changed files that a source reads in either revision, and those it excludes."""
     read = set[str]()
     excluded = set[str]()
-    for entry in entries:
-        read |= entry.inputs.paths & changes.files
-        if entry.inputs.excluded:
+    for node in nodes:
+        read |= node.inputs.paths & changes.files
+        if node.inputs.excluded:
             for path in changes.files:
-                if not entry.inputs.excluded.isdisjoint((path, *list_parents(path))):
+                if not node.inputs.excluded.isdisjoint((path, *list_parents(path))):
                     excluded.add(path)
     return replace(pair, changed_files=frozenset(read), excluded_files=frozenset(excluded - read))

@@ -1,7 +1,7 @@
-"""Build the result of a finished pass.
+"""Build the result of a finished walk.
 
-Later steps see only the renders, and not the files of the sources (directories or charts) that were
-skipped or have failed. This module adds the data that masking and the checks need from those files.
+Later steps see only the renders, and not the files of the sources that were skipped or have failed.
+This module adds the data that masking and the checks need from those files.
 """
 
 from collections import defaultdict
@@ -11,37 +11,78 @@ from typing import Any
 
 from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
 from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePairs
+from foretell.kubernetes.gitops.walk.own_repositories import list_unconfirmed_repositories
 from foretell.kubernetes.gitops.walk.pairing import make_pairs
-from foretell.kubernetes.gitops.walk.selection import SourceEntry, SourceSelection
-from foretell.kubernetes.gitops.walk.side import WalkedSide
+from foretell.kubernetes.gitops.walk.related import count_over_budget
+from foretell.kubernetes.gitops.walk.state import WalkState
+from foretell.kubernetes.gitops.walk.tree import Node, Tree
 from foretell.kubernetes.gitops.walk.values import list_values, read_possible_secrets
 from foretell.kubernetes.gitops.walk.word_search import has_admission_policies, may_generate_secrets
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.reads import Changes
 from foretell.text.paths import list_parents
 
+_UNSETTLED = RenderProblem(
+    "its ApplicationSets keep adding and removing clusters", Reason.UNKNOWN_CLUSTERS
+)
+"""Names the likely cause, although it's also reported if the APIs of CRDs never settle."""
+_OUTDATED_VARIABLES = RenderProblem(
+    "its Flux variables depend on each other in a way that Foretell can't follow",
+    lacks_objects=False,
+)
 
-async def build_result(selection: SourceSelection, *, has_mandatory_rules: bool) -> SourcePairs:
-    """Return the renders of the base and the head, paired by source."""
-    finder = selection.finder
-    if not (finder and selection.has_affected):
-        return make_pairs(selection)  # no source was skipped, or there is no change to show
 
-    values: dict[SourceEntry, list[Mapping[str, Any]]] = {}
-    for side in selection.sides:
-        values |= await _read_unrendered_values(selection, side, finder)
-    problems = _find_old_spec_problems(selection, finder.changes) if has_mandatory_rules else {}
+async def build_result(state: WalkState, *, has_final_facts: bool) -> SourcePairs:
+    """Return the renders of the base and the head, paired by source.
 
-    def get_render(entry: SourceEntry) -> Render:
-        render = entry.node.result
-        return render.extend(values=values.get(entry, ()), problems=problems.get(entry, ()))
+    Args:
+        has_final_facts: False if the renders have shown facts that they weren't made with.
+    """
+    pairs = state.pairs
+    if state.finder and state.affected:  # otherwise, nothing is skipped or nothing changes
+        pairs = await _pair_with_unrendered_data(state, state.finder)
 
-    pairs = make_pairs(selection, get_render)
-    generators = await _find_secret_generators(selection, finder)
-    policy_sources = await selection.search(has_admission_policies, selection.entries)
+    problems = []
+    if not has_final_facts:
+        problems.append(_UNSETTLED)
+    elif any(node.is_unsettled for node in state.nodes):
+        problems.append(_OUTDATED_VARIABLES)
+
+    # These go to the root, which is above all other sources. It must be affected to report them.
+    root, *others = pairs.pairs
+    latest = root.latest.extend(values=state.earlier_values, problems=problems)
+    root = replace(root, head=latest) if root.head else replace(root, base=latest)
+    root = replace(root, is_affected=root.is_affected or bool(problems))
+    return replace(
+        pairs,
+        pairs=[root, *others],
+        assumed_repositories=list_unconfirmed_repositories(state),
+        skipped_related_sources=await count_over_budget(state),
+    )
+
+
+async def _pair_with_unrendered_data(state: WalkState, finder: InputFinder) -> SourcePairs:
+    values: dict[Node, list[Mapping[str, Any]]] = {}
+    for tree in state.trees:
+        values |= await _read_unrendered_values(state, tree, finder)
+    problems = _find_old_spec_problems(state, finder.changes)
+
+    def get_render(node: Node) -> Render:
+        render = node.result
+        return render.extend(values=values.get(node, ()), problems=problems.get(node, ()))
+
+    pairs = make_pairs(state.trees, state.is_affected, get_render)
+    generators = await _find_secret_generators(state, finder)
+    inputs = {
+        node.fingerprint: node.inputs
+        for node in state.nodes
+        if isinstance(node.source.spec, DeploySpec)
+    }
+    policy_sources = await finder.select(finder.changes.head, inputs, has_admission_policies)
     return replace(
         pairs,
         pairs=[
@@ -52,113 +93,103 @@ async def build_result(selection: SourceSelection, *, has_mandatory_rules: bool)
 
 
 async def _read_unrendered_values(
-    selection: SourceSelection, side: WalkedSide, finder: InputFinder
-) -> dict[SourceEntry, list[Mapping[str, Any]]]:
+    state: WalkState, tree: Tree, finder: InputFinder
+) -> dict[Node, list[Mapping[str, Any]]]:
     """Return the values of each skipped or failed source, so that its secrets are masked.
 
     A password from the skipped `db/secret.yaml` may also appear in an edited ConfigMap of `web`.
     """
-    exact: list[SourceEntry] = []
-    estimated: list[SourceEntry] = []
-    for entry in selection.entries:
-        if entry.side is not side:
-            continue
-        if side is not selection.sides[-1] and not selection.is_affected(entry):
+    exact: list[Node] = []
+    estimated: list[Node] = []
+    for node in tree.nodes:
+        if tree is not state.trees.latest and not state.is_affected(node):
             continue  # it's the same in both revisions, so it's read only in the head
 
-        is_skipped = entry.node.render is None
-        has_failed = not is_skipped and entry.node.result.lacks_objects
-        if has_failed and entry.has_estimated_inputs:
-            estimated.append(entry)
+        is_skipped = node.render is None
+        has_failed = not is_skipped and node.result.lacks_objects
+        if has_failed and node.has_estimated_inputs:
+            estimated.append(node)
         elif has_failed or is_skipped:
-            exact.append(entry)
+            exact.append(node)
 
     # An estimate can be the whole repository, most of which isn't the values of this source.
     return {
-        **await _read_values(finder, side, exact, only_secret_objects=False),
-        **await _read_values(finder, side, estimated, only_secret_objects=True),
+        **await _read_values(finder, tree, exact, only_secret_objects=False),
+        **await _read_values(finder, tree, estimated, only_secret_objects=True),
     }
 
 
 async def _read_values(
     finder: InputFinder,
-    side: WalkedSide,
-    entries: Sequence[SourceEntry],
+    tree: Tree,
+    nodes: Sequence[Node],
     *,
     only_secret_objects: bool,
-) -> dict[SourceEntry, list[Mapping[str, Any]]]:
-    if not entries:
+) -> dict[Node, list[Mapping[str, Any]]]:
+    if not nodes:
         return {}
 
     # The result is cached, because many targets can have the same estimate.
-    paths = sorted({path for entry in entries for path in entry.inputs.paths})
-    names = get_name_patterns(side.context.compare)
-    arguments = side.context.root, paths, names, only_secret_objects
+    paths = sorted({path for node in nodes for path in node.inputs.paths})
+    names = get_name_patterns(tree.context.compare)
+    arguments = tree.context.root, paths, names, only_secret_objects
     documents = await finder.compute(encode(arguments), read_possible_secrets, *arguments)
 
     values = {}
-    for entry in entries:
-        values[entry] = list(list_values(entry.source))
-        for path in sorted(documents.keys() & entry.inputs.paths):
-            values[entry] += documents[path]
+    for node in nodes:
+        values[node] = list(list_values(node.source))
+        for path in sorted(documents.keys() & node.inputs.paths):
+            values[node] += documents[path]
     return values
 
 
-async def _find_secret_generators(
-    selection: SourceSelection, finder: InputFinder
-) -> set[DeployerKey]:
+async def _find_secret_generators(state: WalkState, finder: InputFinder) -> set[DeployerKey]:
     """Return the affected sources that have a render problem and may have a `secretGenerator`.
 
     The report may show the raw files of such a source, and any of them could be a Secret's value.
     """
-    affected = list(filter(selection.is_affected, selection.entries))
-    incomplete = {entry.source.key for entry in affected if entry.node.result.problems}
+    incomplete = {node.source.key for node in state.affected if node.result.problems}
 
     generators = set[DeployerKey]()
-    for side in selection.sides:
-        entries = {
-            entry.fingerprint: entry
-            for entry in affected
-            if entry.side is side and entry.source.key in incomplete
+    for tree in state.trees:
+        nodes = {
+            node.fingerprint: node
+            for node in tree.nodes
+            if state.is_affected(node) and node.source.key in incomplete
         }
-        inputs = {fingerprint: entry.inputs for fingerprint, entry in entries.items()}
-        for fingerprint in await finder.select(side.context.root, inputs, may_generate_secrets):
-            generators.add(entries[fingerprint].source.key)
+        inputs = {fingerprint: node.inputs for fingerprint, node in nodes.items()}
+        for fingerprint in await finder.select(tree.context.root, inputs, may_generate_secrets):
+            generators.add(nodes[fingerprint].source.key)
     return generators
 
 
-def _find_old_spec_problems(
-    selection: SourceSelection, changes: Changes
-) -> dict[SourceEntry, list[RenderProblem]]:
+def _find_old_spec_problems(state: WalkState, changes: Changes) -> dict[Node, list[RenderProblem]]:
     """Report each new or edited file that only the base's version of a deployer would read.
 
     Suppose a commit points a Kustomization from `v1/` to `v2/`, and adds `v1/pod.yaml`. Neither
     render has the Pod, so no policy rule sees it. But the cluster may keep the old spec, for a
     while or for good, and then deploys the Pod.
     """
-    if selection.head is None:
+    base = state.trees.base
+    head = state.trees.head
+    if not (base and head and state.dispatch.has_mandatory_rules):
         return {}
-    unpaired = selection.find_unpaired()
-    old_entries = [
-        entry
-        for entry in selection.entries
-        if entry.side is selection.base and entry.fingerprint in unpaired and entry.source.deployer
-    ]
-    if not old_entries:
+    unpaired = set(state.unpaired)
+    old_nodes = [node for node in base.nodes if node in unpaired and node.source.deployer]
+    if not old_nodes:
         return {}
 
     # The new or edited files that no source reads in the head, such as `v1/pod.yaml`.
     unread_files = {path for path in changes.files if (changes.head / path).is_file()}
-    for entry in selection.entries:
-        if entry.side is selection.head:
-            unread_files -= entry.inputs.paths
+    for node in head.nodes:
+        unread_files -= node.inputs.paths
 
-    problems = defaultdict[SourceEntry, list[RenderProblem]](list)
-    for entry in old_entries:
+    problems = defaultdict[Node, list[RenderProblem]](list)
+    for node in old_nodes:
         for path in sorted(unread_files):
-            if _would_deploy(entry.inputs, path):
+            if _would_deploy(node.inputs, path):
                 message = f"its old spec can still deploy {path}. Change that file separately"
-                problems[entry].append(RenderProblem(message, Reason.TIMING, lacks_objects=False))
+                problems[node].append(RenderProblem(message, Reason.TIMING, lacks_objects=False))
     return problems
 
 

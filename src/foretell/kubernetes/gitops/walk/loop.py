@@ -1,0 +1,219 @@
+"""The loop of the walk. It's the only code that advances the `WalkState`.
+
+It terminates because each of its steps is bounded (ADR 66):
+
+    select          only adds a source, or upgrades it to affected
+    render          happens once for each node. `tree.py` limits how often a deployer gets a new
+                    node, and `gitops/render.py` limits the depth
+    stop waiting    admits a node, or defines a missing GitRepository
+    start over      happens at most `_MAX_RESTARTS` times
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import NamedTuple
+
+from foretell.kubernetes.gitops.pairs import DeployerKey, ObjectSource, Render, SourcePairs
+from foretell.kubernetes.gitops.render import render_source, run_batches
+from foretell.kubernetes.gitops.walk.cluster_facts import ClusterFacts
+from foretell.kubernetes.gitops.walk.inputs import find_hidden_inputs
+from foretell.kubernetes.gitops.walk.own_repositories import (
+    list_own_repositories,
+    recognize_repositories,
+)
+from foretell.kubernetes.gitops.walk.result import build_result
+from foretell.kubernetes.gitops.walk.selectors import select_sources
+from foretell.kubernetes.gitops.walk.state import RenderReason, WalkState
+from foretell.kubernetes.gitops.walk.tree import (
+    Node,
+    SpecReadiness,
+    Tree,
+    admit,
+    rebuild,
+    start_trees,
+)
+from foretell.kubernetes.inputs import InputFinder, Inputs
+from foretell.kubernetes.sources.inspection import SourceInspector
+from foretell.kubernetes.sources.objects import DeployerChain
+from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
+from foretell.model.context import DispatchContext
+from foretell.model.sides import Sides
+from foretell.system.tool_log import explain_tools, report_activity
+
+_MAX_RESTARTS = 5
+"""ApplicationSets that deploy their own cluster Secrets may never settle."""
+_RESTART_REASON = "again, with the CRDs, clusters or variables that other sources have shown"
+
+
+async def walk_sources(
+    roots: Sides[Sequence[ObjectSource]],
+    contexts: Sides[RenderContext],
+    finder: InputFinder | None,
+    dispatch: DispatchContext,
+) -> tuple[SourcePairs, RenderContext]:
+    """Follow Flux and Argo CD objects to their sources, and render those that the plan needs.
+
+    An error in a source is recorded in its `Render.problems`, and isn't raised.
+
+    Args:
+        roots: The sources that the target's config names.
+        finder: None if the changed files are unknown. Every source then counts as affected.
+
+    Returns:
+        The renders, and the latest side's context with the clusters and CRDs that they've shown.
+
+    Raises:
+        AgentRejected: A side is too large.
+        AgentUnavailable, MachineFailure: A render failed for a reason other than its source.
+    """
+    facts = ClusterFacts.from_configs(contexts)
+    state = WalkState(dispatch, await start_trees(roots, facts.apply(contexts), finder), facts)
+
+    while True:
+        if selected := await select_sources(state):
+            state = replace(state, reasons={**state.reasons, **selected})
+        elif state.pending:
+            state = await _render_pending(state)
+        elif state.waiting:
+            state = await _stop_waiting(state)
+        else:
+            facts = await state.facts.learn(state.pairs, state.contexts)
+            if facts == state.facts or state.restarts == _MAX_RESTARTS:
+                break
+            state = await _start_over(state, facts)
+
+    pairs = await build_result(state, has_final_facts=facts == state.facts)
+    return pairs, state.contexts.latest
+
+
+async def _render_pending(state: WalkState) -> WalkState:
+    """Render the selected nodes, and rebuild the trees with the deployers that they reveal."""
+    state = replace(state, tracks_origins=_choose_origin_tracking(state))
+    pending = set(state.pending)
+    renders = {_make_render_key(node): node.render for node in state.nodes if node.render}
+
+    # One side at a time, so that the head can reuse the base's unaffected renders.
+    rendered: dict[Node, Node] = {}
+    for tree in state.trees:
+        size_bytes = sum(node.result.measure_bytes() for node in tree.nodes)
+        nodes = [node for node in tree.nodes if node in pending]
+        async for node, render in run_batches(
+            partial(_reuse_or_render, state, tree, renders), nodes
+        ):
+            size_bytes += render.measure_bytes()
+            check_render_size(size_bytes)
+            renders[_make_render_key(node)] = render
+            rendered[node] = await _with_render(tree, node, render)
+
+    trees = await state.trees.map_async(lambda tree: rebuild(tree.with_nodes(rendered)))
+    return replace(state, trees=trees)
+
+
+async def _stop_waiting(state: WalkState) -> WalkState:
+    """Continue without the objects that no selector has found, with the mildest fallback first.
+
+    Each fallback leads to more renders, which may still reveal the objects that others wait for.
+    """
+    readiness = max(node.readiness for node in state.waiting)
+    if readiness is SpecReadiness.UNREADABLE:
+        recognized = recognize_repositories(state)
+        state = replace(state, recognized_repositories=recognized)
+        if any(list_own_repositories(state, tree) for tree in state.trees):
+            trees = state.trees.map(
+                lambda tree: tree.with_own_repositories(list_own_repositories(state, tree))
+            )
+            return replace(state, trees=await trees.map_async(rebuild))
+
+    # A node that lacks references renders with placeholders, and an unreadable one as a problem.
+    return replace(state, trees=await state.trees.map_async(lambda tree: admit(tree, readiness)))
+
+
+async def _start_over(state: WalkState, facts: ClusterFacts) -> WalkState:
+    """Return to the roots with new facts. Renders that they don't change come from the cache."""
+    values = state.earlier_values
+    if facts.unresolved_variables != state.facts.unresolved_variables:
+        # These variables now stay `${NAME}`. Their values may be secrets that also occur elsewhere.
+        pairs = await build_result(state, has_final_facts=False)
+        values = [layer for render in pairs.renders for layer in render.values]
+
+    roots = state.trees.map(lambda tree: tree.roots)
+    trees = await start_trees(roots, facts.apply(state.contexts), state.finder)
+    return WalkState(
+        state.dispatch, trees, facts, restarts=state.restarts + 1, earlier_values=values
+    )
+
+
+class _RenderKey(NamedTuple):
+    """Rendered objects record their deployers and file, so a shared render must agree on those."""
+
+    fingerprint: str
+    deployers: DeployerChain
+    deployer_file: str
+
+
+def _make_render_key(node: Node) -> _RenderKey:
+    deployer = node.source.deployer
+    return _RenderKey(node.fingerprint, node.source.deployers, deployer.file if deployer else "")
+
+
+async def _reuse_or_render(
+    state: WalkState, tree: Tree, renders: Mapping[_RenderKey, Render], node: Node
+) -> Render:
+    """Render a node, or reuse the other side's render if it's unaffected (ADR 55)."""
+    reason = state.reasons[node.fingerprint]
+    may_share = reason is not RenderReason.AFFECTED and not state.renders_all
+    if may_share and (render := renders.get(_make_render_key(node))):
+        return replace(render, source=node.source)
+
+    context = replace(tree.context, tracks_origins=state.tracks_origins[node.source.key])
+    # Finding random values takes a second render, which only diffs and policy rules use.
+    if reason.is_for_checks and not state.dispatch.has_mandatory_rules:
+        context = replace(context, finds_random_values=False)
+
+    name = _name_for_log(tree, node)
+    purpose = f"{_RESTART_REASON}: {name}: {reason}" if state.restarts else f"{name}: {reason}"
+    with explain_tools(purpose), report_activity(name):
+        return await render_source(context, node.source)
+
+
+async def _with_render(tree: Tree, node: Node, render: Render) -> Node:
+    """Return the node with its render, and with the inputs that an incomplete render hides."""
+    hidden = Inputs()
+    if tree.finder:
+        inspector = SourceInspector(tree.finder, tree.context)
+        hidden = await find_hidden_inputs(inspector, render, node.deploying_chart, tree.definitions)
+    return replace(
+        node, render=render, inputs=node.inputs | hidden, has_hidden_inputs=bool(hidden.paths)
+    )
+
+
+def _choose_origin_tracking(state: WalkState) -> dict[DeployerKey, bool]:
+    """Decide for each pending node whether kustomize records its objects' files, which is slow.
+
+    A report names only the files of changed objects. The first decision for a deployer holds for
+    both sides, so that kustomize's origin annotation can't make them differ.
+    """
+    is_enabled = state.trees.latest.context.tracks_origins
+    choices = dict(state.tracks_origins)
+    for node in state.pending:
+        reason = state.reasons[node.fingerprint]
+        may_change = reason in (RenderReason.AFFECTED, RenderReason.UNPAIRED)
+        choices.setdefault(node.source.key, is_enabled and may_change)
+    return choices
+
+
+def _name_for_log(tree: Tree, node: Node) -> str:
+    """Return a name such as `HelmRelease/web in apps/web.yaml`."""
+    deployer = node.source.deployer
+    if deployer is None:
+        return "the target's own source"
+
+    # A rendered name may contain a secret. It's safe to log if a file's path contains it too.
+    parent = tree.by_deployers[deployer.deployers]
+    paths = (deployer.file, *node.inputs.paths, *parent.inputs.paths)
+    if any(deployer.name in path for path in paths):
+        name = f"{deployer.kind}/{deployer.name}"
+    else:
+        name = f"a deployer of kind {deployer.kind}"
+    return f"{name} in {deployer.file}" if deployer.file else name

@@ -1,0 +1,267 @@
+"""The rules that select sources for rendering. A source that none of them returns is skipped.
+
+A *selector* reads the `WalkState`, and returns sources, each with a reason. It runs again after
+every step of the walk, and may return sources that are selected already. A needless source only
+costs a render, while a missing one can cause a false "No changes".
+
+To add a rule, write a selector and add it to `_list_selectors`. If only a built-in check needs the
+sources, declare a lookup in `kubernetes/findings/lookups.py` instead, which `related.py` follows.
+"""
+
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from functools import partial
+
+from foretell.kubernetes.argocd.clusters import may_use_clusters
+from foretell.kubernetes.diff.deleted_scopes import DeletedScope
+from foretell.kubernetes.diff.identity import ObjectKey
+from foretell.kubernetes.findings.surroundings import LookupKey
+from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, list_references_to
+from foretell.kubernetes.gitops.cascade import follow_cascade
+from foretell.kubernetes.gitops.compare.application_names import APPLICATION_KINDS
+from foretell.kubernetes.gitops.pairs import list_objects
+from foretell.kubernetes.gitops.walk.cluster_facts import reads_cluster_apis
+from foretell.kubernetes.gitops.walk.deploying_charts import (
+    list_repository_names,
+    may_have_deploying_chart,
+)
+from foretell.kubernetes.gitops.walk.related import select_crd_charts, select_related
+from foretell.kubernetes.gitops.walk.state import Reasons, RenderReason, WalkState, with_reason
+from foretell.kubernetes.gitops.walk.tree import Node, Tree, list_ancestors
+from foretell.kubernetes.gitops.walk.word_search import (
+    has_any_lookup_key,
+    may_define_clusters,
+    may_deploy_files,
+    may_provide_any,
+    may_refer_to_any,
+)
+from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject
+from foretell.text.nested import get_map
+
+_Selector = Callable[[WalkState], Awaitable[Reasons]]
+_MAY_DEFINE_PROJECT = partial(has_any_lookup_key, [LookupKey(("AppProject",))])
+_MAY_DEFINE_CRD = partial(
+    has_any_lookup_key, [LookupKey(("CustomResourceDefinition", "openAPIV3Schema"))]
+)
+
+
+async def select_sources(state: WalkState) -> Reasons:
+    """Return the newly selected or newly affected sources of the first selector that has any."""
+    for selector in _list_selectors(state):
+        new = {}
+        for fingerprint, reason in (await selector(state)).items():
+            old_reason = state.reasons.get(fingerprint)
+            is_upgrade = reason is RenderReason.AFFECTED and old_reason is not reason
+            if old_reason is None or is_upgrade:
+                new[fingerprint] = reason
+        if new:
+            return new
+    return {}
+
+
+def _list_selectors(state: WalkState) -> Iterator[_Selector]:
+    """Yield the selectors for which the walk has come far enough."""
+    # By a source's own inputs. These run before its render, which is shared unless it's affected.
+    yield _select_changed_inputs
+    yield _select_all_if_required
+    yield _select_parents_of_local_sources
+
+    # By the specs of the deployers. A pending render may still complete or add some.
+    if state.pending:
+        return
+    yield _select_missing_definitions
+    yield _select_outdated_definitions
+    yield _select_cluster_secrets
+    yield _select_unpaired
+
+    # By the differences between the sides. They're only real once no deployer waits.
+    if state.waiting:
+        return
+    yield _select_changed_specs
+    if not state.affected or state.affected == state.nodes:
+        return
+    yield _select_cascade
+    yield _select_referring_deployers
+    yield _select_projects
+    yield _select_crds_for_charts
+    yield _select_whole_applications
+
+    # For the checks. These come last, so that their budget isn't spent on the sources above.
+    yield select_related
+    yield select_crd_charts
+
+
+async def _select_changed_inputs(state: WalkState) -> Reasons:
+    """The sources that read a changed file, or all if the changed files are unknown."""
+    nodes = state.nodes
+    if state.finder:
+        nodes = [node for node in nodes if node.inputs.are_changed_by(state.finder.changes)]
+    return with_reason(nodes, RenderReason.AFFECTED)
+
+
+async def _select_all_if_required(state: WalkState) -> Reasons:
+    """Every source, with `--all` or for a new or removed target."""
+    return with_reason(state.nodes, RenderReason.ALL) if state.renders_all else {}
+
+
+async def _select_parents_of_local_sources(state: WalkState) -> Reasons:
+    """The sources whose deployers may read this repository, and so may lead to a changed file."""
+    trees = [tree for tree in state.trees if tree.context.config.follow]
+    if not (trees and state.finder and state.skipped):
+        return {}
+
+    nodes = await state.search(partial(may_deploy_files, await state.finder.list_charts()))
+    for tree in trees:
+        repository = list_repository_names(tree.context.config, tree.definitions)
+        nodes += await state.search(partial(may_have_deploying_chart, repository))
+    nodes += (node for node in state.skipped if node.deploying_chart)
+    return with_reason(nodes, RenderReason.DEPLOYS_FILES)
+
+
+async def _select_missing_definitions(state: WalkState) -> Reasons:
+    """The sources that may define an object that a waiting or selected deployer lacks."""
+    missing = set[FluxReference]()
+    for tree in state.trees:
+        for node in tree.nodes:
+            references = node.references - tree.defined
+            if node.is_waiting:
+                # A Secret is only worth the search once the deployer that uses it is selected.
+                missing |= {reference for reference in references if reference.kind != "Secret"}
+            elif node.is_incomplete and state.is_selected(node):
+                missing |= references
+
+    nodes = []
+    for cluster, in_cluster in _group_by_cluster(missing).items():
+        nodes += await state.search(partial(may_provide_any, in_cluster), cluster)
+    return with_reason(nodes, RenderReason.REFERENCED)
+
+
+async def _select_outdated_definitions(state: WalkState) -> Reasons:
+    """The sources whose discarded render had a definition that a deployer uses."""
+    nodes: list[Node] = []
+    for tree in state.trees:
+        used = {reference for node in tree.nodes for reference in node.references}
+        ancestors = set[DeployerChain]()
+        for manifest in tree.outdated:
+            if used.intersection(list_references_to(manifest)):
+                ancestors |= list_ancestors(manifest)
+        nodes += (node for node in tree.admitted if node.source.deployers in ancestors)
+    return with_reason(nodes, RenderReason.REFERENCED)
+
+
+async def _select_cluster_secrets(state: WalkState) -> Reasons:
+    """The sources that may define Argo CD clusters, if an ApplicationSet uses them."""
+    deployers = (node.source.deployer for node in state.nodes if node.source.deployer)
+    if not any(map(may_use_clusters, deployers)):
+        return {}
+    return with_reason(await state.search(may_define_clusters), RenderReason.CLUSTERS)
+
+
+async def _select_unpaired(state: WalkState) -> Reasons:
+    """The sources that only one side has so far. Their renders may reveal the counterparts."""
+    return with_reason(state.unpaired, RenderReason.UNPAIRED)
+
+
+async def _select_changed_specs(state: WalkState) -> Reasons:
+    """The sources that are still unpaired, because the change adds, edits or removes them."""
+    return with_reason(state.unpaired, RenderReason.AFFECTED)
+
+
+async def _select_cascade(state: WalkState) -> Reasons:
+    """The sources whose deployer is recreated or resumed, or in a deleted Namespace or CRD."""
+    cascade = await follow_cascade(state.pairs, state.isolation)
+    in_scopes = []
+    for cluster, scopes in cascade.deleted_scopes.items():
+        keys = [_make_lookup_key(scope) for scope in scopes]
+        in_scopes += await state.search(partial(has_any_lookup_key, keys), cluster)
+
+    disturbed = [node for node in state.nodes if node.source.key in cascade.disturbed]
+    reasons = with_reason(in_scopes, RenderReason.DELETED_SCOPE)
+    return reasons | with_reason(disturbed, RenderReason.AFFECTED)
+
+
+async def _select_referring_deployers(state: WalkState) -> Reasons:
+    """The Flux deployers that name a changed object, and the sources that may have one."""
+    # A complete spec has the content of its definitions, so editing one makes it unpaired. An
+    # incomplete one has to be matched by name.
+    changed = _list_references(state.changed_objects)
+    referring = [node for node in state.nodes if node.is_incomplete and node.references & changed]
+
+    # In HelmRelease -> HelmChart -> HelmRepository, the release never names the edited repository.
+    charts = [
+        chart
+        for tree in state.trees
+        for chart in tree.definitions
+        if chart.kind == "HelmChart" and _read_source_ref(chart) in changed
+    ]
+    references = _list_references(filter(can_be_referenced, (*state.changed_objects, *charts)))
+    parents = []
+    for cluster, in_cluster in _group_by_cluster(references).items():
+        parents += await state.search(partial(may_refer_to_any, in_cluster), cluster)
+    return with_reason(parents, RenderReason.REFERS) | with_reason(referring, RenderReason.AFFECTED)
+
+
+async def _select_projects(state: WalkState) -> Reasons:
+    """The sources that may define an AppProject, if an Application changes or gains an object."""
+    base_keys = {manifest.key for manifest in list_objects(state.pairs.base)}
+    for manifest in state.changed_objects:
+        subject = manifest if manifest.key in base_keys else manifest.deployed_by
+        if subject and subject.kind == "Application":
+            return with_reason(await state.search(_MAY_DEFINE_PROJECT), RenderReason.PROJECT)
+    return {}
+
+
+async def _select_crds_for_charts(state: WalkState) -> Reasons:
+    """The sources that may define a CRD, if a rendered chart tests for the cluster's APIs."""
+    if not any(map(reads_cluster_apis, state.pairs.renders)):
+        return {}
+    return with_reason(await state.search(_MAY_DEFINE_CRD), RenderReason.APIS)
+
+
+async def _select_whole_applications(state: WalkState) -> Reasons:
+    """All sources of each affected application, if a mandatory rule reads all its objects."""
+    if not state.dispatch.needs_all_objects:
+        return {}
+    applications = {
+        node: _find_application(tree, node) for tree in state.trees for node in tree.admitted
+    }
+    affected = {applications[node] for node in state.affected}
+    nodes = [node for node in state.nodes if applications[node] in affected]
+    return with_reason(nodes, RenderReason.RULES)
+
+
+def _list_references(objects: Iterable[RenderedObject]) -> set[FluxReference]:
+    return {reference for manifest in objects for reference in list_references_to(manifest)}
+
+
+def _group_by_cluster(references: Iterable[FluxReference]) -> dict[str, list[FluxReference]]:
+    groups = defaultdict[str, list[FluxReference]](list)
+    for reference in references:
+        groups[reference.cluster].append(reference)
+    return groups
+
+
+def _read_source_ref(chart: RenderedObject) -> FluxReference:
+    source_ref = get_map(chart.value, "spec", "sourceRef")
+    kind = str(source_ref.get("kind"))
+    name = str(source_ref.get("name"))
+    return FluxReference(chart.cluster, kind, chart.namespace, name)
+
+
+def _make_lookup_key(scope: DeletedScope) -> LookupKey:
+    if scope.kind:
+        group, kind = scope.kind
+        return LookupKey((group, kind))
+    return LookupKey((scope.namespace,))
+
+
+def _find_application(tree: Tree, node: Node) -> ObjectKey | None:
+    """Return the Application or Kustomization under which the report lists a node's objects.
+
+    None stands for the target itself, which has all objects outside of any application.
+    """
+    if tree.context.config.application_rows:
+        for deployer in reversed(node.source.deployers):
+            if deployer and deployer.kind in APPLICATION_KINDS:
+                return deployer
+    return None

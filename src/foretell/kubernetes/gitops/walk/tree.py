@@ -1,0 +1,418 @@
+"""The tree of one side's sources. It's immutable, and is rebuilt from its roots after a render.
+
+The children of a node are the deployers in its render. Their specs can depend on *definitions*:
+ConfigMaps, Secrets and Flux sources from anywhere in the tree.
+
+    clusters/prod
+    ├── Kustomization/config   renders ConfigMap/vars
+    └── Kustomization/web      has `substituteFrom: vars`
+
+Until `config` is rendered, the spec of `web` is incomplete, so `web` *waits*: it can't be selected
+or rendered. If no source seems to have `vars`, the loop *admits* `web` without it.
+
+If `vars` appears or changes later, `web` gets another spec. It's then a new node without a render,
+and its former descendants are no longer part of the tree.
+"""
+
+import posixpath
+from collections.abc import Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass, field, replace
+from enum import IntEnum, auto
+from functools import cached_property
+
+from foretell.errors import AgentRejected, NotRenderable
+from foretell.kubernetes.argocd.clusters import add_clusters
+from foretell.kubernetes.flux.references import (
+    FluxReference,
+    can_be_referenced,
+    list_references_to,
+    make_own_source,
+)
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render, make_sort_key
+from foretell.kubernetes.gitops.readers import SPEC_READERS, DeployerReading, read_deployers
+from foretell.kubernetes.gitops.walk.deploying_charts import (
+    ChartValues,
+    DeployingChart,
+    find_deploying_charts,
+    list_repository_names,
+)
+from foretell.kubernetes.gitops.walk.inputs import find_source_inputs
+from foretell.kubernetes.gitops.walk.values import list_values
+from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.kubernetes.sources.inspection import SourceInspector
+from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject
+from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.specs import DeploySpec, Directory
+from foretell.model.digest import digest
+from foretell.model.sides import Sides
+
+MAX_INPUT_BYTES = 512 * 1024**2
+"""The limit for the `Inputs` of a tree. They're kept outside the sandbox's memory limit."""
+_MAX_DISCARDED_RENDERS = 10
+"""Ends cycles, such as a ConfigMap with `A: ${A}x` that its own Kustomization substitutes from."""
+
+
+class SpecReadiness(IntEnum):
+    """How much of a deployer's spec can be read with the definitions so far."""
+
+    UNREADABLE = auto()
+    LACKS_REFERENCES = auto()
+    """It can be rendered, although an object that it refers to is missing."""
+    COMPLETE = auto()
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class Node:
+    """One source on one side.
+
+    Attributes:
+        fingerprint: A digest of its cluster, deployer's name, spec and config. Nodes with equal
+            fingerprints render the same, unless their files differ.
+        references: The objects that its Flux deployer refers to.
+        inputs: The files and settings that it reads. Empty while it waits, or if the changed files
+            are unknown.
+        has_hidden_inputs: `inputs` includes the files that its unrendered deployers may read.
+        deploying_chart: Its remote chart, if that may deploy files of this repository.
+        replaced_by: The title of a Kustomization in it that deploys this same directory, or "".
+        discarded_renders: How often a new spec has outdated the render of this deployer.
+        is_unsettled: That has happened too often, so it keeps an outdated spec.
+    """
+
+    source: ObjectSource
+    fingerprint: str
+    references: frozenset[FluxReference] = frozenset()
+    is_waiting: bool = True
+    inputs: Inputs = field(default_factory=Inputs)
+    has_hidden_inputs: bool = False
+    deploying_chart: DeployingChart | None = None
+    render: Render | None = None
+    replaced_by: str = ""
+    discarded_renders: int = 0
+    is_unsettled: bool = False
+
+    @property
+    def readiness(self) -> SpecReadiness:
+        spec = self.source.spec
+        if isinstance(spec, RenderProblem):
+            return SpecReadiness.UNREADABLE
+        return SpecReadiness.LACKS_REFERENCES if spec.lacks_references else SpecReadiness.COMPLETE
+
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether its spec is unreadable, or lacks an object that it refers to."""
+        return self.readiness is not SpecReadiness.COMPLETE
+
+    @property
+    def has_estimated_inputs(self) -> bool:
+        """Whether `inputs` has every file that it may read, because the real ones are unknown."""
+        return self.has_hidden_inputs or isinstance(self.source.spec, RenderProblem)
+
+    @property
+    def result(self) -> Render:
+        """Its render, which is empty if the source was skipped or replaced."""
+        if self.render is None or self.replaced_by:
+            return Render(self.source, replaced_by=self.replaced_by)
+        return self.render
+
+
+@dataclass(frozen=True, eq=False)
+class Tree:
+    """The sources of the base or the head, as far as the renders have revealed them.
+
+    Attributes:
+        finder: None if the changed files are unknown.
+        roots: The sources that the target's config names.
+        nodes: Level by level, starting with those of the roots.
+        definitions: The objects with which the specs were read.
+        outdated: The definitions from discarded renders. They stay until their source is rendered
+            again. Otherwise, a Kustomization that deploys its own `substituteFrom` ConfigMap would
+            lose it each time that it's found.
+        own_repositories: The undefined GitRepositories that stand for the planned repository.
+    """
+
+    context: RenderContext
+    finder: InputFinder | None
+    roots: Sequence[ObjectSource]
+    nodes: Sequence[Node]
+    definitions: Sequence[RenderedObject] = ()
+    outdated: Sequence[RenderedObject] = ()
+    own_repositories: Sequence[FluxReference] = ()
+
+    @cached_property
+    def admitted(self) -> list[Node]:
+        return [node for node in self.nodes if not node.is_waiting]
+
+    @cached_property
+    def waiting(self) -> list[Node]:
+        return [node for node in self.nodes if node.is_waiting]
+
+    @cached_property
+    def defined(self) -> frozenset[FluxReference]:
+        """The references that lead to a definition."""
+        return frozenset(map(FluxReference.to, self.definitions))
+
+    @cached_property
+    def by_deployers(self) -> dict[DeployerChain, Node]:
+        return {node.source.deployers: node for node in self.nodes}
+
+    def with_own_repositories(self, references: Iterable[FluxReference]) -> "Tree":
+        """Return a copy with more GitRepositories, which `rebuild` then defines."""
+        return replace(self, own_repositories=(*self.own_repositories, *references))
+
+    def with_nodes(self, replacements: Mapping[Node, Node]) -> "Tree":
+        """Return a copy in which some nodes are replaced."""
+        return replace(self, nodes=[replacements.get(node, node) for node in self.nodes])
+
+
+async def start_trees(
+    roots: Sides[Sequence[ObjectSource]], contexts: Sides[RenderContext], finder: InputFinder | None
+) -> Sides[Tree]:
+    """Return trees that have only the roots, without renders. A root never waits."""
+
+    async def start(sources: Sequence[ObjectSource], context: RenderContext) -> Tree:
+        settings = context.settings_key
+        nodes = [Node(source, _make_fingerprint(source, settings)) for source in sources]
+        return await admit(Tree(context, finder, sources, nodes), SpecReadiness.UNREADABLE)
+
+    return await roots.combine_async(contexts, start)
+
+
+async def rebuild(tree: Tree) -> Tree:
+    """Return the tree that follows from the renders, with each complete spec admitted."""
+    if not tree.context.config.follow:
+        return tree
+
+    rendered = [*tree.outdated, *_list_definitions(tree.nodes)]
+    definitions = _keep_last([*map(make_own_source, tree.own_repositories), *rendered])
+    nodes = await _follow_deployers(tree, definitions)
+
+    # Some definitions may have lost their render. Keep those that an unrendered node can restore.
+    current = set(_list_definitions(nodes))
+    lost = [manifest for manifest in rendered if manifest not in current]
+    unrendered = {node.source.deployers for node in nodes if node.render is None}
+    outdated = [manifest for manifest in lost if unrendered & list_ancestors(manifest)]
+
+    tree = replace(tree, nodes=nodes, definitions=definitions, outdated=outdated)
+    if len(outdated) < len(lost):
+        return await rebuild(tree)  # with fewer definitions, so the recursion ends
+    return await admit(tree, SpecReadiness.COMPLETE)
+
+
+def list_ancestors(manifest: RenderedObject) -> set[DeployerChain]:
+    """Return the `deployers` of an object's source, and of each source above that."""
+    chain = manifest.deployers
+    return {chain[:length] for length in range(1, len(chain) + 1)}
+
+
+def _list_definitions(nodes: Iterable[Node]) -> list[RenderedObject]:
+    renders = (node.render for node in nodes if node.render)
+    return [
+        manifest for render in renders for manifest in render.objects if can_be_referenced(manifest)
+    ]
+
+
+def _keep_last(definitions: Iterable[RenderedObject]) -> list[RenderedObject]:
+    """Keep one definition of each object: the last by the depth and the name of its source."""
+    ordered = sorted(definitions, key=lambda manifest: make_sort_key(manifest.deployers))
+    return list({manifest.key: manifest for manifest in ordered}.values())
+
+
+async def _follow_deployers(old: Tree, definitions: Sequence[RenderedObject]) -> list[Node]:
+    """Return the nodes that can be reached from the roots, level by level."""
+    nodes: list[Node] = []
+    followed = set[tuple[str, str]]()
+    level = old.nodes[: len(old.roots)]
+    while level:
+        parents = {deployer: node for node in level for deployer in _list_deployers(node)}
+        # Equal copies of a deployer are followed once, and different ones each.
+        copies = {(deployer.cluster, deployer.text): deployer for deployer in parents}
+        deployers = [deployer for key, deployer in copies.items() if key not in followed]
+        children = await _reuse_or_read(old, deployers, definitions)
+
+        # A child that replaces its parent becomes the only child.
+        successors: dict[Node, Node] = {}
+        for deployer, child in children.items():
+            if _replaces_parent(child.source, parents[deployer].source, old.context):
+                successors.setdefault(parents[deployer], child)
+        for node in level:
+            title = successors[node].source.title if node in successors else ""
+            nodes.append(replace(node, replaced_by=title))
+
+        level = []
+        for deployer, child in children.items():
+            if successors.get(parents[deployer], child) is child:
+                level.append(child)
+                followed.add((deployer.cluster, deployer.text))
+    return nodes
+
+
+def _list_deployers(node: Node) -> list[RenderedObject]:
+    objects = node.render.objects if node.render else ()
+    return [manifest for manifest in objects if (manifest.group, manifest.kind) in SPEC_READERS]
+
+
+async def _reuse_or_read(
+    old: Tree, deployers: Sequence[RenderedObject], definitions: Sequence[RenderedObject]
+) -> dict[RenderedObject, Node]:
+    """Return each deployer's node. Read its spec only if it's new, or a definition has changed."""
+    nodes = {node.source.deployer: node for node in old.nodes}
+    changed = _find_changed_references(old, definitions)
+    unread = [deployer for deployer in deployers if _needs_reading(nodes.get(deployer), changed)]
+    if unread:
+        tools = old.context.tools
+        readings = await tools.cache.get_or_create(
+            digest("specs", _make_cache_key(unread), _make_cache_key(definitions)),
+            lambda: tools.isolation.run(read_deployers, unread, definitions),
+        )
+        settings = old.context.settings_key
+        for deployer, reading in zip(unread, readings, strict=True):
+            source = _make_source(deployer, reading, old.context)
+            node = Node(source, _make_fingerprint(source, settings), reading.references)
+            nodes[deployer] = _choose_node(nodes[deployer], node) if deployer in nodes else node
+    return {deployer: nodes[deployer] for deployer in deployers}
+
+
+def _find_changed_references(
+    old: Tree, definitions: Sequence[RenderedObject]
+) -> set[FluxReference]:
+    """Return the references to the definitions that were added, edited or removed."""
+    changed = set(old.definitions).symmetric_difference(definitions)
+    references = {reference for manifest in changed for reference in list_references_to(manifest)}
+    # A deployer that was followed into this repository stays there, even if that reveals the real
+    # GitRepository. With a mirror's URL, for example, it would lose the render that defines it.
+    return references - old.defined.intersection(old.own_repositories)
+
+
+def _needs_reading(node: Node | None, changed: Set[FluxReference]) -> bool:
+    if node is None:
+        return True
+    # An incomplete spec may need an object that it doesn't name, such as an ArtifactGenerator.
+    return bool(changed if node.is_waiting else changed & node.references)
+
+
+def _choose_node(old: Node, new: Node) -> Node:
+    """Return the node of a deployer that was read again. It keeps its render if that's valid."""
+    is_same = old.fingerprint == new.fingerprint and old.source.rules == new.source.rules
+    # The inputs of an unreadable spec are estimated from the definitions, so they may be outdated.
+    if is_same and new.readiness is not SpecReadiness.UNREADABLE:
+        return replace(old, references=new.references)
+
+    discarded_renders = old.discarded_renders + (old.render is not None)
+    if discarded_renders > _MAX_DISCARDED_RENDERS:
+        return replace(old, is_unsettled=True)
+    return replace(new, discarded_renders=discarded_renders)
+
+
+def _make_source(
+    deployer: RenderedObject, reading: DeployerReading, context: RenderContext
+) -> ObjectSource:
+    """Combine a deployer's spec with the variables and clusters from `cluster_facts.py`."""
+    spec = reading.spec
+    if isinstance(spec, DeploySpec):
+        hidden = context.unresolved_variables.get(deployer.title)
+        if spec.variables and hidden:
+            spec = replace(spec, variables=replace(spec.variables, hidden=tuple(hidden)))
+        if context.clusters is not None:
+            spec = add_clusters(spec, context.clusters, deployer)
+    return ObjectSource(deployer, spec, reading.rules)
+
+
+def _make_fingerprint(source: ObjectSource, context_settings: str) -> str:
+    if isinstance(source.spec, DeploySpec):
+        definition = encode(source.spec)
+    else:
+        # If the spec is unreadable, any edit of the deployer's YAML may change its objects.
+        deployer_text = source.deployer.text if source.deployer else None
+        definition = encode((source.spec.identity, deployer_text))
+    return digest("node", context_settings, *source.key, definition, source.inputs.settings)
+
+
+def _make_cache_key(objects: Iterable[RenderedObject]) -> list[tuple[object, ...]]:
+    """Besides the YAML, a spec depends on each object's placeholders and direct deployer."""
+    return [
+        (manifest.cluster, manifest.text, manifest.deployed_by, encode(manifest.placeholders))
+        for manifest in objects
+    ]
+
+
+def _replaces_parent(child: ObjectSource, parent: ObjectSource, context: RenderContext) -> bool:
+    """Return whether a Flux Kustomization deploys the very directory that it was found in.
+
+    Flux is bootstrapped that way: `clusters/prod` has the Kustomization `flux-system` with
+    `path: ./clusters/prod`. The child's render wins, because it has the variables and patches.
+    """
+    child_directory = _get_only_directory(child.spec)
+    directory = _get_only_directory(parent.spec)
+    if child_directory is None or directory is None:
+        return False
+
+    location = child_directory.location
+    parent_path = posixpath.normpath(directory.location.path)
+    if location.path != parent_path or child.cluster != parent.cluster:
+        return False
+    if parent.deployer and parent.deployed_by != child.deployed_by:
+        return False  # two different Kustomizations deploy the directory
+    has_variables = isinstance(parent.spec, DeploySpec) and parent.spec.variables
+    if not parent.deployer and (directory.overrides or directory.exclude or has_variables):
+        return False  # the child's render would lose the options in the target's config
+    try:
+        return context.is_in_planned_revision(location)
+    except NotRenderable:
+        return False
+
+
+def _get_only_directory(spec: DeploySpec | RenderProblem) -> Directory | None:
+    match spec:
+        case DeploySpec(sources=[Directory() as directory]):
+            return directory
+        case _:
+            return None
+
+
+async def admit(tree: Tree, min_readiness: SpecReadiness) -> Tree:
+    """End the wait of the nodes that are at least this ready, and find their inputs."""
+    ready = [node for node in tree.waiting if node.readiness >= min_readiness]
+    inputs = await _find_inputs(tree, ready)
+    charts = await _find_deploying_charts(tree, inputs)
+
+    admitted = {}
+    for node in ready:
+        chart = charts.get(node.fingerprint)
+        admitted[node] = replace(node, is_waiting=False, inputs=inputs[node], deploying_chart=chart)
+    return tree.with_nodes(admitted)
+
+
+async def _find_inputs(tree: Tree, nodes: Sequence[Node]) -> dict[Node, Inputs]:
+    if tree.finder is None:
+        return dict.fromkeys(nodes, Inputs())
+
+    inspector = SourceInspector(tree.finder, tree.context)
+    inputs = {}
+    size_bytes = sum(node.inputs.estimate_bytes() for node in tree.nodes)
+    for node in nodes:
+        inputs[node] = await find_source_inputs(inspector, node.source, tree.definitions)
+        size_bytes += inputs[node].estimate_bytes()
+        if size_bytes > MAX_INPUT_BYTES:
+            raise AgentRejected(
+                "the sources read too many files together: plan a smaller directory"
+            )
+    return inputs
+
+
+async def _find_deploying_charts(
+    tree: Tree, inputs_by_node: Mapping[Node, Inputs]
+) -> dict[str, DeployingChart]:
+    """Return by fingerprint the remote charts whose values name this repository."""
+    context = tree.context
+    charts = {
+        node.fingerprint: ChartValues(list(list_values(node.source)), inputs.paths)
+        for node, inputs in inputs_by_node.items()
+        if inputs.has_remote_charts
+    }
+    if not (charts and context.config.follow):
+        return {}
+    repository = list_repository_names(context.config, tree.definitions)
+    return await context.tools.isolation.run(
+        find_deploying_charts, context.root, charts, repository
+    )
