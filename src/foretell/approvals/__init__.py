@@ -18,7 +18,7 @@ The plan job reads the open pull request with `conversation`, signs its plans wi
 and lifts blocks with `overrides`. `publish` runs these steps, and `merged` those of the apply job.
 `by_hash/` is the alternative without a pull request: it applies the plan that has a given hash.
 
-`contributors`, `protection` and `requirements` determine whose approvals count, and `resume` which
-job may continue a failed apply. `stacks` lists the stacks, `schedule` orders them, `reporter` posts
-the results, and `comments` formats them.
+`contributors` and `protection` determine whose approvals count, and `resume` which job may continue
+a failed apply. `stacks` lists the stacks, `schedule` orders them, `reporter` posts the results, and
+`comments` formats them.
 """

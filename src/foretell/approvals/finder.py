@@ -14,18 +14,23 @@ or the progress of the apply (see `discussion`). This module only reads. `run` a
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property, partial
 from typing import Final
 
 from foretell.approvals.contributors import find_contributors
-from foretell.approvals.decisions import Approvals, Votes, read_approvals, select_people
+from foretell.approvals.decisions import (
+    Approvals,
+    Requirements,
+    Votes,
+    read_approvals,
+    select_people,
+)
 from foretell.approvals.discussion import Discussion, find_overtakers, select_unfinished
-from foretell.approvals.protection import list_commits_before_merge
+from foretell.approvals.protection import Protection, list_commits_before_merge
 from foretell.approvals.records import FailedApply, RecordSigner
-from foretell.approvals.requirements import RequirementsReader
 from foretell.approvals.schedule import (
     Graph,
     StackProgress,
@@ -34,10 +39,12 @@ from foretell.approvals.schedule import (
     list_reachable,
 )
 from foretell.approvals.stacks import ComparedStacks, MergedRepository, MergedTarget
-from foretell.errors import InvalidRequest
+from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import BranchTip, MergeHistory
 from foretell.forges.pipeline import retry_request
+from foretell.model.approvers import ApproverRule, TeamMembers
 from foretell.model.pull_request_history import CommentReaction, MergedPullRequest
+from foretell.planning.approvers import check_environments
 from foretell.system.git.changes import (
     find_merge_base,
     is_shallow,
@@ -108,6 +115,80 @@ class _UnrecordedPulls:
         return pull in self.pulls and self.stacks <= claims.keys()
 
 
+@dataclass(frozen=True, slots=True)
+class _RequirementsReader:
+    """Combines the approver rules at the branch's `tip` with those from before a merge.
+
+    A pull request could weaken the inventory's `approvers` along with the change that they guard.
+    So an apply must satisfy the rules from before the merge as well as those at the branch's tip
+    (ADR 56). `protection` determines which rules of a commit apply to a stack.
+    """
+
+    history: MergeHistory
+    repository: MergedRepository
+    tip: str
+    log: Callable[[str], None]
+    _protections: dict[str, Protection] = field(default_factory=dict)
+
+    async def read(
+        self, targets: Mapping[str, MergedTarget], before_merge: Sequence[str]
+    ) -> Requirements:
+        """Return the requirements for the targets, given the commits from before their merge.
+
+        Raises:
+            InvalidRequest: A rule at the tip matches no stack.
+        """
+        at_tip = await self._read_protection(self.tip)
+        check_environments(at_tip.rules, {stack.environment for stack in at_tip.stacks.values()})
+
+        earlier = [await self._read_earlier_protection(commit) for commit in before_merge]
+
+        rules: dict[str, set[ApproverRule]] = {name: set() for name in targets}
+        for name, target in targets.items():
+            for protection in (at_tip, *earlier):
+                rules[name].update(protection.select_rules(name, target.identity))
+
+        all_rules = set[ApproverRule]().union(*rules.values())
+        return Requirements(rules, await self._read_teams(all_rules))
+
+    async def _read_earlier_protection(self, commit: str) -> Protection:
+        """Return a commit's protection. If only its stacks are unreadable, its rules still count.
+
+        An invalid inventory is only a warning here, because the pull request may be its repair.
+        """
+        rules: Sequence[ApproverRule] = ()
+        try:
+            rules = await self.repository.read_approvers(commit)
+            return await self._read_protection(commit)
+        except InvalidRequest as error:
+            self.log(f"warning: the inventory before the merge is invalid: {error.message}")
+            return Protection(rules)
+
+    async def _read_protection(self, commit: str) -> Protection:
+        if commit not in self._protections:
+            rules = await self.repository.read_approvers(commit)
+            stacks = {}
+            if rules:
+                # Comparing a commit with itself lists its stacks.
+                compared = await self.repository.compare(commit, commit)
+                stacks = {name: target.identity for name, target in compared.targets.items()}
+            self._protections[commit] = Protection(rules, stacks)
+        return self._protections[commit]
+
+    async def _read_teams(self, rules: Iterable[ApproverRule]) -> TeamMembers:
+        """Return the members of the rules' teams. A team that the token can't read has none."""
+        members = {}
+        errors = {}
+        for team in sorted({team for rule in rules for team in rule.teams}):
+            try:
+                users = await retry_request(partial(self.history.list_team_members, team))
+            except Forbidden as error:
+                errors[team] = error.message
+            else:
+                members[team] = {user.lower() for user in users}
+        return TeamMembers(members, errors)
+
+
 @dataclass(frozen=True)
 class MergeFinder:
     """Reads the pull requests up to the branch's `tip`.
@@ -127,8 +208,8 @@ class MergeFinder:
     deployment: str = ""
 
     @cached_property
-    def _requirements(self) -> RequirementsReader:
-        return RequirementsReader(self.history, self.repository, self.tip.commit, self.log)
+    def _requirements(self) -> _RequirementsReader:
+        return _RequirementsReader(self.history, self.repository, self.tip.commit, self.log)
 
     async def find(self) -> list[Merge]:
         """Return the unfinished pull requests, newest first. Raises ForetellError."""
