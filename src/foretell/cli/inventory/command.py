@@ -9,7 +9,8 @@ from typing import Annotated, Any
 import typer
 
 from foretell.cli.client import open_client
-from foretell.cli.inventory import discover, import_argocd, schema
+from foretell.cli.editor_schema import format_schema
+from foretell.cli.inventory import discover, import_argocd
 from foretell.cli.options import DEFAULT_SERVER, Server, ServerOption, TokenOption
 from foretell.cli.repository import add_discovered_items, discover_work_tree, find_default_files
 from foretell.errors import InvalidRequest, NotFound, Problem
@@ -27,7 +28,6 @@ app = typer.Typer(
 )
 app.add_typer(import_argocd.app, name="import")
 app.command("discover")(discover.discover)
-app.command("schema")(schema.schema)
 
 Files = Annotated[
     list[Path],
@@ -38,6 +38,15 @@ Files = Annotated[
     ),
 ]
 _MAX_LISTED_DEPLOYMENTS = 20
+
+
+@app.command("schema")
+def schema() -> None:
+    """Print the JSON Schema of inventory files, for editors.
+
+    Example:  foretell inventory schema > .foretell.schema.json
+    """
+    typer.echo(format_schema())
 
 
 @app.command("validate")
