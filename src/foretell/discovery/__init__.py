@@ -8,7 +8,7 @@ each in one environment. Start reading at `repository.py`, which runs these step
 2. `guessed.py` chooses among the roots, and `declared.py` adds the paths in `discovery.apps`. Both
    build their targets with `targets.py`. `ci_targets.py` adds the releases that CI installs, and
    `clusters.py` separates the clusters that share a directory.
-3. `target_names.py` names the targets, and `inventory.py` converts them to an inventory.
+3. The targets get unique names, and `inventory.py` converts them to an inventory.
 
 The other entry points:
 

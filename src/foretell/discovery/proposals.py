@@ -51,7 +51,7 @@ class EntryProposals:
 
 
 def propose_entries(files: RepositoryFiles, targets: Sequence[DiscoveredTarget]) -> EntryProposals:
-    """Return an entry for each path. Pass the targets before `assign_unique_names` renames them."""
+    """Return an entry for each path. Pass the targets before `repository.py` renames them."""
     targets_by_path = defaultdict(list)
     for target in targets:
         # A report must not show the inventory's inline values.

@@ -3,9 +3,14 @@
 The result has *targets*, each one deployment on one resource such as `web` on `prod-eu`, and
 *ambiguities*, the guesses that a person should confirm. Discovery treats the files of both
 revisions as one tree, so that a target gets the same tool and names in each (ADR 25).
+
+A plan pairs the targets of base and head by their names: a deployment, an environment and a
+resource. So the names must be unique within a revision, and equal in both, or a target would show
+as deleted and created again.
 """
 
 import posixpath
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
@@ -14,15 +19,16 @@ from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.apps import AppList
 from foretell.discovery.declared import build_declared_targets
 from foretell.discovery.gitops import mark_targets_without_deployer, share_cluster_secrets
+from foretell.discovery.graph import SourceGraph
 from foretell.discovery.guessed import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
+from foretell.discovery.names import make_slug, shorten
 from foretell.discovery.overrides import is_enabled, matches_override
 from foretell.discovery.proposals import EntryProposals, make_entry, propose_entries
 from foretell.discovery.roots import find_roots
 from foretell.discovery.stack_ambiguities import list_terraform_ambiguities
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.discovery.target_names import assign_unique_names, keep_names_of_moved_targets
 from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at, make_target
 from foretell.discovery.terraform.list_writer import format_directory_line, format_stack_list
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
@@ -30,6 +36,7 @@ from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
 from foretell.inventory.validation import suggest
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, RevisionIndex
+from foretell.model.names import DEFAULTS_DESTINATION, TargetNames
 from foretell.text.globs import matches_any
 
 
@@ -84,10 +91,10 @@ def discover_repository(
     app_targets = [*guessed.targets, *declared]
     proposals = propose_entries(files, app_targets)
 
-    # Steps that compare the names in paths must precede `assign_unique_names`, which changes them.
-    unnamed = keep_names_of_moved_targets([*app_targets, *_build_stack_targets(stacks)], graph)
+    # Steps that compare the names in paths must precede `_assign_unique_names`, which changes them.
+    unnamed = _keep_names_of_moved_targets([*app_targets, *_build_stack_targets(stacks)], graph)
     unnamed = share_cluster_secrets(unnamed, graph)
-    named = assign_unique_names(unnamed, origin.name)
+    named = _assign_unique_names(unnamed, origin.name)
     targets = mark_targets_without_deployer(named, graph, settings)
 
     ambiguities = [
@@ -197,6 +204,85 @@ def _build_stack_targets(finder: RepositoryStackFinder) -> Iterator[DiscoveredTa
                     list_line=line,
                     is_newcomer=not finder.may_use_credentials(stack),
                 )
+
+
+def _keep_names_of_moved_targets(
+    targets: Sequence[DiscoveredTarget], graph: SourceGraph
+) -> list[DiscoveredTarget]:
+    """Give a target whose files were moved, but not edited, its new names in the base too."""
+    files = graph.layout.files
+    unpaired = [target for target in targets if len(files.list_revisions(target.path)) == 1]
+    removed = {target for target in unpaired if target.revision == BASE}
+    added = [target for target in unpaired if target.revision == HEAD]
+    if not (removed and added):
+        return list(targets)
+
+    def fingerprint(target: DiscoveredTarget) -> tuple[object, ...]:
+        tree = files.revisions[target.revision]
+        paths = {*files.list_files(target.path), *graph.list_parts(target.path)}
+        contents = frozenset(filter(None, map(tree.read, paths)))
+        return target.tool, target.environment, target.resource, contents
+
+    added_by_fingerprint = {fingerprint(target): target for target in added}
+
+    def rename(old: DiscoveredTarget) -> DiscoveredTarget:
+        new = added_by_fingerprint.pop(fingerprint(old), None)  # each matches at most once
+        if new is None:
+            return old
+        return replace(old, deployment=new.deployment, release_name=new.release_name)
+
+    return [rename(target) if target in removed else target for target in targets]
+
+
+def _assign_unique_names(
+    targets: Sequence[DiscoveredTarget], repository_name: str
+) -> list[DiscoveredTarget]:
+    """Fill in the names that a target's path lacks, and resolve clashes.
+
+    For example, `charts/web` in the repository `shop` becomes `web/shop/web`.
+    """
+    tools_by_slug = defaultdict(set)
+    for target in targets:
+        tools_by_slug[make_slug(target.deployment or repository_name)].add(target.tool)
+
+    named = []
+    for target in targets:
+        slug = make_slug(target.deployment or repository_name)
+        # A deployment has one tool, so a chart and an overlay become `web` and `web-kustomize`.
+        first_tool = next(tool for tool in Tool if tool in tools_by_slug[slug])
+        named_target = replace(
+            target,
+            report_names=_choose_report_names(target, slug),
+            deployment=slug if target.tool is first_tool else f"{slug}-{target.tool}",
+            environment=shorten(target.environment or repository_name),
+            resource=shorten(target.resource or slug),
+        )
+        named.append(named_target)
+    return _resolve_clashes(named)
+
+
+def _choose_report_names(target: DiscoveredTarget, slug: str) -> TargetNames | None:
+    """Return the names to show, without the placeholders for a missing environment or cluster."""
+    if target.tool is Tool.TERRAFORM:
+        return None
+
+    destination = target.resource or target.environment
+    if not destination and target.is_beside_values_files and not target.is_declared:
+        destination = DEFAULTS_DESTINATION
+    if destination:
+        destination = shorten(destination)
+    return TargetNames(slug, destination, is_declared=target.has_declared_name)
+
+
+def _resolve_clashes(targets: Sequence[DiscoveredTarget]) -> list[DiscoveredTarget]:
+    """Name clashing targets after their paths: in both revisions, even if they clash in one."""
+    counts = Counter((target.revision, target.names) for target in targets)
+    clashes = {names for (_, names), count in counts.items() if count > 1}
+
+    def rename(target: DiscoveredTarget) -> DiscoveredTarget:
+        return replace(target, resource=shorten(f"./{target.path}"), report_names=None)
+
+    return [rename(target) if target.names in clashes else target for target in targets]
 
 
 def _list_removal_ambiguities(

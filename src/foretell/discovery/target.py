@@ -30,7 +30,7 @@ class DiscoveredTarget:
     """A chart, directory or file to plan in one environment and one revision.
 
     `web/overlays/prod/eu` is the deployment `web`, in the environment `prod`, on the resource
-    (cluster) `eu`. A name that the path lacks is "" until `assign_unique_names` fills it in.
+    (cluster) `eu`. A name that the path lacks is "" until `repository.py` fills it in.
 
     Attributes:
         revision: `BASE` or `HEAD`. A path that exists in both has a target for each.

@@ -59,7 +59,7 @@ class StackDetector:
 
         projects = atlantis.projects.get(directory, ())
         if is_base_project and not projects:
-            return []  # `carry_over_stacks` restores the projects that the head removes
+            return []  # `stacks.py` restores the projects that the head removes
         if any(project.flags or project.unsupported_settings for project in projects):
             tree = self._directories.files.revisions[revision]
             return [project.make_variant(directory, tree) for project in projects]

@@ -9,7 +9,7 @@ A *stack* is one state of a root module or Terragrunt unit. This *stack list* de
 
 If the inventory has a list, only its directories are planned. Otherwise, stacks are detected from
 `atlantis.yaml` and file names. Each revision is read with its own list, so a pull request can add
-a stack. But editing the list can't destroy or rename a stack (`carry_over_stacks`), or give it an
+a stack. But editing the list can't destroy or rename a stack (`_carry_over_stacks`), or give it an
 environment's credentials (`may_use_credentials`).
 """
 
@@ -25,7 +25,6 @@ from foretell.discovery.terraform.atlantis import (
     flag_unknown_workflow,
     read_atlantis_config,
 )
-from foretell.discovery.terraform.carry_over import carry_over_stacks
 from foretell.discovery.terraform.detected import StackDetector
 from foretell.discovery.terraform.directories import StackDirectories
 from foretell.discovery.terraform.guesses import VariantGuesser
@@ -37,9 +36,10 @@ from foretell.discovery.terraform.list_writer import (
 from foretell.discovery.terraform.listed import StackList
 from foretell.discovery.terraform.variants import FoundStack, StackVariant
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
-from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex
+from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex, RevisionTree
 from foretell.text.globs import matches_any
 from foretell.text.paths import list_parents
+from foretell.text.wording import join_names
 
 
 class RepositoryStackFinder:
@@ -84,7 +84,7 @@ class RepositoryStackFinder:
         is_declared = bool(self._lists) or directory in self._atlantis_directories
         if is_declared and stacks.keys() == {BASE, HEAD}:
             base, head = self._files.revisions
-            stacks[BASE], stacks[HEAD] = carry_over_stacks(stacks[BASE], stacks[HEAD], base, head)
+            stacks[BASE], stacks[HEAD] = _carry_over_stacks(stacks[BASE], stacks[HEAD], base, head)
         return stacks
 
     def _list_projects(self, directory: str, revision: RevisionIndex) -> list[AtlantisProject]:
@@ -220,3 +220,70 @@ def _find_environment_directory(stack: FoundStack) -> str:
         if directory and posixpath.basename(directory) == stack.names.environment:
             return directory
     return stack.directory
+
+
+def _carry_over_stacks(
+    old_stacks: Sequence[FoundStack],
+    new_stacks: Sequence[FoundStack],
+    base: RevisionTree,
+    head: RevisionTree,
+) -> tuple[list[FoundStack], list[FoundStack]]:
+    """Return the stacks to plan at the base and at the head, given one directory's listed ones.
+
+    An edit of `discovery.stacks` or `atlantis.yaml` must not destroy or rename a stack (ADR 48). A
+    stack that only the base revision has is planned for destruction, and policy rules and
+    credentials select a stack by its environment. Suppose a pull request removes `prod` from
+    `db: [dev, prod]`:
+
+    - If it lists the same state as `sandbox`, that stack keeps the name `prod`.
+    - If it deletes `db/prod.tfvars`, the only file specific to `prod`, the stack is destroyed.
+    - Otherwise, the stack is still planned in both revisions.
+    """
+    old_names = {stack.names for stack in old_stacks}
+    new_names = {stack.names for stack in new_stacks}
+    base_stacks = list(old_stacks)
+    head_stacks = list(new_stacks)
+
+    for index, old in enumerate(old_stacks):
+        if old.names in new_names:
+            continue
+
+        added = (stack for stack in head_stacks if stack.names not in old_names)
+        renamed = next((stack for stack in added if stack.variant.state == old.variant.state), None)
+        if renamed:
+            head_stacks[head_stacks.index(renamed)] = replace(renamed, names=old.names)
+            continue
+
+        # Unlisting a whole directory destroys nothing, even if files are deleted too.
+        if new_stacks and _are_deleted(_list_exclusive_files(old, old_stacks), base, head):
+            continue
+
+        # The entry may have been a mistake. As a guess, the stack can't create a missing state.
+        guess = replace(old, variant=replace(old.variant, is_guess=True))
+        base_stacks[index] = guess
+        head_stacks.append(_drop_files_if_missing(guess, head))
+    return base_stacks, head_stacks
+
+
+def _list_exclusive_files(stack: FoundStack, stacks: Sequence[FoundStack]) -> set[str]:
+    shared = {path for other in stacks if other is not stack for path in other.variant.files}
+    return set(stack.variant.files) - shared
+
+
+def _are_deleted(paths: set[str], base: RevisionTree, head: RevisionTree) -> bool:
+    """Return whether there are any paths, and the head deletes all of them without moving one."""
+    if not paths or not paths.isdisjoint(head.files):
+        return False
+    added_contents = {head.read(path) for path in head.files - base.files}
+    return added_contents.isdisjoint(map(base.read, paths))
+
+
+def _drop_files_if_missing(stack: FoundStack, head: RevisionTree) -> FoundStack:
+    """If the head lacks one of the stack's files, replace all of them with an ambiguity."""
+    missing = [path for path in stack.variant.files if path not in head.files]
+    if not missing:
+        return stack
+
+    text = f"It's no longer listed, and {join_names(missing)} is gone. Do you still deploy it?"
+    variant = replace(stack.variant, var_files=(), backend_files=())
+    return replace(stack, variant=variant.with_ambiguity(text, resolved_by=()))
