@@ -10,16 +10,17 @@ Local plans and the server both use this module, so they reach the same verdicts
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from foretell.engine.outcomes.applications import list_applications
 from foretell.engine.outcomes.assumptions import apply_assumption
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.planned import FinalStatus, PlannedApplication
-from foretell.model.context import DispatchContext
+from foretell.model.context import ApplicationResource, DispatchContext
 from foretell.model.finding import Amendment, sort_findings
 from foretell.model.inventory import Policy
 from foretell.model.names import TargetNames
+from foretell.model.plan import ResourceId
 from foretell.model.result import Done, require_proof_of_no_changes
 from foretell.model.verdict import Verdict, evaluate_findings
+from foretell.system.ids import derive_id
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +45,7 @@ async def evaluate_response(
         response = require_proof_of_no_changes(response)
         response = _add_display_names(response, context)
         context = replace(context, observed_version=response.observed_version)
-        applications = list_applications(context, response)
+        applications = _list_applications(context, response)
 
     rule_verdicts: tuple[Verdict, ...] = ()
     if policies:
@@ -68,6 +69,33 @@ async def evaluate_response(
     done = _amend_findings(response, context.side.resource["identifier"], context.amendments)
     verdicts = (*evaluate_findings(done.results, done.diagnostics), *rule_verdicts)
     return EvaluatedResponse(done, verdicts, evaluated_applications)
+
+
+def _list_applications(context: DispatchContext, done: Done) -> list[PlannedApplication]:
+    """Return the applications that become targets, still without verdicts.
+
+    An agent plans a whole cluster at once, and returns an outcome for each application in it, such
+    as an Argo CD Application or a Flux Kustomization (ADR 26).
+    """
+    # If the inventory lists applications as resources, only those become targets.
+    if context.applications or context.application:
+        return [
+            PlannedApplication(application, done.applications[application.name])
+            for application in context.applications
+            if application.name in done.applications
+        ]
+
+    cluster = context.side.resource
+    cluster_identifier = cluster["identifier"]
+    applications = []
+    for name, outcome in done.applications.items():
+        resource = ApplicationResource(
+            id=ResourceId(derive_id(cluster["id"], name)),
+            identifier=f"{cluster_identifier}/{name}",
+            name=name,
+        )
+        applications.append(PlannedApplication(resource, outcome, cluster=cluster_identifier))
+    return applications
 
 
 def _add_display_names(done: Done, context: DispatchContext) -> Done:
