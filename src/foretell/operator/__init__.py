@@ -15,6 +15,6 @@ Start reading at `reconcile.py`, which processes one target. It uses these modul
 - `jobs`, `stuck_jobs`, `job_result`, `pods`: follow a Job and read its result.
 
 `setup.run_operator` is the entry point of the process. It serves the admission webhook
-(`endpoints`, `certificate`). On the leader (`election`), it also runs `manager`, which watches the
-cluster and queues the targets to reconcile.
+(`certificate`). On the leader (`election`), it also runs `manager`, which watches the cluster and
+queues the targets to reconcile.
 """

@@ -11,7 +11,7 @@ import yaml
 from foretell.errors import NotFound
 from foretell.operator.certificate import NAME, Certificate
 from foretell.operator.election import LEASE, LEASE_DURATION, Election
-from foretell.operator.endpoints import make_webhook_app
+from foretell.operator.setup import make_webhook_app
 from foretell.system.clock import SystemClock
 from foretell.system.http_server import serve_app
 from foretell.testing.clock import ManualClock

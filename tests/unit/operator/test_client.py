@@ -13,8 +13,8 @@ from structlog.testing import capture_logs
 from foretell.errors import Forbidden, InvalidRequest, Unavailable
 from foretell.operator.client.client import KubernetesClient, connect
 from foretell.operator.client.config import Context, load_context
-from foretell.operator.endpoints import make_monitoring_app
 from foretell.operator.manager import Manager
+from foretell.operator.setup import make_monitoring_app
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.http_server import serve_app
 from foretell.system.network import UNRESTRICTED
