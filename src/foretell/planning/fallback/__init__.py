@@ -3,10 +3,6 @@
 Foretell can't follow every *deployer*, the Flux or Argo CD object that deploys a path. But bare
 helm or kustomize would often still show the change. Such a render never proves "No changes".
 
-Start reading at `renderer.py`, the entry point. It extends a `DraftReport` (`draft.py`), and uses:
-
-    other_repositories.py  to dismiss deployers that read another repository
-    declared.py            to skip the files whose deployment `foretell.yaml` declares
-    standalone.py          to plan a chart or a directory on its own
-    unread.py              to explain the files that are still left
+Start reading at `renderer.py`, the entry point. It extends a `DraftReport` (`draft.py`), and uses
+`declared.py` to skip the files whose deployment `foretell.yaml` declares.
 """

@@ -17,16 +17,27 @@ An assumed render can show a change, but proves nothing, so one without changes 
 `engine/outcomes/assumptions.py` decides how an assumption affects a target's verdicts.
 """
 
-from collections.abc import Iterable, Sequence, Set
+import glob
+import posixpath
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 
+from foretell.discovery.inventory_pair import RevisionInventories
+from foretell.discovery.layout import is_skipped
 from foretell.discovery.standalone import find_standalone_deployers, find_standalone_sources
+from foretell.discovery.standalone_sources import StandaloneSources
+from foretell.discovery.suggestions import declare_path
+from foretell.discovery.target import Tool
 from foretell.discovery.unplanned import find_unplanned_sources
+from foretell.engine.coverage.inputs import InputType
 from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
 from foretell.engine.planned import PlanInputs
+from foretell.inventory.load.read import LoadedInventory, with_discovered_items
+from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.sources.files import RepositoryFiles, is_within, open_checkouts
 from foretell.model.change import DEPLOYER_KINDS
-from foretell.model.changed_file import Coverage
-from foretell.model.diagnostic import Assumption, AssumptionKind
+from foretell.model.changed_file import ChangedFile, Coverage
+from foretell.model.diagnostic import Assumption, AssumptionKind, make_suggestion
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
@@ -47,16 +58,27 @@ from foretell.planning.fallback.declared import (
 from foretell.planning.fallback.draft import (
     DraftReport,
     identify_across_rounds,
+    is_only_unknown_for,
     lacks_only_deployers,
 )
-from foretell.planning.fallback.other_repositories import dismiss_other_repositories
-from foretell.planning.fallback.standalone import UsesByFile, plan_standalone
-from foretell.planning.fallback.unread import explain_unread, suggest_entries
 from foretell.planning.planner import Planner
 from foretell.planning.reports import list_targets, list_uses
+from foretell.reasons import Reason
+from foretell.report.changes.sentences import reword_titles
 from foretell.text.globs import matches_any
 
 _TOO_MANY_SOURCES = "too many unplanned overlays or charts read it to render them on their own"
+
+_STRAY_NOTE = "nothing is known to deploy it. If you have applied it by hand, its objects stay"
+_UNLISTED_ADVICE = "no kustomization lists it: add it to one, if it should be deployed"
+_MAX_SINGLE_FILES = 3
+"""For more files than this, a suggestion names their common directory."""
+
+_UsesByFile = Mapping[str, Sequence[SourceUse]]
+"""Maps a changed file to the Flux and Argo CD objects that may read it. There can be none."""
+
+_SourceFinder = Callable[[RepositoryFiles, str, DiscoveryModel, _UsesByFile], StandaloneSources]
+"""Chooses the sources to render. The string is the repository's URL."""
 
 
 async def render_remaining_files(
@@ -72,7 +94,7 @@ async def render_remaining_files(
         declared = await planner.isolation.run(read_declared_files, change)
 
     # These files need no render, even though one of their deployers can't be followed.
-    draft, foreign_files = dismiss_other_repositories(draft)
+    draft, foreign_files = _dismiss_other_repositories(draft)
     draft, accepted_files = accept_deployed(draft, declared, change.changes.head)
     resolved = foreign_files | accepted_files
 
@@ -93,8 +115,69 @@ async def render_remaining_files(
     return draft
 
 
+def _dismiss_other_repositories(draft: DraftReport) -> tuple[DraftReport, set[str]]:
+    """Return the draft without the targets that only seem to read some files, and those files.
+
+    Their deployers read another repository:
+
+        Application shop    github.com/acme/shop        envs/north    this repository
+        Application other   github.com/acme/warehouse   envs/north    a path of the same name
+
+    A deployer whose repository isn't known may read this one under an old URL, so a change to its
+    path normally makes it Unknown. But if this repository already has a target for that path, the
+    other URL is taken to be a different repository.
+    """
+    targets = draft.targets
+    notes = _find_foreign_files(targets)
+    paths = set(notes)
+
+    foreign = {rollup.target.id for rollup in targets if is_only_unknown_for(rollup, paths)}
+    return draft.without_targets(foreign).flagged_for_review(notes), paths
+
+
+def _find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
+    """Return the files that only deployers of other repositories make uncertain, with notes.
+
+    A path counts only if another target shows a change, so this never leads to "No changes".
+    """
+    own_paths = set[str | None]()
+    for rollup in targets:
+        for use in rollup.uses:
+            # A chart without a deployer may lack the values that the other deployer passes.
+            is_whole = use.deployer or rollup.first_agent_name in (Tool.KUSTOMIZE, Tool.MANIFESTS)
+            if is_whole and use.paths and rollup.has_changes and not use.diagnostic:
+                own_paths.add(use.main_path)
+
+    notes: dict[str, str] = {}
+    uncertain = set[str]()
+    for rollup in targets:
+        for use in rollup.uses:
+            if _has_unknown_repository(use) and use.main_path in own_paths:
+                notes |= dict.fromkeys(use.files, _describe_foreign_use(use))
+            elif use.diagnostic:
+                uncertain.update(use.files)
+    return {path: note for path, note in notes.items() if path not in uncertain}
+
+
+def _describe_foreign_use(use: SourceUse) -> str:
+    return (
+        f"the plan assumes that {reword_titles(use.deployer)} reads `{use.main_path}` from another "
+        "repository. If it reads this one, list its source in `discovery.repoAliases`"
+    )
+
+
+def _has_unknown_repository(use: SourceUse) -> bool:
+    if use.diagnostic is None or use.may_read_mirror:
+        return False
+    # Only the suggestion distinguishes an unlisted repository from an unlisted chart or file.
+    is_unlisted = (
+        use.diagnostic.reason is Reason.NOT_ALLOWED and "repoAliases" in use.diagnostic.suggestion
+    )
+    return is_unlisted or bool(use.missing_source)
+
+
 async def _assume_this_revision(
-    change: PlannedChange, planner: Planner, draft: DraftReport, unrendered: UsesByFile
+    change: PlannedChange, planner: Planner, draft: DraftReport, unrendered: _UsesByFile
 ) -> DraftReport:
     """Attempt 1: plan the same targets again, as if each deployer deployed this revision.
 
@@ -137,7 +220,7 @@ def _assume_for_all(inputs: PlanInputs, assumption: Assumption) -> PlanInputs:
 
 
 def _improves_on_original(
-    assumed: TargetRollup, original: TargetRollup | None, unrendered: UsesByFile
+    assumed: TargetRollup, original: TargetRollup | None, unrendered: _UsesByFile
 ) -> bool:
     """Return whether a result of attempt 1 should replace the one without the assumption."""
     if _is_proven_unchanged(assumed):
@@ -157,7 +240,7 @@ def _improves_on_original(
 
 
 async def _assume_deployers_are_deployed(
-    change: PlannedChange, planner: Planner, draft: DraftReport, unrendered: UsesByFile
+    change: PlannedChange, planner: Planner, draft: DraftReport, unrendered: _UsesByFile
 ) -> DraftReport:
     """Attempt 2: follow the deployers that name a file, but that no target contains.
 
@@ -167,7 +250,9 @@ async def _assume_deployers_are_deployed(
     if not without_deployer:
         return draft
 
-    reports, _ = await plan_standalone(find_standalone_deployers, change, planner, without_deployer)
+    reports, _ = await _plan_standalone(
+        find_standalone_deployers, change, planner, without_deployer
+    )
 
     shown = []
     for rollup in select_affected(list_targets(reports)):
@@ -179,7 +264,7 @@ async def _assume_deployers_are_deployed(
 
 
 async def _render_without_deployers(
-    change: PlannedChange, planner: Planner, draft: DraftReport, unrendered: UsesByFile
+    change: PlannedChange, planner: Planner, draft: DraftReport, unrendered: _UsesByFile
 ) -> DraftReport:
     """Attempt 3: render the outermost overlays, charts and manifests that read a file.
 
@@ -188,17 +273,17 @@ async def _render_without_deployers(
     if not unrendered:
         return draft
 
-    reports, sources = await plan_standalone(find_standalone_sources, change, planner, unrendered)
+    reports, sources = await _plan_standalone(find_standalone_sources, change, planner, unrendered)
     tried = select_affected(list_targets(reports))
     shown = [rollup for rollup in tried if _adds_information(rollup, unrendered)]
     draft = _add_standalone_targets(draft, reports, shown)
 
-    files = tuple(explain_unread(file, tried, sources) for file in draft.files)
-    suggestions = suggest_entries(change, files, tried, sources)
+    files = tuple(_explain_unread(file, tried, sources) for file in draft.files)
+    suggestions = _suggest_entries(change, files, tried, sources)
     return replace(draft, files=files, suggestions=(*draft.suggestions, *suggestions))
 
 
-def _adds_information(rollup: TargetRollup, unrendered: UsesByFile) -> bool:
+def _adds_information(rollup: TargetRollup, unrendered: _UsesByFile) -> bool:
     """Return whether a result of attempt 3 has changes, or a new reason to be Unknown."""
     if rollup.resources:
         return True
@@ -213,8 +298,83 @@ def _adds_information(rollup: TargetRollup, unrendered: UsesByFile) -> bool:
     return True
 
 
+def _explain_unread(
+    file: ChangedFile, tried: Sequence[TargetRollup], sources: StandaloneSources
+) -> ChangedFile:
+    """Return the file with the reason why it isn't covered, or exempt it.
+
+    Args:
+        tried: The renders of `sources`, including those that the report doesn't show.
+    """
+    if not file.is_unread:
+        return file
+    if file.path in sources.strays:
+        return ChangedFile(file.path, Coverage.NO_INPUT, note=_STRAY_NOTE)
+    # Tests and examples in a kustomization's directory don't have to be listed in it.
+    if file.path in sources.unlisted and is_skipped(file.path) and not file.blocks:
+        return ChangedFile(file.path, Coverage.NO_INPUT)
+
+    readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
+    if readers:
+        source = readers[0].resource_name
+        advice = f"nothing is known to deploy {source}. On its own, no object changes"
+    elif file.path in sources.unlisted:
+        advice = _UNLISTED_ADVICE
+    else:
+        return file
+    return replace(file, coverage=Coverage.NOT_COVERED, note=f"{file.input_type}; {advice}")
+
+
+def _suggest_entries(
+    change: PlannedChange,
+    files: Sequence[ChangedFile],
+    tried: Sequence[TargetRollup],
+    sources: StandaloneSources,
+) -> Iterator[str]:
+    """Yield the `discovery.apps` entries that would cover the unread files.
+
+    An entry names the chart or overlay that reads a file. If there is none, it declares the file
+    itself as undeployed.
+    """
+    ambiguous_paths = {path for ambiguity in change.ambiguities for path in ambiguity.paths}
+
+    orphans = []
+    for file in files:
+        if not file.is_unread or file.coverage is not Coverage.NOT_COVERED:
+            continue
+
+        readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
+        for target in readers:
+            yield sources.assumptions[target.resource_identifier].suggestion
+
+        # Terraform belongs under `discovery.stacks`, and an ambiguity has its own suggestion.
+        is_terraform = file.input_type in (InputType.TERRAFORM, InputType.TERRAGRUNT)
+        if not (readers or is_terraform or is_within(file.path, ambiguous_paths)):
+            orphans.append(file.path)
+
+    deployed_paths = [proposal.path for proposal in change.guesses.proposals.values()]
+    deployed_paths += [file.path for file in files if not file.is_unread]
+    for path in _collapse_to_directory(orphans, deployed_paths):
+        yield make_suggestion(**declare_path(glob.escape(path), []))
+
+
+def _collapse_to_directory(paths: Sequence[str], deployed_paths: Sequence[str]) -> Sequence[str]:
+    """Replace many files with their common directory, unless that contains a deployed path.
+
+    >>> _collapse_to_directory(["old/a", "old/b", "old/c", "old/d"], ["apps/web"])
+    ['old']
+    """
+    if len(paths) <= _MAX_SINGLE_FILES:
+        return paths
+
+    directory = posixpath.commonpath(paths)
+    if not directory or any(is_within(path, {directory}) for path in deployed_paths):
+        return paths
+    return [directory]
+
+
 async def _render_unplanned_sources(
-    change: PlannedChange, planner: Planner, draft: DraftReport, without_effect: UsesByFile
+    change: PlannedChange, planner: Planner, draft: DraftReport, without_effect: _UsesByFile
 ) -> DraftReport:
     """Attempt 4: render the sources that discovery left out, in case it guessed wrong."""
     if not without_effect:
@@ -222,7 +382,7 @@ async def _render_unplanned_sources(
 
     # These sources are most likely not deployed, so a rule must not block because of them.
     planner = replace(planner, policies=())
-    reports, sources = await plan_standalone(
+    reports, sources = await _plan_standalone(
         find_unplanned_sources, change, planner, without_effect
     )
     targets = list_targets(reports)
@@ -234,6 +394,33 @@ async def _render_unplanned_sources(
         note = f"{rollup.target.resource_name} no longer renders on its own"
         notes |= dict.fromkeys(rollup.changed_files, note)
     return draft.flagged_for_review(notes)
+
+
+async def _plan_standalone(
+    find: _SourceFinder, change: PlannedChange, planner: Planner, uses: _UsesByFile
+) -> tuple[list[PlanReport], StandaloneSources]:
+    """Find the sources that read the files in `uses`, and plan them."""
+    all_inputs, sources = await planner.isolation.run(_make_standalone_inputs, find, change, uses)
+    return await planner.plan(all_inputs), sources
+
+
+def _make_standalone_inputs(
+    find: _SourceFinder, change: PlannedChange, uses: _UsesByFile
+) -> tuple[Sequence[PlanInputs], StandaloneSources]:
+    """Build the inputs to plan. This parses the head's files, so it runs in the sandbox."""
+    files = open_checkouts(change.changes.base, change.changes.head)
+    settings = change.discovery
+    settings = settings.model_copy(update={"branch": change.origin.choose_branch(settings)})
+    sources = find(files, change.origin.url, settings, uses)
+
+    empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
+    base = with_discovered_items(empty, sources.base)
+    head = with_discovered_items(empty, sources.head)
+    inventories = RevisionInventories(base, head, assumptions=sources.assumptions)
+    all_inputs = inventories.make_plan_inputs(
+        change.base, change.head, change.changes, authority="trusted"
+    )
+    return all_inputs, sources
 
 
 def _add_standalone_targets(
@@ -254,7 +441,7 @@ def _add_standalone_targets(
 
 def _find_unrendered_files(
     draft: DraftReport, ignored_globs: Sequence[str], resolved: Set[str]
-) -> UsesByFile:
+) -> _UsesByFile:
     paths = []
     for file in draft.files:
         if file.is_unread and not matches_any(file.path, ignored_globs):
@@ -267,7 +454,7 @@ def _find_unrendered_files(
     return _group_by_file(uses, paths)
 
 
-def _find_files_without_effect(draft: DraftReport, ignored_globs: Sequence[str]) -> UsesByFile:
+def _find_files_without_effect(draft: DraftReport, ignored_globs: Sequence[str]) -> _UsesByFile:
     """Return the changed files for which the report would show no change and no warning."""
     targets_with_effect = _find_targets_with_effect(draft.targets)
 
@@ -299,7 +486,7 @@ def _find_targets_with_effect(targets: Sequence[TargetRollup]) -> set[TargetId]:
     return ids
 
 
-def _group_by_file(uses: Iterable[SourceUse], paths: Iterable[str]) -> UsesByFile:
+def _group_by_file(uses: Iterable[SourceUse], paths: Iterable[str]) -> _UsesByFile:
     uses_by_file: dict[str, list[SourceUse]] = {path: [] for path in paths}
     for use in uses:
         for path in uses_by_file.keys() & use.files:
