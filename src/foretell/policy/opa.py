@@ -7,8 +7,8 @@ Invariant (ADR 11): a rule passes only if it ran and denied nothing. A native ru
 these steps, and a failure in any of them makes its verdict `errored`:
 
 1. `compile` parses it without running it, and rejects `FORBIDDEN_FUNCTIONS` such as `http.send`.
-2. `inspection.py` rejects mistakes that would make it pass silently, and reads of other packages.
-3. Only then does `batches.py` run it on the input, under the limits in `runtime.py`.
+2. `_inspect_module` rejects mistakes that would make it pass silently, and reads of other packages.
+3. Only then does `_BatchEvaluator` run it on the input, under the limits in `runtime.py`.
 
 Conftest policies keep Conftest's semantics: a failing built-in function only makes its expression
 undefined, and without documents, nothing is evaluated.
@@ -16,20 +16,19 @@ undefined, and without documents, nothing is evaluated.
 
 import asyncio
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest, Problem, ToolUnusable
 from foretell.model.plan import JsonObject
 from foretell.model.verdict import Rule, Verdict, make_errored_verdicts
-from foretell.policy.batches import BatchEvaluator
 from foretell.policy.conftest_rules import ConftestRules
 from foretell.policy.input import AS_RENDERED
-from foretell.policy.input_paths import CONFTEST_HINT
-from foretell.policy.inspection import Inspection, inspect_module
+from foretell.policy.input_paths import CONFTEST_HINT, find_undefined_paths
 from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module
 from foretell.policy.rego_tree import read_module
-from foretell.policy.result import RuleResult
+from foretell.policy.result import RuleResult, parse_rule_result
 from foretell.policy.runtime import (
     LIMITS,
     EvaluationFailed,
@@ -46,6 +45,17 @@ from foretell.system.toolchain import Toolchain
 
 _MAX_CACHED_RULES: Final = 1_000
 
+_MAX_FAILED_SOURCES: Final = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class Inspection:
+    """The result of checking a module. `module` is None if it doesn't compile."""
+
+    module: Module | None
+    errors: Sequence[RegoError] = ()
+    warnings: Sequence[RegoError] = ()
+
 
 class Opa:
     """Implements `Validator` with OPA. Use it in one event loop.
@@ -60,7 +70,7 @@ class Opa:
         self._cli = OpaCli(toolchain, limits)
         self._conftest = ConftestRules(self._cli)
         self._inspections = MemoryCache(max_results=_MAX_CACHED_RULES)
-        self._batches = BatchEvaluator(self._cli)
+        self._batches = _BatchEvaluator(self._cli)
 
     async def check(self, rules: Sequence[Rule]) -> Sequence[Problem]:
         """Compile the rules and return their warnings. Raises InvalidRequest listing all errors."""
@@ -97,7 +107,7 @@ class Opa:
             module = await self.compile(rego)
         except EvaluationFailed as error:
             return Inspection(None, _explain_compile_failure(error))
-        return inspect_module(module, has_plugins=self._has_plugins)
+        return _inspect_module(module, has_plugins=self._has_plugins)
 
     async def compile(self, rego: str, *dependencies: str) -> Module:
         """Compile a module that may import the modules in `dependencies`.
@@ -189,3 +199,121 @@ def _explain_compile_failure(failure: EvaluationFailed) -> Sequence[RegoError]:
 
 def _make_problem(rule: Rule, error: RegoError) -> Problem:
     return Problem(f"{rule.policy}/{rule.name}:{error.line or 1}", "rego", error.message)
+
+
+def _inspect_module(module: Module, *, has_plugins: bool) -> Inspection:
+    """Check that a module has a `deny` or `warn` rule, and no undefined references.
+
+    OPA accepts these mistakes, but they would make a rule pass without checking anything. For
+    example, a rule named `denny` is never queried, and `data.lib.images` is always undefined.
+
+    With `has_plugins`, an unknown key of `input` that a plug-in could provide is only a warning.
+    """
+    errors = list(_find_reads_of_other_packages(module))
+    if not module.deny_rules and not module.warn_rules:
+        errors.append(RegoError(0, "the module has no `deny` and no `warn` rule"))
+
+    warnings = []
+    for undefined in find_undefined_paths(module):
+        problem = RegoError(module.find_line(undefined.reference), undefined.explanation)
+        if has_plugins and undefined.may_be_plugin_kind:
+            warnings.append(problem)
+        else:
+            errors.append(problem)
+    return Inspection(module, _sort_errors(errors), _sort_errors(warnings))
+
+
+def _find_reads_of_other_packages(module: Module) -> Iterator[RegoError]:
+    for reference in module.references:
+        path = reference.literal_path
+        is_own_package = path[: len(module.package)] == module.package
+        if path[0] == "data" and not is_own_package:
+            name = ".".join(key for key in path if isinstance(key, str))
+            message = f"{name} is undefined: a rule can read `input` and its own package only"
+            yield RegoError(module.find_line(reference), message)
+
+
+def _sort_errors(errors: Iterable[RegoError]) -> Sequence[RegoError]:
+    return sorted(set(errors), key=lambda error: (error.line, error.message))
+
+
+class _BatchEvaluator:
+    """Runs modules that have passed `Opa.inspect`. A module's *source* is its Rego text.
+
+    Several modules share one OPA process, a *batch*, each in a package of its own. If the batch
+    fails, for example because one module takes too long, each is evaluated alone, so that an error
+    in one rule doesn't affect the others.
+    """
+
+    def __init__(self, cli: OpaCli) -> None:
+        self._cli = cli
+        # These failed when evaluated alone, so they stay out of later batches.
+        self._failed_sources: set[str] = set()
+
+    async def evaluate(self, modules: Iterable[Module], input_json: str) -> dict[str, RuleResult]:
+        """Return the result of each module by its source. Raises ToolUnusable if OPA is missing."""
+        shared_batch = []
+        batches = []
+        for module in modules:
+            if module.can_rename_package and module.text not in self._failed_sources:
+                shared_batch.append(module)
+            else:
+                batches.append([module])
+
+        if shared_batch:
+            batches.append(shared_batch)
+        return await self._evaluate_batches(batches, input_json)
+
+    async def _evaluate_batches(
+        self, batches: Iterable[Sequence[Module]], input_json: str
+    ) -> dict[str, RuleResult]:
+        batch_results = await asyncio.gather(
+            *(self._evaluate_batch(batch, input_json) for batch in batches)
+        )
+        return {source: result for results in batch_results for source, result in results.items()}
+
+    async def _evaluate_batch(
+        self, modules: Sequence[Module], input_json: str
+    ) -> dict[str, RuleResult]:
+        """Evaluate modules together. If that fails, evaluate each alone."""
+        try:
+            return await self._run_in_one_process(modules, input_json)
+        except (EvaluationFailed, ProcessError) as error:
+            if len(modules) == 1:
+                source = modules[0].text
+                self._remember_failure(source)
+                return {source: RuleResult(error=describe_failure(error))}
+
+        return await self._evaluate_batches([[module] for module in modules], input_json)
+
+    def _remember_failure(self, source: str) -> None:
+        if len(self._failed_sources) >= _MAX_FAILED_SOURCES:
+            self._failed_sources.clear()
+        self._failed_sources.add(source)
+
+    async def _run_in_one_process(
+        self, modules: Sequence[Module], input_json: str
+    ) -> dict[str, RuleResult]:
+        """Return the result of each module by its source. Raises if any of them fails."""
+        renamed = modules
+        if len(modules) > 1:  # OPA would merge modules that have the same package
+            renamed = [module.with_package_prefix(f"rule{n}") for n, module in enumerate(modules)]
+
+        files = assign_file_names(module.text for module in renamed)
+        query = f"[{', '.join(map(_build_query, renamed))}]"
+        (outputs,) = await self._cli.evaluate(files, query, input_json)
+        return {
+            module.text: parse_rule_result(output["deny"], output["warn"])
+            for module, output in zip(modules, outputs, strict=True)
+        }
+
+
+def _build_query(module: Module) -> str:
+    """Return a query for the values of the module's deny and warn rules.
+
+    Its result looks like `{"deny": {"deny_root": [["a message"]]}, "warn": {"warn": []}}`. See
+    `Module.format_rule_entry` for the outer lists.
+    """
+    deny = ", ".join(map(module.format_rule_entry, module.deny_rules))
+    warn = ", ".join(map(module.format_rule_entry, module.warn_rules))
+    return '{"deny": {' + deny + '}, "warn": {' + warn + "}}"
