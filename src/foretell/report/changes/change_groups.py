@@ -8,8 +8,10 @@ A *target* (`TargetRollup`) is one deployment on one resource, such as `web` on 
 Each of these rows is a `ChangeGroup`. The new image is one `SharedChange` that both refer to.
 """
 
+import json
+import re
 from collections import Counter
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
@@ -18,7 +20,7 @@ from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.finding import Check
 from foretell.model.impact import DENIAL_RANK, RANKS, rank_by_risk
 from foretell.model.plan import TargetId
-from foretell.model.result import UNRENDERED, VALUES
+from foretell.model.result import UNRENDERED, VALUES, KindChanges
 from foretell.model.rollup import TargetRollup, is_blocked
 from foretell.model.summary import ChangeKey, ChangeKeys, TargetCategory, classify_target
 from foretell.model.summary_text import describe_changes, explain_missing_result
@@ -28,10 +30,10 @@ from foretell.report.changes.digests import (
     digest_review,
     make_status_key,
 )
-from foretell.report.changes.input_diffs import list_input_changes
 from foretell.report.changes.sentences import Fact, format_sentence, list_facts, name_objects
 from foretell.report.changes.target_status import describe_inputs
 from foretell.report.changes.updates import changes_own_settings, find_new_versions
+from foretell.text.diff.fields import FieldChange, split_path
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.wording import format_count
 
@@ -39,6 +41,9 @@ MANY_TARGETS = 20
 """With more targets, reports have a row for each change group instead of each target."""
 _RANK_WITHOUT_CHANGES = len(RANKS)  # a lower rank is more dangerous
 _PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
+
+_FILE_START = re.compile(r"^(?=--- (.*)\n\+\+\+ \1\n@@ )", re.MULTILINE)
+"""Matches the position before a file's `---` and `+++` lines, and captures the file's name."""
 
 
 def group_by_changes(targets: Sequence[TargetRollup]) -> tuple["ChangeGroup", ...]:
@@ -229,7 +234,7 @@ def _list_variants(rollup: TargetRollup) -> Iterator[ChangeVariant]:
             yield ChangeVariant(change, result.kind)
 
         if result.kind == UNRENDERED:  # there are no objects, so show the changed input files
-            for change in list_input_changes(result):
+            for change in _list_input_changes(result):
                 yield ChangeVariant(change, result.kind)
         # Skip a diff that is known to change nothing. `has_changes` is None if that is unknown.
         elif result.diff and not result.resources and result.has_changes is not False:
@@ -249,6 +254,37 @@ def _list_variants(rollup: TargetRollup) -> Iterator[ChangeVariant]:
                 impact=Impact.NONE if is_redundant else Impact.CONFIGURATION,
             )
             yield ChangeVariant(whole_diff, result.kind)
+
+
+def _list_input_changes(result: KindChanges) -> Iterator[ResourceChange]:
+    """Yield a change for each file in the result's diff, and for any text before the first.
+
+    If a chart or directory can't be rendered, its result has a diff of the changed input files
+    instead of objects. Splitting it lets a report show a file once, however many clusters read it.
+    """
+    preamble, *names_and_diffs = _FILE_START.split(result.diff or "")
+    if preamble:
+        yield _make_file_change(UNRENDERED, preamble, result.fields)
+    for name, diff in zip(names_and_diffs[::2], names_and_diffs[1::2], strict=True):
+        yield _make_file_change(name, diff, result.fields)
+
+
+def _make_file_change(name: str, diff: str, all_fields: Iterable[FieldChange]) -> ResourceChange:
+    # A field's path starts with its file, which may be quoted: `["values.yaml"].replicas`.
+    file_keys = (name, f"[{json.dumps(name, ensure_ascii=False)}]")
+    lines_after_header = diff.split("\n")[2:]
+    return ResourceChange(
+        kind="",  # not an object: see `ResourceChange.is_object`
+        name=name,
+        action=Action.MODIFY,
+        diff=diff,
+        fields=tuple(field for field in all_fields if split_path(field.path)[0] in file_keys),
+        additions=sum(line.startswith("+") for line in lines_after_header),
+        deletions=sum(line.startswith("-") for line in lines_after_header),
+        notes=("changed input",),
+        result_kind=UNRENDERED,
+        impact=Impact.CONFIGURATION,
+    )
 
 
 def _list_restarting(rollup: TargetRollup) -> set[str]:

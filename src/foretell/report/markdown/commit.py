@@ -15,11 +15,13 @@ The collapsed diffs get the space that is left. See tests/golden/commits/ for ex
 
 from collections import defaultdict
 from collections.abc import Sequence
+from itertools import groupby
 
 from foretell.model.commit import CommitReport, InventorySuggestions
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.finding import Severity
 from foretell.report.diffs.diff_groups import DiffGroup
+from foretell.report.diffs.lines import format_diff_lines
 from foretell.report.layout import MAX_ITEMS, ReportLayout
 from foretell.report.markdown.budget import (
     join_lines_within_limit,
@@ -27,7 +29,12 @@ from foretell.report.markdown.budget import (
     measure_paragraphs,
 )
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
-from foretell.report.markdown.escape import escape_inline, format_code, format_code_block
+from foretell.report.markdown.escape import (
+    escape_inline,
+    format_code,
+    format_code_block,
+    to_single_line,
+)
 from foretell.report.markdown.findings import (
     format_about,
     format_finding_lines,
@@ -35,14 +42,18 @@ from foretell.report.markdown.findings import (
     format_text,
 )
 from foretell.report.markdown.next_steps import format_next_steps
-from foretell.report.markdown.open_diffs import format_open_diffs
 from foretell.report.markdown.table import format_rows
 from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
 from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
-from foretell.text.wording import format_count, join_names
+from foretell.text.diff.hunks import sort_hunks_by_line
+from foretell.text.wording import abbreviate_hashes, format_count, join_names
 
 _MAX_UNGROUPED_DIFFS = 2
 """More collapsed diffs than this are wrapped in one `<details>` element."""
+
+_MAX_OPEN_LINES = 30
+_MAX_UNTRIMMED_LINES = 4 * _MAX_OPEN_LINES
+"""A longer diff is assumed not to fit even without its context, and isn't formatted at all."""
 
 
 def format_commit_comment(
@@ -69,7 +80,7 @@ def format_commit_comment(
         ending = f"\n{steps}\n{ending}"
     body_budget = limit - len(approvals) - len(ending)
 
-    open_diffs = format_open_diffs(layout.diffs)
+    open_diffs = _format_open_diffs(layout.diffs)
     if open_diffs and len(open_diffs) <= body_budget // 8:
         collapsed_diffs = [group for group in layout.diffs if group.is_collapsed]
     else:
@@ -82,6 +93,59 @@ def format_commit_comment(
     body = append_diffs(join_paragraphs(headline, overview), collapsed_diffs, body_budget, footer)
     # Only the approvals may have full plan hashes. One in a diff or message could be forged.
     return abbreviate_plan_hashes(body + ending) + approvals
+
+
+def _format_open_diffs(groups: Sequence[DiffGroup]) -> str:
+    """Return all diffs that aren't marked as collapsed, or "" if they exceed `_MAX_OPEN_LINES`.
+
+    They form one compact code block that is visible without a click. File headers and most context
+    lines are dropped. Each hunk header names the object and the YAML path in place of line numbers:
+
+        @@ Deployment player · containers[player] @@
+        -  image: registry.example.com/player:1.3.10
+        +  image: registry.example.com/player:1.3.11
+    """
+    lines: list[str] = []
+    for group in groups:
+        if group.is_collapsed:
+            continue
+        if group.diff.count("\n") > _MAX_UNTRIMMED_LINES:
+            return ""
+        lines += _list_compact_lines(group)
+        if len(lines) > _MAX_OPEN_LINES:
+            return ""
+    return format_code_block("\n".join(lines), "diff") if lines else ""
+
+
+def _list_compact_lines(group: DiffGroup) -> list[str]:
+    title = to_single_line(group.title)
+    diff_lines, _ = format_diff_lines(sort_hunks_by_line(group.diff))
+    texts = (line.text for line in diff_lines)
+
+    lines: list[str] = []
+    yaml_path = ""
+    for is_header, run in groupby(texts, lambda text: text.startswith("@@ ")):
+        if is_header:
+            # "@@ -8,3 +8,3 @@ spec.template.spec.containers[web]" gives " containers[web]".
+            yaml_path = next(run).partition(" @@")[2].replace("spec.template.spec.", "")
+        elif yaml_path:
+            lines += [f"@@ {title} ·{yaml_path} @@", *_trim_context(list(run))]
+        else:
+            # Without a path, only the context shows where the change is.
+            lines += [f"@@ {title} @@", *run]
+
+    if group.note:
+        lines.append(f"# {to_single_line(abbreviate_hashes(group.note))}")
+    return lines
+
+
+def _trim_context(lines: Sequence[str]) -> Sequence[str]:
+    """Keep one line of context at each end of a hunk, or none if only images change."""
+    changed = [index for index, line in enumerate(lines) if line.startswith(("+", "-"))]
+    if not changed:
+        return lines
+    margin = 0 if all(" image: " in lines[index] for index in changed) else 1
+    return lines[max(changed[0] - margin, 0) : changed[-1] + margin + 1]
 
 
 def format_overview(layout: ReportLayout, budget: int, open_diffs: str = "") -> str:

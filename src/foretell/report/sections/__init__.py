@@ -3,7 +3,7 @@
 `report/layout.py` assembles a commit's report from these, top to bottom:
 
     headline/          the first line
-    alerts.py          problems, with `findings.py`, `verdicts.py`, `deletions.py`, `diagnostics.py`
+    alerts.py          problems, with `findings.py`, `deletions.py`, `diagnostics.py`
     commit_alerts.py   missing results and removed applications
     files.py           failed plans, and changed files that no plan covers
     effects.py         restarts and downtime

@@ -1,18 +1,19 @@
 """Collect the alerts below the headline: the lines that a reviewer must not miss.
 
     Will fail on staging: Service `web` can't change its `clusterIP`     findings.py
-    Denied on prod by `two-replicas`: production needs 2                 verdicts.py
+    Denied on prod by `two-replicas`: production needs 2                 this module
     Deletes on prod: ConfigMap `web`                                     deletions.py
     Unknown on dev: the registry doesn't answer. Check the URL ...       this module
 
-This module writes the lines about planning itself: the errors and notes of the *agents* (tools such
-as Helm), and the *diagnostics* (things that a plan couldn't determine, or had to assume). A
-*target* is one deployment on one resource, such as `web` on `prod-eu`. Targets with the same
-message share a line.
+This module writes the lines about policy rules, and about planning itself: the errors and notes of
+the *agents* (tools such as Helm), and the *diagnostics* (things that a plan couldn't determine, or
+had to assume). A *target* is one deployment on one resource, such as `web` on `prod-eu`. Targets
+with the same message share a line.
 """
 
 from collections import defaultdict
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from foretell.model.changed_file import ChangedFile
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics
@@ -21,14 +22,16 @@ from foretell.model.invocation import Status
 from foretell.model.result import join_notes
 from foretell.model.rollup import TargetRollup, list_open_diagnostics
 from foretell.model.state import InvocationState
+from foretell.model.summary_text import format_denial_note
+from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.quoting import format_code
 from foretell.report.changes.sentences import join_objects, reword_titles
 from foretell.report.changes.target_status import has_render_finding
 from foretell.report.sections.deletions import list_deletion_lines
 from foretell.report.sections.diagnostics import explain_diagnostic
 from foretell.report.sections.findings import FindingLine, list_finding_lines, sort_lines
-from foretell.report.sections.verdicts import list_verdict_lines
 
 # An alert's severity sets its color and position. It doesn't block the pull request.
 _RED = Severity.FAILS  # planning ended in an error
@@ -48,7 +51,7 @@ def list_alerts(
         removed_applications: Their deleted objects are listed only if data is lost.
     """
     lines = list_finding_lines(targets, destinations, files)
-    lines += list_verdict_lines(targets, destinations)
+    lines += _list_verdict_lines(targets, destinations)
     lines += _list_error_lines(targets, destinations)
     lines += list_deletion_lines(targets, destinations, removed_applications)
     lines += _list_diagnostic_lines(targets, destinations)
@@ -56,6 +59,67 @@ def list_alerts(
 
     # Limitations that the base branch has too are listed under "About this plan" instead.
     return sort_lines(line for line in lines if not line.is_preexisting)
+
+
+class _RuleMessage(NamedTuple):
+    rule: str
+    text: str
+    severity: Severity
+
+
+def _list_verdict_lines(
+    targets: Sequence[TargetRollup], destinations: Destinations
+) -> Iterator[FindingLine]:
+    """Yield the rules' denials, then their evaluation errors, and then their warnings."""
+    for denial, where in _group_rule_messages(_list_denials, targets, destinations):
+        text = f"{where} by {format_code(denial.rule)}: {denial.text}"
+        yield FindingLine(denial.severity, "Denied", text)
+
+    for error, where in _group_rule_messages(_list_rule_errors, targets, destinations):
+        text = f"{where}: the rule {format_code(error.rule)} can't be evaluated: {error.text}"
+        yield FindingLine(error.severity, "Error", text)
+
+    for warning, where in _group_rule_messages(_list_rule_warnings, targets, destinations):
+        text = f"{where} by {format_code(warning.rule)}: {warning.text}"
+        yield FindingLine(warning.severity, "Warning", text)
+
+
+def _group_rule_messages(
+    list_messages: Callable[[Verdict], Iterable[_RuleMessage]],
+    targets: Sequence[TargetRollup],
+    destinations: Destinations,
+) -> Iterator[tuple[_RuleMessage, str]]:
+    """Yield each distinct message, with a phrase for its targets such as " in web on prod"."""
+    targets_by_message = defaultdict[_RuleMessage, list[TargetRollup]](list)
+    for rollup in targets:
+        for verdict in rollup.verdicts:
+            for message in list_messages(verdict):
+                targets_by_message[message].append(rollup)
+
+    for message, affected in targets_by_message.items():
+        yield message, destinations.locate_applications(affected)
+
+
+def _list_denials(verdict: Verdict) -> Iterator[_RuleMessage]:
+    # The built-in checks produce verdicts too, but `findings.py` reports those.
+    if verdict.status is not VerdictStatus.DENIED or verdict.is_finding:
+        return
+
+    note = format_denial_note(verdict)
+    suffix = f" ({note})" if note else ""
+    severity = Severity.FAILS if verdict.blocks else Severity.BREAKS
+    for denial in verdict.denials or (Denial("no reason given"),):
+        yield _RuleMessage(verdict.rule, denial.message + suffix, severity)
+
+
+def _list_rule_errors(verdict: Verdict) -> Iterator[_RuleMessage]:
+    if verdict.status is VerdictStatus.ERRORED:
+        yield _RuleMessage(verdict.rule, verdict.message, Severity.FAILS)
+
+
+def _list_rule_warnings(verdict: Verdict) -> Iterator[_RuleMessage]:
+    for warning in verdict.warnings:
+        yield _RuleMessage(verdict.rule, warning, Severity.BREAKS)
 
 
 def _list_error_lines(
