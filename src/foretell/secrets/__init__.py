@@ -8,8 +8,7 @@ Finding secrets           `walker` in a document, `scanner` inside a string
   by format               `credentials`, `gitleaks_rules`
   in Helm values          `tracing`, or `inputs` if the render fails or hashes them
   by position             `rotation`, for the old value of a known secret
-Finding their copies      `collector` fills a `secret_set`, `documents` parses,
-                          `locator` and `search` search
+Finding their copies      `collector` fills a `secret_set`, `documents` parses, `search` searches
 Keeping values readable   `readable`, `common_values`, `identifiers`, `references`, `privileges`,
                           `randomness`
 Marking changed secrets   `change_notes`

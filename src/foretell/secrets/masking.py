@@ -19,6 +19,7 @@ document, like Terraform's `after_sensitive`: for example, `{"auth": True}`.
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cached_property
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
@@ -26,7 +27,6 @@ from foretell.secrets.collector import Collector, SecretCollection
 from foretell.secrets.common_values import MIN_SECRET_LENGTH
 from foretell.secrets.credentials import find_credentials
 from foretell.secrets.documents import YAML_COMMENT
-from foretell.secrets.locator import SecretLocator
 from foretell.secrets.names import (
     DEFAULT_NAMES,
     SecretNames,
@@ -40,11 +40,11 @@ from foretell.secrets.readable import (
     is_object_type_field,
     may_be_object_name,
 )
-from foretell.secrets.search import Span, merge_spans
+from foretell.secrets.search import SecretIndex, Span, merge_spans
 from foretell.secrets.sensitivity import SensitiveFlags
 from foretell.secrets.tracing import RenderInputs
 from foretell.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker
-from foretell.text.encoded_text import decode_text, gunzip_text
+from foretell.text.encoded_text import decode_text, find_base64_blocks, gunzip_text
 from foretell.text.exact_json import dumps, format_json_literal, parse_json_container
 from foretell.text.nested import get_at, replace_at
 
@@ -57,6 +57,12 @@ MASKED_VALUE_PATTERN: Final = re.compile(r"\(sensitive value(?:[,:]? [a-z0-9 ]+)
 
 # The `["eu"]` in the Terraform address `aws_vpc.main["eu"]`, but not `[0]`.
 _INSTANCE_KEY: Final = re.compile(r'(\["(?>[^"\\]|\\.)*+"\])')
+
+# Helm prints numbers of this size or more with an exponent.
+_MIN_EXPONENT_NUMBER: Final = 1_000_000
+_MAX_FLOAT: Final = 1e308  # `float()` can overflow on a larger integer
+# `1234567` or `1.234567e+06`, but not `123456` or `0.1234567`.
+_LARGE_NUMBER: Final = re.compile(r"(?<![\d.])-?\d(?:(?:\.\d++)?e\+\d{1,3}+|\d{6,}+)", re.ASCII)
 
 
 class Secrets:
@@ -179,7 +185,7 @@ class _Masker(Walker):
 
     def __init__(self, collection: SecretCollection, patterns: Sequence[re.Pattern[str]]) -> None:
         super().__init__(collection.field_finder)
-        self.locator = SecretLocator(collection, patterns)
+        self.locator = _SecretLocator(collection, patterns)
         self._object_names = collection.object_names
         self._string_cache: dict[str, str] = {}
         self._keys_cache: dict[tuple[str, ...], tuple[str, ...]] = {}
@@ -305,6 +311,69 @@ class _Masker(Walker):
             return False
         is_secret = text in self.locator.secrets or self.locator.has_recognizable_secret(text)
         return may_be_object_name(text) and not is_secret and self.mask_title(text) == text
+
+
+class _SecretLocator:
+    """Searches a string or number for the secrets collected before this object was created.
+
+    A *known* secret was collected from a document, or matches a pattern that the user configured.
+    The returned spans are unordered and may overlap.
+    """
+
+    def __init__(self, collection: SecretCollection, patterns: Sequence[re.Pattern[str]]) -> None:
+        self.secrets = collection.resolve_secrets()
+        self.patterns = patterns
+        self._scan = collection.scan
+        self._index = SecretIndex(self.secrets)
+
+    def find_known_secrets(self, text: str) -> list[Span]:
+        """Return the spans of collected secrets and of matches of the configured patterns."""
+        spans = list(self._index.find_spans(text))
+        for pattern in self.patterns:
+            spans += (match.span() for match in pattern.finditer(text) if match[0])
+        return spans
+
+    def find_copies(self, text: str) -> list[Span]:
+        """Return the spans of known secrets, and of base64 or gzipped blocks that contain one.
+
+        A gzipped block that can't be read in full (`decoded is None`) counts as secret.
+        """
+        spans = self.find_known_secrets(text)
+        # Without the space, a text that is one single block wouldn't be searched.
+        for span, decoded in find_base64_blocks(f"{text} ", gunzip=True):
+            if decoded is None or self.find_known_secrets(decoded):
+                spans.append(span)
+        return spans
+
+    def find_all(self, text: str) -> list[Span]:
+        """Like `find_copies`, but also find secrets by name or format, as in `password=abc`."""
+        spans = [*self._scan(text), *self.find_known_secrets(text)]
+        for span, decoded in find_base64_blocks(text, gunzip=True):
+            if decoded is None or self._scan(decoded) or self.find_known_secrets(decoded):
+                spans.append(span)
+        return spans
+
+    def has_recognizable_secret(self, text: str) -> bool:
+        """Return whether the text would be masked even if no secrets had been collected."""
+        return self.matches_pattern(text) or bool(self._scan(text))
+
+    def matches_pattern(self, text: str) -> bool:
+        """Return whether a configured pattern occurs in the text."""
+        return any(pattern.search(text) for pattern in self.patterns)
+
+    def is_secret_number(self, number: Any) -> bool:
+        """Return whether a secret is this number, also as Helm prints it: `1.234567e+06`."""
+        if type(number) is int and str(number) in self.secrets:
+            return True
+        is_large = type(number) in (int, float) and _MIN_EXPONENT_NUMBER <= abs(number) < _MAX_FLOAT
+        return is_large and abs(float(number)) in self._secret_numbers
+
+    @cached_property
+    def _secret_numbers(self) -> set[float]:
+        """The large numbers in the secrets. Helm rounds each number of its values to a float."""
+        return {
+            abs(float(text)) for secret in self.secrets for text in _LARGE_NUMBER.findall(secret)
+        }
 
 
 def mask_credentials(text: str) -> str:

@@ -411,7 +411,7 @@ EXAMPLES = {
         ],
         ["***", "(sensitive values)"],
     ),
-    "locator._LARGE_NUMBER": search(["pin=«1234567»", "«1.234567e+06»"], ["123456", "0.1234567"]),
+    "masking._LARGE_NUMBER": search(["pin=«1234567»", "«1.234567e+06»"], ["123456", "0.1234567"]),
     "masking._INSTANCE_KEY": search(['aws_vpc.main«["eu"]»', 'x.a«["a\\"]b"]»'], ["x.a[0]"]),
     **table("names._NON_SECRET_FORMATS", NON_SECRET_NAMES),
     "names._NON_SECRET_NAME": combine(NON_SECRET_NAMES, ["_api_key_", "_db_password_"]),
