@@ -253,7 +253,7 @@ class CountingMatcher:
 
 WITH_BOUNDED_INPUT = {
     "foretell.kubernetes.diff.pairing:_VERSIONED_NAME",  # names of up to 253 characters
-    "foretell.server.store.statements:_COLUMNS",  # the package's own SQL
+    "foretell.server.store.session:_COLUMNS",  # the package's own SQL
 }
 PATTERNS = {
     name: patterns for name, patterns in find_patterns().items() if name not in WITH_BOUNDED_INPUT

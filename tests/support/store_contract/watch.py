@@ -19,7 +19,7 @@ from tests.support.waiting import TIMEOUT
 async def watch_without_polling(store: Store, id: PlanId) -> AsyncIterator[AsyncIterator[None]]:
     """Start the store's first watcher. Polling would wake it even if notifications were lost."""
     with pytest.MonkeyPatch.context() as monkeypatch:
-        monkeypatch.setattr("foretell.server.store.listener.POLL_INTERVAL", timedelta(hours=1))
+        monkeypatch.setattr("foretell.server.store.postgres.POLL_INTERVAL", timedelta(hours=1))
         async with asyncio.timeout(TIMEOUT), store.watch(id) as notifications:
             await anext(notifications)  # at the start
             await anext(notifications)  # the store is listening

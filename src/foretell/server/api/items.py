@@ -5,11 +5,15 @@ The inventory defines what Foretell plans. Its *items* are deployments, environm
 `item_parsing.py` turns a request's body into items.
 
 An item that already exists keeps its stored id, because its plans refer to that id.
+
+Replacing an inventory warns about side effects that its list of changes doesn't show. Deleting an
+item also deletes the versions that were recorded as deployed for it. Referring to a repository that
+another workspace uses stops both workspaces from planning its pull requests.
 """
 
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from pydantic import BaseModel
@@ -30,6 +34,7 @@ from foretell.inventory.load.schema import (
     PolicyModel,
     ResourceModel,
 )
+from foretell.inventory.repository import OWNER_LABEL, REPO_LABEL, find_repositories
 from foretell.model.inventory import (
     Inventory,
     InventoryItem,
@@ -37,12 +42,12 @@ from foretell.model.inventory import (
     Policy,
 )
 from foretell.model.verdict import list_rules
-from foretell.server.api.inventory_losses import find_lost_versions, find_shared_repositories
 from foretell.server.api.item_parsing import copy_with_id, parse_inventory_body, parse_item_body
 from foretell.server.api.services import Services
 from foretell.server.plans.outdated import mark_outdated
 from foretell.server.store.inventory import Workspace
 from foretell.server.store.postgres import Tx
+from foretell.text.wording import pluralize
 
 MODELS: Mapping[InventoryKind, type[BaseModel]] = {
     InventoryKind.DEPLOYMENT: DeploymentModel,
@@ -143,8 +148,8 @@ async def save_inventory(
         _reject_deleting_all_deployments(old, new)
         changes = compare_inventories(old, new)
         # Count the recorded versions first, because they are deleted with their items.
-        loss_warnings = await find_lost_versions(tx, old, new)
-        loss_warnings += await find_shared_repositories(tx, services, workspace, new)
+        loss_warnings = await _find_lost_versions(tx, old, new)
+        loss_warnings += await _find_shared_repositories(tx, services, workspace, new)
         if not dry_run:
             await _replace_inventory(tx, workspace, old=old, new=new, changes=changes)
 
@@ -159,6 +164,89 @@ def _reject_deleting_all_deployments(old: Inventory, new: Inventory) -> None:
             " plans. To do this, delete them one by one, or send DELETE to this URL."
         )
         raise InvalidRequest(message, [Problem("body", "deployments", message)])
+
+
+async def _find_lost_versions(tx: Tx, old: Inventory, new: Inventory) -> list[Problem]:
+    """Return a warning for each deleted inventory item that has recorded versions."""
+    warnings = []
+    for kind in (InventoryKind.DEPLOYMENT, InventoryKind.ENVIRONMENT, InventoryKind.RESOURCE):
+        new_items = index_items(new, kind)
+        deleted_refs_by_id = {
+            str(item.id): ref
+            for ref, item in index_items(old, kind).items()
+            if ref not in new_items
+        }
+        if not deleted_refs_by_id:
+            continue
+
+        version_counts = await tx.count_recorded_versions(list(deleted_refs_by_id))
+        for id, count in version_counts.items():
+            message = (
+                f"deleting {deleted_refs_by_id[id]} also deletes "
+                f"{pluralize(count, 'deployed version')}. If it only has a new name, record what "
+                "is deployed again"
+            )
+            warnings.append(Problem("body", str(kind), message))
+    return warnings
+
+
+async def _find_shared_repositories(
+    tx: Tx, services: Services, workspace: Workspace, new: Inventory
+) -> list[Problem]:
+    """Return a warning for each repository that another workspace refers to as well.
+
+    It doesn't name that workspace, which the caller may not be allowed to see.
+    """
+    host = services.github_host
+    if host is None:
+        return []  # without GitHub credentials, no pull requests are planned
+    if services.repositories.workspace_slugs:
+        return []  # FORETELL_GITHUB_REPOSITORIES assigns each repository to one workspace
+
+    repositories = _list_repositories(new, host)
+    shared: set[str] = set()
+    for other in await tx.list_workspaces():
+        if repositories and other.id != workspace.id:
+            shared |= repositories & _list_repositories(await tx.get_inventory(other.id), host)
+
+    warnings = []
+    for name in sorted(shared):
+        message = (
+            f"another workspace refers to the repository {name} too, so neither plans its pull "
+            "requests. Remove it from one, or ask a server admin to assign it in "
+            "FORETELL_GITHUB_REPOSITORIES"
+        )
+        warnings.append(Problem("body", "deployments", message))
+    return warnings
+
+
+def _list_repositories(inventory: Inventory, host: str) -> set[str]:
+    """Return `OWNER/NAME` of the repositories on this host that are named without a template."""
+    names = set()
+    for repository in find_repositories(_collect_configs(inventory)):
+        name = f"{repository.owner}/{repository.name}"
+        is_on_host = repository.is_same(replace(repository, host=host))  # "" matches any host
+        is_template = "{" in name
+        if is_on_host and not is_template:
+            names.add(name)
+    return names
+
+
+def _collect_configs(inventory: Inventory) -> list[object]:
+    """Return the settings that can name a repository, in a form that `find_repositories` reads."""
+    configs: list[object] = []
+    for deployment in inventory.deployments:
+        if deployment.plan.enabled is False:
+            continue
+        metadata = deployment.metadata
+        configs.append({"owner": metadata.get(OWNER_LABEL), "repo": metadata.get(REPO_LABEL)})
+        configs.append(deployment.job_agent_config)
+        if deployment.repository:
+            configs.append({"url": deployment.repository.url})
+
+    if configs:  # job agents only matter if at least one deployment is planned
+        configs += (agent.config for agent in inventory.agents)
+    return configs
 
 
 async def _replace_inventory(

@@ -2,7 +2,7 @@
 
     repository_deployments.py  finds the deployments to plan for a repository
     repository_plan.py         stores all deployments of a repository as one plan
-    repository_planner.py      plans them, at the commits that `repository_revisions.py` chooses
+    repository_planner.py      chooses the two commits to compare, and plans those deployments
     render_groups.py           groups the agent calls that one worker should run together
     retry.py                   reuses the successful results of an earlier plan
     outdated.py                finds and marks the plans whose inputs have changed

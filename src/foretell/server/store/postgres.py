@@ -9,8 +9,9 @@ The job queue is in the same database, so the plan and its job are committed tog
 """
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from collections import defaultdict
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from datetime import timedelta
 from typing import Any
 
@@ -26,14 +27,12 @@ from foretell.server.store.installation import Installation
 from foretell.server.store.inventory import Inventories
 from foretell.server.store.invocations import Invocations
 from foretell.server.store.keepalive import KEEPALIVE, enable_server_keepalive
-from foretell.server.store.listener import Listener
 from foretell.server.store.migrate import migrate_async
 from foretell.server.store.pages import Pages
 from foretell.server.store.plans import Plans
 from foretell.server.store.pull_requests import PullRequests
-from foretell.server.store.rate_limiter import PostgresRateLimiter
 from foretell.server.store.reports import Reports
-from foretell.server.store.session import Connection, Pool, translate_errors
+from foretell.server.store.session import Connection, Pool, Session, translate_errors
 from foretell.server.store.tokens import Tokens
 from foretell.system.settings import Settings
 
@@ -48,6 +47,12 @@ _CONNECTION_OPTIONS: dict[str, Any] = {
     "autocommit": True,
     **KEEPALIVE,
 }
+
+_CHANNEL = "foretell_plan"
+"""Must match the `pg_notify` calls in `sql/`."""
+POLL_INTERVAL = timedelta(seconds=2)
+"""How often `watch` yields without a notification, in case a broken connection has lost one."""
+_RECONNECT_SECONDS = 0.5
 
 
 @asynccontextmanager
@@ -113,7 +118,7 @@ class Store:
 
     def __init__(self, pool: Pool, dsn: str, clock: DatabaseClock) -> None:
         self._pool = pool
-        self._listener = Listener(
+        self._listener = _Listener(
             lambda: psycopg.AsyncConnection.connect(dsn, **_CONNECTION_OPTIONS)
         )
         self._health_check: asyncio.Future[None] | None = None
@@ -152,6 +157,105 @@ class Store:
             await asyncio.wait({self._health_check}, timeout=HEALTH_CHECK_TIMEOUT.total_seconds())
         await self._listener.close()
         await self._pool.close()
+
+
+class _Listener:
+    """Wakes the tasks that wait for a plan to change, whichever process changes it.
+
+    It listens on a dedicated connection, which the first call of `watch` opens.
+
+    Statements such as `complete_plan` call `pg_notify` with the plan's id, and PostgreSQL delivers
+    that notification when the transaction commits. Notifications are lost while the listening
+    connection is broken, so watchers also wake after each reconnect, and periodically.
+    """
+
+    def __init__(self, connect: Callable[[], Awaitable[Connection]]) -> None:
+        self._connect = connect
+        self._events_by_plan: defaultdict[str, set[asyncio.Event]] = defaultdict(set)
+        self._listen_task: asyncio.Task[None] | None = None
+
+    @asynccontextmanager
+    async def watch(self, plan_id: str) -> AsyncIterator[AsyncIterator[None]]:
+        """Provide an iterator that yields at once, and then whenever the plan may have changed."""
+        if self._listen_task is None:
+            self._listen_task = asyncio.create_task(self._listen())
+
+        event = asyncio.Event()
+        event.set()  # makes the iterator yield at once
+        self._events_by_plan[plan_id].add(event)
+        try:
+            yield self._yield_on_change(event)
+        finally:
+            self._events_by_plan[plan_id].discard(event)
+            if not self._events_by_plan[plan_id]:
+                del self._events_by_plan[plan_id]
+
+    async def close(self) -> None:
+        """Stop listening."""
+        if self._listen_task is not None:
+            self._listen_task.cancel()
+            with suppress(asyncio.CancelledError):
+                await self._listen_task
+            self._listen_task = None
+
+    async def _yield_on_change(self, event: asyncio.Event) -> AsyncIterator[None]:
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(POLL_INTERVAL.total_seconds()):
+                    await event.wait()
+            # Clear before yielding, so that a change while the caller reads the plan isn't missed.
+            event.clear()
+            yield
+
+    async def _listen(self) -> None:
+        """Forward notifications until canceled, and reconnect after any database error."""
+        while True:
+            with suppress(psycopg.Error):
+                async with await self._connect() as connection:
+                    await enable_server_keepalive(connection)
+                    await connection.execute(f"LISTEN {_CHANNEL}".encode())
+                    # Anything may have changed while there was no connection.
+                    self._wake(*self._events_by_plan)
+                    async for notification in connection.notifies():
+                        self._wake(notification.payload)
+            await asyncio.sleep(_RECONNECT_SECONDS)
+
+    def _wake(self, *plan_ids: str) -> None:
+        for plan_id in plan_ids:
+            for event in self._events_by_plan.get(plan_id, ()):
+                event.set()
+
+
+class PostgresRateLimiter:
+    """A rate limiter that all workers share. It has a row per key and uses the database's clock.
+
+    The statements are in `sql/rate_limit.sql`.
+    """
+
+    def __init__(
+        self, pool: Pool, *, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
+    ) -> None:
+        self._pool = pool
+        self._sleep = sleep
+
+    async def acquire(self, key: str, *, per_second: float, burst: int = 1) -> None:
+        """Wait until the rate limit allows one call, without holding a connection."""
+        interval = timedelta(seconds=1 / per_second)
+        params = {"name": key, "interval": interval, "burst_window": (burst - 1) * interval}
+        async with translate_errors(), self._pool.connection() as connection:
+            session = Session(connection)
+            delay: timedelta = await session.fetch_value("reserve_call", params)
+            await session.commit()
+
+        if delay > timedelta():
+            await self._sleep(delay.total_seconds())
+
+    async def pause(self, key: str, delay: timedelta) -> None:
+        """Block all calls with this key for `delay`."""
+        async with translate_errors(), self._pool.connection() as connection:
+            session = Session(connection)
+            await session.execute("block_calls", {"name": key, "delay": delay})
+            await session.commit()
 
 
 class _ShieldedPool(AsyncConnectionPool[Connection]):

@@ -16,7 +16,8 @@ import psycopg
 import pytest
 
 from foretell.errors import Unavailable
-from foretell.server.store.embedded import EmbeddedPostgres, accounts, binaries
+from foretell.server.store.embedded import EmbeddedPostgres, accounts
+from foretell.server.store.embedded import server as server_module
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow
@@ -264,7 +265,7 @@ async def test_a_cluster_of_another_version_is_not_changed(used_directory: Path)
 async def test_missing_binaries_for_this_platform_are_an_error_with_a_solution(
     monkeypatch: pytest.MonkeyPatch, directory: Path
 ) -> None:
-    monkeypatch.setattr(binaries, "PACKAGE", "no_such_package")
+    monkeypatch.setattr(server_module, "PACKAGE", "no_such_package")
     with pytest.raises(Unavailable, match="FORETELL_DATABASE_URL"):
         await EmbeddedPostgres(directory).start()
 
@@ -305,8 +306,8 @@ class TestAsRoot:
         private_directory = directory / "closed"
         private_directory.mkdir(mode=0o700)
         inside = private_directory / "site-packages"
-        inside.symlink_to(binaries.find_bin_dir().parent.parent.parent)
-        monkeypatch.setattr(binaries, "_is_accessible", lambda *_: False)
+        inside.symlink_to(server_module.find_bin_dir().parent.parent.parent)
+        monkeypatch.setattr(server_module, "_is_accessible", lambda *_: False)
         async with EmbeddedPostgres(directory / "d", ephemeral=True) as dsn:
             assert await is_reachable(dsn)
             tool = os.readlink(f"/proc/{read_server_pid(directory / 'd')}/exe")

@@ -6,7 +6,7 @@ from pathlib import Path
 import psycopg
 
 import foretell.server.store
-from foretell.server.store.statements import load_statements
+from foretell.server.store.session import load_statements
 
 PACKAGE = Path(foretell.server.store.__file__).parent
 PARAMETER = re.compile(rb"%\((\w+)\)s")

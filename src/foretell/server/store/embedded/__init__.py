@@ -3,8 +3,8 @@
 People can then try the server without installing a database. Several processes can share one
 embedded server, and the last one stops it. `reaper.py` stops it if they were all killed.
 
-Start reading at `server.py`. `cluster.py` runs PostgreSQL's binaries, `pid_file.py` reads its
-state, `locks.py` coordinates the processes, and `accounts.py` determines who can connect.
+Start reading at `server.py`. `cluster.py` runs PostgreSQL's binaries, `locks.py` coordinates the
+processes, and `accounts.py` determines who can connect.
 """
 
 from foretell.server.store.embedded.server import EmbeddedPostgres

@@ -32,7 +32,7 @@ from foretell.server.store.embedded.accounts import (
 )
 from foretell.server.store.embedded.advice import suggest_fix
 from foretell.server.store.embedded.locks import POLL_SECONDS, open_usage_lock
-from foretell.server.store.embedded.pid_file import read_pid_file
+from foretell.server.store.embedded.reaper import is_server_process
 from foretell.system.isolation.daemon import Account, Daemon, spawn
 
 # Long enough for PostgreSQL to replay its write-ahead log after a crash.
@@ -50,6 +50,9 @@ SERVER_SETTINGS = (
 )
 # The tests' cluster doesn't have to survive a power outage.
 EPHEMERAL_SETTINGS = ("fsync=off", "full_page_writes=off")
+
+STATUS_LINE = 7
+"""The index of the line in `postmaster.pid` with "starting" or "ready". The pid is at index 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,6 +217,44 @@ class Cluster:
             f"The embedded database in {self.postgres_dir} could not {action}: "
             f"{output.strip() or 'no output'}\n{suggest_fix(output)}"
         )
+
+
+@dataclass(frozen=True, slots=True)
+class PidFile:
+    """`postmaster.pid` at one moment, so that its pid and its status belong to the same server.
+
+    A killed server leaves that file behind, so its pid is always checked against the running
+    processes.
+
+    Source: PostgreSQL 18, `src/include/utils/pidfile.h`.
+
+    Attributes:
+        lines: Empty if the file doesn't exist.
+    """
+
+    path: Path
+    lines: list[str]
+
+    def find_running_pid(self) -> int | None:
+        """Return the pid of the server, or None if the file is missing or stale."""
+        if not self.lines or not self.lines[0].isdecimal():
+            return None
+        pid = int(self.lines[0])
+        return pid if pid and is_server_process(pid, self.path.parent) else None
+
+    def is_ready(self) -> bool:
+        """Return whether the server is running and has finished starting."""
+        status = self.lines[STATUS_LINE].strip() if len(self.lines) > STATUS_LINE else ""
+        return status == "ready" and self.find_running_pid() is not None
+
+
+def read_pid_file(pgdata: Path) -> PidFile:
+    """Return the current content of `postmaster.pid` in the data directory `pgdata`."""
+    path = pgdata / "postmaster.pid"
+    try:
+        return PidFile(path, path.read_text().split("\n"))
+    except FileNotFoundError:
+        return PidFile(path, [])
 
 
 async def _wait_until(condition: Callable[[], bool], seconds: float) -> None:

@@ -3,7 +3,7 @@
 -- two, `anchor` is the invocation's row, and `part` is the row of any of its results.
 --
 -- `position` orders an invocation's results, and `place` a target's invocations. `current` is NULL
--- until a row has a result. `@NAME` and `-- name:` are explained in ../statements.py.
+-- until a row has a result. `@NAME` and `-- name:` are explained in ../session.py.
 --
 -- Invocations commit asynchronously. A database crash can lose their last writes, together with the
 -- jobs. The agent is then called with an earlier state, which its contract allows. The commit that
