@@ -1,10 +1,10 @@
 """Read git repositories whose content may be hostile, without changing them.
 
 Start reading at `checkouts.py`, which gives each commit a read-only directory in the cache. It
-fetches with `mirrors.py`, queries with `local.py`, and writes the files with `extract.py`.
-`versions.py` chooses the commit for a deployed or proposed version, and `merge.py` computes the
-merge of a pull request. `changes.py` queries a local repository without a checkout. All of them
-run git through `command.py`, which turns off hooks and the machine's configuration.
+fetches with `mirrors.py`, and queries with `local.py`. `versions.py` chooses the commit for a
+deployed or proposed version, and `merge.py` computes the merge of a pull request. `changes.py`
+queries a local repository without a checkout. All of them run git through `command.py`, which turns
+off hooks and the machine's configuration.
 """
 
 from foretell.system.git.checkouts import Checkouts

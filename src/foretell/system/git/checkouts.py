@@ -14,7 +14,7 @@ Repositories and revisions can come from a pull request, so this module ensures 
 
 - `resolve` and `check_out` reject a revision that git could take for an option. Methods that take
   commit ids expect results of `resolve`.
-- Checking out a commit runs no filter or hook of the repository (`extract.py`).
+- Checking out a commit runs no filter or hook of the repository (`_extract_commit`).
 - On a server, a local repository can't lead to git objects outside of the allowed directories
   (`_find_objects_dir`).
 - Files fetched with one set of credentials aren't returned for another (`make_directory_name`).
@@ -36,14 +36,15 @@ from typing import Final
 from foretell.errors import AgentRejected
 from foretell.system import tree
 from foretell.system.cache import MIN_EVICTION_AGE, NO_CACHE_LIMIT, CacheLimit
-from foretell.system.git.extract import extract_commit
+from foretell.system.git.command import make_repository_with_alternates, run_git
 from foretell.system.git.local import LocalRepository
 from foretell.system.git.merge import merge_commits
 from foretell.system.git.mirrors import Mirrors, make_directory_name
 from foretell.system.isolation.process import EMPTY_ENV
 from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.network import UNRESTRICTED, Network
-from foretell.system.tree import is_inside_any, safe_join_tree
+from foretell.system.output import tail
+from foretell.system.tree import is_inside_any, publish_read_only, safe_join_tree
 from foretell.text.urls import Url, UrlOrPath
 
 FULL_SHA: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
@@ -57,6 +58,12 @@ _PRUNE_INTERVAL: Final = timedelta(hours=1)
 _UNUSED_TTL: Final = timedelta(days=7)
 _MAX_DIRECTORIES: Final = 500
 _WORKTREE_COPIES: Final = "worktree"
+
+# A small repository can expand to a huge checkout (a "git bomb"), so limit its bytes and files.
+MAX_TREE_BYTES: Final = 1024**3
+MAX_FILES: Final = 200_000
+_MAX_DEPTH: Final = 200
+"""Python 3.11 can't walk or delete about 1,000 nested directories."""
 
 
 class RevisionNotFound(AgentRejected):
@@ -304,8 +311,69 @@ class Checkouts:
     ) -> None:
         await self._prune_if_due()
         await self._cache_limit.evict_if_full()
-        await extract_commit(
+        await _extract_commit(
             objects_dir, sha, directory, repository_name=str(repository), env=self._env
+        )
+
+
+async def _extract_commit(
+    objects_dir: Path, sha: str, directory: Path, *, repository_name: str, env: Mapping[str, str]
+) -> None:
+    """Create the read-only `directory`. Raises AgentRejected if the commit is missing or too large.
+
+    A checkout in the commit's own repository would be unsafe: its config and attributes could make
+    git run arbitrary programs. So the checkout uses a temporary repository that only shares the
+    objects. The size is checked before any file is written, and the directory appears only when
+    it's complete.
+
+    Args:
+        objects_dir: The git object directory that has the commit, such as `.git/objects`.
+        repository_name: Only for messages.
+    """
+    with make_staging_dir(directory.parent) as staging_dir:
+        git_dir = staging_dir / "git"
+        content = staging_dir / "tree"
+        make_repository_with_alternates(git_dir, objects_dir, sha)
+        content.mkdir()
+
+        listing = await run_git(f"--git-dir={git_dir}", "ls-tree", "-r", "-l", "-z", sha, env=env)
+        if listing.returncode != 0:
+            raise AgentRejected(f"revision {sha} not found in {repository_name}")
+        commit_name = f"commit {sha} of {repository_name}"
+        _check_tree_listing(listing.stdout, commit_name)
+
+        location = (f"--git-dir={git_dir}", f"--work-tree={content}")
+        for command in (("read-tree", sha), ("checkout-index", "--all", "--quiet")):
+            completed = await run_git(*location, *command, env=env)
+            if completed.returncode != 0:
+                raise AgentRejected(f"cannot check out {commit_name}: {tail(completed.stderr)}")
+
+        await asyncio.to_thread(publish_read_only, content, directory)
+
+
+def _check_tree_listing(listing: bytes, commit_name: str) -> None:
+    """Raise AgentRejected if a commit is too deep, incomplete or too large to check out.
+
+    `listing` is the output of `git ls-tree -r -l -z`, with entries `MODE TYPE ID SIZE<TAB>PATH`.
+    SIZE is `-` for a submodule, and `BAD` for a file whose content the clone lacks.
+    """
+    entries = listing.split(b"\0")
+    if any(entry.count(b"/") > _MAX_DEPTH for entry in entries):
+        raise AgentRejected(f"{commit_name} nests directories deeper than {_MAX_DEPTH} levels")
+
+    sizes = [entry.split(maxsplit=4)[3] for entry in entries if entry]
+    if b"BAD" in sizes:
+        path = entries[sizes.index(b"BAD")].partition(b"\t")[2].decode(errors="replace")
+        raise AgentRejected(
+            f"cannot check out {commit_name}: the clone lacks the content of {path}. "
+            "Clone it again, without `--filter`"
+        )
+
+    total_bytes = sum(int(size) for size in sizes if size != b"-")
+    if len(sizes) > MAX_FILES or total_bytes > MAX_TREE_BYTES:
+        raise AgentRejected(
+            f"{commit_name} is too large: it has {len(sizes):,} files with {total_bytes:,} bytes, "
+            f"and the limit is {MAX_FILES:,} files with {MAX_TREE_BYTES:,} bytes"
         )
 
 
