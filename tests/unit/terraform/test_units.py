@@ -15,8 +15,7 @@ from foretell.terraform.graph.unit_configs import MAX_CONFIGS
 from foretell.terraform.graph.units import Unit
 from foretell.terraform.stack import Stack
 from foretell.terraform.stack_search import read_stack
-from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit
-from foretell.terraform.terragrunt.rewrite import rewrite_config
+from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit, rewrite_config
 
 UNIT = "live/dev/app/terragrunt.hcl"
 FILES = {

@@ -29,6 +29,7 @@ from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import Done, Outcome, Unsupported
 from foretell.system.network import Network
+from foretell.system.quiet import get_log
 from foretell.terraform.cloud.archive import ArchiveCache, digest_run_files
 from foretell.terraform.cloud.client import CloudClient, make_http_client
 from foretell.terraform.cloud.config import CONFIG, ORGANIZATION_CONFIG, OrganizationConfig
@@ -37,10 +38,10 @@ from foretell.terraform.cloud.follow_run import cancel_run, follow_run
 from foretell.terraform.cloud.invocation import CloudInvocation, InvocationSecrets
 from foretell.terraform.cloud.progress import CreatedRuns, read_progress
 from foretell.terraform.cloud.rate_limit import RateLimit
+from foretell.terraform.cloud.run import MESSAGE_MARKER, Run, parse_invocation_id
 from foretell.terraform.cloud.run_queue import RunQueue
 from foretell.terraform.cloud.settings import TerraformCloudSettings
 from foretell.terraform.cloud.signed_urls import SignedUrlClient
-from foretell.terraform.cloud.sweep import sweep_organization
 from foretell.terraform.plan.hash import choose_plan_key
 from foretell.terraform.repositories import Repositories
 from foretell.text.urls import parse_url
@@ -164,7 +165,7 @@ class TerraformCloudAgent(Agent):
         if not self._try_start_sweep(org_config):
             return Leftovers()
         with mask_errors([org_config.token]):
-            return await sweep_organization(
+            return await _sweep_organization(
                 self._get_client(org_config.address, org_config.token),
                 org_config,
                 self._installation_id,
@@ -233,3 +234,58 @@ class TfeAgent(TerraformCloudAgent):
 def _shorten_digest(digest: str) -> str:
     """Return the first 16 hex digits of a digest, without its scheme."""
     return digest.partition(":")[2][:16]
+
+
+async def _sweep_organization(
+    client: CloudClient,
+    org_config: OrganizationConfig,
+    installation_id: str,
+    *,
+    created_before: datetime,
+    running_ids: frozenset[InvocationId],
+) -> Leftovers:
+    """Cancel the active runs that this Foretell installation started and no longer needs.
+
+    Normally the agent cancels a run as soon as its plan is no longer needed. A sweep finds the rest
+    by their message, which names the Foretell installation and the invocation (see `run.py`). Runs
+    with any other message are never canceled.
+
+    Skips the runs of the invocations in `running_ids`, and runs created after `created_before`.
+    """
+    path = f"organizations/{org_config.organization}"
+    orphans = [
+        run
+        async for run in client.list_runs(path, MESSAGE_MARKER, only_active=True)
+        if _is_orphaned(run, installation_id, running_ids)
+        and _was_created_before(run, created_before)
+    ]
+
+    uncanceled_ids = []
+    for run in orphans:
+        if not await cancel_run(client, run.id, force=org_config.force_cancel):
+            uncanceled_ids.append(run.id)
+
+    for run_id in uncanceled_ids:
+        get_log().warning(
+            "terraform_cloud.not_canceled",
+            run=run_id,
+            hint="force-cancel it, or set forceCancel in the agent's config",
+        )
+    return Leftovers(len(orphans) - len(uncanceled_ids), tuple(uncanceled_ids))
+
+
+def _is_orphaned(run: Run, installation_id: str, running_ids: frozenset[InvocationId]) -> bool:
+    """Return whether this installation started the run, no longer needs it, and can cancel it."""
+    invocation_id = parse_invocation_id(run.message, installation_id)
+    if invocation_id is None or InvocationId(invocation_id) in running_ids or run.has_ended:
+        return False
+
+    # A run that is already being canceled needs nothing more, until it can be force-canceled.
+    return run.force_cancelable or not run.is_canceling
+
+
+def _was_created_before(run: Run, cutoff: datetime) -> bool:
+    try:
+        return datetime.fromisoformat(run.created_at) <= cutoff
+    except (ValueError, TypeError):  # the timestamp is missing or has no time zone
+        return False

@@ -8,7 +8,6 @@ apply. It has two callers: `job.run_job` in a Kubernetes Job of the operator, an
     job            Prepare the files and the environment in a Job's pod.
     approved       Prepare a clean, confined copy of a stack for `foretell apply`.
     apply_inputs   The inputs of that apply, including what was approved.
-    after_init     Record what `init` has set up for it, and select its state.
     review         Decide whether its plan may be applied.
     state          Make sure that it uses the right state, and doesn't lose it.
     masking        Keep secrets out of the log and the result.

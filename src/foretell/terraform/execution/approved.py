@@ -27,18 +27,20 @@ from typing import Final
 
 from msgspec import structs
 
+from foretell.errors import AgentRejected
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.scratch import make_staging_dir, make_tool_tmp_dir
 from foretell.terraform.driver import Terraform
-from foretell.terraform.execution.after_init import finish_setup
-from foretell.terraform.execution.apply_inputs import ApprovedApply
+from foretell.terraform.execution import state
+from foretell.terraform.execution.apply_inputs import ApprovedApply, MergedStack
 from foretell.terraform.execution.masking import Masker
 from foretell.terraform.execution.operations import (
     Operation,
     RequireReview,
     RootModule,
     RunControl,
+    RunFailed,
     Runner,
     RunOptions,
     RunRequest,
@@ -57,6 +59,7 @@ from foretell.terraform.execution.state import (
     keep_errored_state,
 )
 from foretell.terraform.hcl import format_backend_config
+from foretell.terraform.installation import read_installation
 from foretell.terraform.isolation import (
     NOT_ISOLATED,
     allow_writing,
@@ -65,10 +68,11 @@ from foretell.terraform.isolation import (
     list_git_directories,
 )
 from foretell.terraform.missing_content import require_content
+from foretell.terraform.plan.approval import StackSetup
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.remainder import ChangePattern, make_patterns
 from foretell.terraform.stack import DATA_DIR
-from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit
+from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy, UnitTools, prepare_unit
 
 _TOOL_VARIABLE: Final = re.compile(r"HOME|T[FG]_\w+|AZURE_CONFIG_DIR|CLOUDSDK_CONFIG")
 """Of all the variables of a job, these name the directories that Terraform may have to write to."""
@@ -134,7 +138,7 @@ async def apply_approved(
             control.log(f"warning: {NOT_ISOLATED}")
 
         async def start_review(terraform: Terraform) -> ApprovalReview:
-            installation = await finish_setup(apply, unit, masker, terraform)
+            installation = await _finish_setup(apply, unit, masker, terraform)
             return ApprovalReview(
                 apply=apply,
                 installation=installation,
@@ -222,6 +226,76 @@ def _prepare_options(apply: ApprovedApply, work: Path) -> RunOptions:
     file = work / "backendConfig"  # In an argument, `ps` would show the values.
     file.write_text(format_backend_config(apply.merged.backend_config), encoding="utf-8")
     return replace(apply.options, backend_config=(str(file),))
+
+
+async def _finish_setup(
+    apply: ApprovedApply, unit: UnitCopy | None, masker: Masker, terraform: Terraform
+) -> StackSetup:
+    """Select the state, add a unit's secrets to `masker`, and return the installation.
+
+    This runs between `init` and `plan`. The *installation* is the backend, providers and modules
+    that `init` has set up. It must be read before `plan`, whose code can change those files.
+    """
+    installation = _read_installation(apply, terraform)
+    if unit:
+        installation = await _evaluate_unit(unit, installation, terraform)
+        masker.add_secrets(unit.read_secrets())
+        if not installation.backend.type:
+            message = "the unit has no backend, so its state would be lost: add `remote_state`"
+            raise RunFailed(ErrorKind.BLOCKED, message)
+
+    backend = installation.backend
+    if apply.merged:
+        if backend.relative_state_path:
+            message = (
+                "the state is a file in the checkout, which this job would lose: add a backend"
+            )
+            raise RunFailed(ErrorKind.BLOCKED, message)
+        state_directory = state.find_state_directory(backend, apply.directory)
+        await _select_workspace(apply.merged, terraform, state_directory)
+    elif apply.stack and backend.relative_state_path:
+        await state.use_state_of_work_tree(terraform, backend, apply.directory)
+    return installation
+
+
+def _read_installation(apply: ApprovedApply, terraform: Terraform) -> StackSetup:
+    data_dir = state.get_data_dir(terraform.directory, terraform.environment)
+    if apply.merged:
+        workspace = apply.merged.workspace
+    else:
+        workspace = state.find_workspace(data_dir, terraform.environment)
+
+    # In a confined copy, all modules have to be inside. Otherwise they may be anywhere.
+    confinement = terraform.limits.confinement
+    top = confinement.work if confinement and apply.stack else None
+    try:
+        return read_installation(terraform.directory, data_dir, workspace, top or Path("/"))
+    except AgentRejected as error:
+        raise RunFailed(ErrorKind.BLOCKED, error.message) from error
+
+
+async def _evaluate_unit(
+    unit: UnitCopy, installation: StackSetup, terraform: Terraform
+) -> StackSetup:
+    """Return the installation with the unit's backend, source and hooks."""
+    try:
+        await unit.evaluate(terraform)
+        unit.check_module()
+        return unit.complete_setup(installation)
+    except AgentRejected as error:
+        step = EXCLUDED if error.reason == EXCLUDED else None
+        raise RunFailed(ErrorKind.BLOCKED, error.message, step) from error
+
+
+async def _select_workspace(
+    merged: MergedStack, terraform: Terraform, state_directory: Path | None
+) -> None:
+    if not merged.workspace:
+        return
+    if refusal := merged.ambiguity_if_no_state:  # Never create the workspace of a guess.
+        await state.select_existing_workspace(terraform, merged.workspace, refusal)
+    else:
+        await state.select_or_create_workspace(terraform, merged.workspace, state_directory)
 
 
 def _correct_unit_result(result: RunResult, unit: UnitCopy, masker: Masker) -> RunResult:

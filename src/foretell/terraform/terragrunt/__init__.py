@@ -1,8 +1,8 @@
 """Run a Terragrunt unit as if it were a Terraform root module (ADR 36).
 
-`copy.py` prepares a private copy of the unit's files. It turns off mock outputs with `rewrite.py`,
-and installs `wrapper.py`, which translates between Terraform's command line and Terragrunt.
-`graph/units.py` finds the files that a unit reads.
+`copy.py` prepares a private copy of the unit's files. It turns off mock outputs, and installs
+`wrapper.py`, which translates between Terraform's command line and Terragrunt. `graph/units.py`
+finds the files that a unit reads.
 
 Terragrunt runs a pull request's hooks and `run_cmd` calls. Start reading at `copy.py`, which states
 the rules that follow from that.

@@ -15,8 +15,8 @@ these. The isolation contains that code, not this module. The rules here are:
 - What a command leaves behind is untrusted. In isolation, links that leave `work` are disabled
   after each command (`system/isolation/links.py`). Call `check_module` after `init`, and before
   `complete_setup`, which reads the directory that `module` points to.
-- Terragrunt uses no mock outputs (`rewrite.py`), and inherited `TG_…` variables can't select other
-  units or bypass the wrapper.
+- Terragrunt uses no mock outputs (`rewrite_config`), and inherited `TG_…` variables can't select
+  other units or bypass the wrapper.
 """
 
 import json
@@ -24,7 +24,7 @@ import os
 import posixpath
 import shutil
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -37,13 +37,14 @@ from foretell.system.tree import safe_join
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.driver import Terraform
 from foretell.terraform.graph.outputs import PlannedOutputs
+from foretell.terraform.graph.syntax import HclBlock, parse_file
+from foretell.terraform.graph.unit_dependencies import find_read_outputs
 from foretell.terraform.graph.units import UNIT_FILE, Unit
 from foretell.terraform.installation import LOCK_FILE
 from foretell.terraform.plan.approval import LOCAL_BACKEND, StackSetup, StateBackend
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.stack import DATA_DIR, Stack, digest_directory
 from foretell.terraform.terragrunt import wrapper
-from foretell.terraform.terragrunt.rewrite import rewrite_config
 from foretell.text.nested import find_strings, get_map
 from foretell.text.wording import join_names
 
@@ -75,6 +76,10 @@ EXCLUDED: Final = "excluded"
 """The reason of the error for a unit that Terragrunt doesn't deploy."""
 UNSUPPORTED: Final = "unsupported"
 """The reason of the error for a unit with a `problem`."""
+
+_MOCK_COMMANDS: Final = "mock_outputs_allowed_terraform_commands"
+_NO_COMMAND: Final = '["none"]'
+"""A command that doesn't exist, because an empty list would allow mocks for all commands."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -354,6 +359,80 @@ def _rewrite_configs(stack: Stack, tree: Path, terragrunt: TerraformCli) -> None
         if any(word in text for word in ("dependency", *unset)):
             path = str(file.relative_to(tree))
             file.write_text(rewrite_config(path, text, texts_with_dependencies, unset), "utf-8")
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class _Edit:
+    """Replaces the bytes from `start` to `end` with `text`."""
+
+    start: int
+    end: int
+    text: str
+
+
+def rewrite_config(path: str, text: str, all_texts: Sequence[str], unset: Sequence[str]) -> str:
+    """Return the text of a file with mocks turned off.
+
+    If a dependency has no outputs yet, Terragrunt can use its `mock_outputs` instead, and the plan
+    then shows values that will never be applied. The invariant: no `dependency` block of the copy
+    allows mocks for any command. For example:
+
+        dependency "vpc" {
+          mock_outputs_allowed_terraform_commands = ["none"]     added or replaced
+          skip_outputs = true                                    only if no file reads an output
+          config_path  = "../vpc"
+        }
+
+    Added lines shift the line numbers in Terragrunt's errors (ADR 36).
+
+    Args:
+        path: The file's path, for the error message.
+        all_texts: The files that may read the outputs of this file's dependencies.
+        unset: Top-level attributes to set to `null`, if the file has them.
+
+    Raises:
+        AgentRejected: The file may have mocks, but can't be parsed.
+    """
+    body = parse_file(text)
+    is_json = text.lstrip().startswith("{")  # the grammar accepts JSON, but finds no blocks in it
+    if body is None or is_json:
+        if "mock_outputs" in text:
+            raise AgentRejected(f"{path} is not valid HCL: check it with `terragrunt hcl validate`")
+        return text
+
+    edits = []
+    for name in unset:
+        if name in body.attributes:
+            edits += _set_attribute(body, name, "null")
+
+    for block in body.blocks:
+        if block.type == "dependency" and block.labels and block.attributes:
+            edits += _set_attribute(block, _MOCK_COMMANDS, _NO_COMMAND)
+            if find_read_outputs(all_texts, block.labels[0]) == frozenset():  # None means any
+                edits += _set_attribute(block, "skip_outputs", "true")
+    return _apply_edits(text, edits)
+
+
+def _set_attribute(block: HclBlock, name: str, value: str) -> list[_Edit]:
+    """Replace an attribute's value, or add the attribute before the block's first one."""
+    if node := block.attributes.get(name):
+        return [_Edit(node.start_byte, node.end_byte, value)]
+
+    first = next(iter(block.attributes.values())).parent
+    assert first, "a value is a part of its attribute"
+    # A block on one line may only have one attribute, so the line breaks unfold it.
+    return [
+        _Edit(first.start_byte, first.start_byte, f"\n{name} = {value}\n"),
+        _Edit(first.end_byte, first.end_byte, "\n"),
+    ]
+
+
+def _apply_edits(text: str, edits: Iterable[_Edit]) -> str:
+    content = text.encode()
+    # From the end, so that an edit doesn't move the offsets of the remaining ones.
+    for edit in sorted(edits, reverse=True):
+        content = content[: edit.start] + edit.text.encode() + content[edit.end :]
+    return content.decode()
 
 
 def _copy_ignored_states(unit: Unit, checkout: Path, tree: Path) -> None:
