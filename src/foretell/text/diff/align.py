@@ -10,9 +10,8 @@ from collections import deque
 from typing import Any, Final
 
 from foretell.text.diff.matching import measure_common_ends
-from foretell.text.diff.similarity import measure_similarity
 from foretell.text.diff.subsequence import find_longest_increasing
-from foretell.text.exact_json import dump_canonical, is_same_value
+from foretell.text.exact_json import dump_canonical, is_same_value, parse_json_container
 
 Pairing = list[tuple[int | None, int | None]]
 """(old index, new index) of each element. An added one has no old index, a removed one no new."""
@@ -30,6 +29,9 @@ _MIN_RENAME_SIMILARITY: Final = 0.75
 """Two objects with different names match only if this fraction of their other fields is equal."""
 _MAX_COMPARISONS: Final = 10_000
 """Matching by similarity is skipped if it would compare more pairs of elements than this."""
+
+_MAX_LINES: Final = 2000
+"""When two texts are compared, everything after this many lines counts as a single line."""
 
 
 def align(old: list[Any], new: list[Any]) -> Pairing:
@@ -134,7 +136,7 @@ def _match_by_similarity(
     candidates = []
     for i, old_element in old.items():
         for j, new_element in new.items():
-            similarity = measure_similarity(old_element, new_element)
+            similarity = _measure_similarity(old_element, new_element)
             if similarity >= _MIN_SIMILARITY and _are_names_compatible(old_element, new_element):
                 candidates.append((-similarity, i, j))
 
@@ -158,7 +160,7 @@ def _match_by_position(old: _Unmatched, new: _Unmatched, constant_keys: set[str]
 
     matches = {}
     for i, j in zip(old, new, strict=True):
-        if measure_similarity(old[i], new[j]) == 0:
+        if _measure_similarity(old[i], new[j]) == 0:
             continue
         if _are_names_compatible(
             _omit_keys(old[i], constant_keys), _omit_keys(new[j], constant_keys)
@@ -175,8 +177,58 @@ def _are_names_compatible(old: object, new: object) -> bool:
     if name_key is None or is_same_value(old[name_key], new[name_key]):
         return True
 
-    similarity = measure_similarity(_omit_keys(old, {name_key}), _omit_keys(new, {name_key}))
+    similarity = _measure_similarity(_omit_keys(old, {name_key}), _omit_keys(new, {name_key}))
     return similarity >= _MIN_RENAME_SIMILARITY
+
+
+def _measure_similarity(old: object, new: object) -> float:
+    """Return the fraction of fields or lines that are equal, from 0 to 1.
+
+    Only maps, multiline strings and strings with a JSON object are compared. Other values score 0.
+
+    >>> _measure_similarity({"port": 80, "protocol": "TCP"}, {"port": 81, "protocol": "TCP"})
+    0.5
+    """
+    match old, new:
+        case dict(), dict():
+            return _measure_field_similarity(old, new)
+        case str(), str():
+            return _measure_text_similarity(old, new)
+        case _:
+            return 0
+
+
+def _measure_text_similarity(old: str, new: str) -> float:
+    """Return the fraction of lines, or of JSON fields, that two strings have in common."""
+    if "\n" in old and "\n" in new:
+        old_lines = set(old.split("\n", _MAX_LINES)) - {""}
+        new_lines = set(new.split("\n", _MAX_LINES)) - {""}
+        return len(old_lines & new_lines) / max(len(old_lines), len(new_lines), 1)
+
+    old_json = parse_json_container(old)
+    new_json = parse_json_container(new)
+    if isinstance(old_json, dict) and isinstance(new_json, dict):
+        return _measure_field_similarity(old_json, new_json)
+    return 0
+
+
+def _measure_field_similarity(old: dict[str, Any], new: dict[str, Any]) -> float:
+    """Return the fraction of non-empty fields that are equal in both objects.
+
+    A field with similar values, such as two partly equal maps, counts as partly equal.
+    """
+    old = _remove_empty_fields(old)
+    new = _remove_empty_fields(new)
+    score = sum(
+        1 if is_same_value(value, new[key]) else _measure_similarity(value, new[key])
+        for key, value in old.items()
+        if key in new
+    )
+    return score / max(len(old), len(new), 1)
+
+
+def _remove_empty_fields(mapping: dict[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in mapping.items() if value not in (None, "", [], {})}
 
 
 def _find_constant_keys(elements: list[Any]) -> set[str]:

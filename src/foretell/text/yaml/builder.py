@@ -11,6 +11,8 @@ values in it, and each alias counts the size of its value toward `YamlLimits.ali
 This code runs for every scalar of every manifest, so measure before you add a call.
 """
 
+import base64
+import binascii
 import math
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -36,7 +38,6 @@ from foretell.text.yaml.scalar import (
     resolve_scalar,
     to_json_number,
 )
-from foretell.text.yaml.tags import MERGE_TAG, STRING_TAG, convert_tagged, reject_python_tag
 
 TEMPLATE_HINT = " (if this is a template, render it first or put it in quotes)"
 _KEY_IS_COLLECTION = f"a key must be text, not a mapping or a list{TEMPLATE_HINT}"
@@ -45,6 +46,17 @@ _COLLIDING_KEYS = "a repeated key that is a number or a boolean"
 """Go keeps both `1` and `"1"` in a map, and chance decides which one gets into the JSON."""
 _CHARACTERS_PER_VALUE = 64
 """This many characters add 1 to the size, so that aliases can't repeat a huge string freely."""
+
+_CORE_TAG_PREFIX = "tag:yaml.org,2002:"
+"""The expansion of `!!`."""
+_STRING_TAG = _CORE_TAG_PREFIX + "str"
+_MERGE_TAG = _CORE_TAG_PREFIX + "merge"
+_TYPES_BY_TAG: dict[str, tuple[type, ...]] = {
+    "int": (int,),
+    "float": (int, float),
+    "bool": (bool,),
+    "null": (type(None),),
+}
 
 
 class _AnchoredValue(NamedTuple):
@@ -135,7 +147,7 @@ class DocumentBuilder:
         if len(self._stack) > self._limits.depth:
             raise ParseError(line, f"nested deeper than {self._limits.depth} levels")
         if tag is not None:
-            reject_python_tag(tag, line)
+            _reject_python_tag(tag, line)
             self._record_ambiguity("a tag", line)
         if self._get_mapping_awaiting_key():
             raise ParseError(line, _KEY_IS_COLLECTION)
@@ -213,10 +225,10 @@ class DocumentBuilder:
 
     def _read_tagged_scalar(self, event: yaml.ScalarEvent, tag: str, line: int) -> Scalar:
         is_key = self._get_mapping_awaiting_key() is not None
-        is_unambiguous = _is_tagged_merge_key(event) if is_key else tag == STRING_TAG
+        is_unambiguous = _is_tagged_merge_key(event) if is_key else tag == _STRING_TAG
         if not is_unambiguous:
             self._record_ambiguity("a tag", line)
-        return convert_tagged(tag, event.value, line)
+        return _convert_tagged(tag, event.value, line)
 
     # Filling the innermost collection
 
@@ -312,4 +324,32 @@ class PositionTrackingBuilder(DocumentBuilder):
 
 def _is_tagged_merge_key(event: yaml.ScalarEvent) -> bool:
     """Return whether a scalar is `!!merge <<` without quotes, as yq writes a merge key."""
-    return event.tag == MERGE_TAG and event.value == "<<" and not event.style
+    return event.tag == _MERGE_TAG and event.value == "<<" and not event.style
+
+
+def _convert_tagged(tag: str, text: str, line: int) -> Scalar:
+    """Convert a scalar to the type of its tag. With a custom tag, it stays a string."""
+    _reject_python_tag(tag, line)
+    name = tag.removeprefix(_CORE_TAG_PREFIX)
+    if name == "binary":
+        return _decode_binary(text, line)
+    if name not in _TYPES_BY_TAG or not tag.startswith(_CORE_TAG_PREFIX):
+        return text
+
+    value = resolve_scalar(text)
+    if type(value) not in _TYPES_BY_TAG[name]:
+        raise ParseError(line, f"the tag !!{name} doesn't fit the value")
+    return value
+
+
+def _reject_python_tag(tag: str, line: int) -> None:
+    """Raise ParseError for one of PyYAML's own tags, such as `!!python/object`."""
+    if tag.startswith(_CORE_TAG_PREFIX + "python/"):
+        raise ParseError(line, "the tag would run Python code; Kubernetes has no such tag")
+
+
+def _decode_binary(text: str, line: int) -> str:
+    try:
+        return base64.b64decode("".join(text.split()), validate=True).decode(errors="replace")
+    except (binascii.Error, ValueError):
+        raise ParseError(line, "the tag !!binary needs a value in base64") from None
