@@ -16,7 +16,7 @@ ForetellError
         ├── VersionNotFound  errored even if a failed download would be unknown
         └── NotRenderable    may be valid: unknown instead of errored
 
-The tree omits some subclasses. An *agent* is the plug-in that plans one target, such as a cluster.
+The tree omits some subclasses.
 
 Modules convert the errors of their libraries to these, and keep the original as the cause. Users
 see messages unchanged, so state what failed, why, and how to fix it.

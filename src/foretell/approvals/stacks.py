@@ -1,7 +1,7 @@
 """List the Terraform stacks of merged commits for the apply job, without running Terraform.
 
-Start at `MergedRepository.compare`. A *stack* is a root module with one state. It's identified by
-its name, such as `db / prod / main`, which the plan job derives in the same way (`name_stacks`).
+Start at `MergedRepository.compare`. A stack is identified by its name, such as `db / prod / main`,
+which the plan job derives in the same way (`name_stacks`).
 """
 
 from collections.abc import Mapping, Sequence

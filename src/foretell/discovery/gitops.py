@@ -1,7 +1,4 @@
-"""Adjust the targets of a repository that Flux or Argo CD deploys.
-
-A *deployer* is an object that deploys a path, such as an Application or a Flux Kustomization.
-"""
+"""Adjust the targets of a repository that Flux or Argo CD deploys."""
 
 import glob
 from collections.abc import Sequence, Set

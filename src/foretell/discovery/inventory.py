@@ -1,8 +1,7 @@
 """Convert discovered targets to an inventory, so that they are planned like hand-written ones.
 
-A *target* is one deployment (an application or Terraform module) on one resource (a cluster or
-Terraform workspace). Here, each target gets its own resource, whose `config` has its paths. Each
-tool becomes a job agent, whose config is a template over the resource:
+Each target gets its own resource, whose `config` has its paths. Each tool becomes a job agent,
+whose config is a template over the resource:
 
     resources:
       - identifier: web/prod/eu

@@ -1,8 +1,6 @@
 """The inventories of a change's base and head, and the inputs of the plans that compare them.
 
-An *inventory* has one revision's deployments (applications or Terraform modules), resources (their
-clusters or Terraform workspaces), environments and policies. A *target* is one deployment on one
-resource. Either `foretell.yaml` lists the deployments, or `add_discovered` fills them in.
+Either `foretell.yaml` lists the deployments, or `add_discovered` fills them in.
 """
 
 from collections import defaultdict

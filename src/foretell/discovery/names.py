@@ -1,7 +1,7 @@
 """Derive the names of deployments, environments and clusters from paths.
 
-In `apps/web/overlays/prod/eu-1`, the deployment (the application) is `web`, the environment is
-`prod`, and the cluster is `eu-1`. Generic names such as `apps` are dropped.
+In `apps/web/overlays/prod/eu-1`, the deployment is `web`, the environment is `prod`, and the
+cluster is `eu-1`. Generic names such as `apps` are dropped.
 
 The environment is located first. It's the name after a directory such as `overlays`, or else a
 *stage*: a well-known environment name such as `dev`, `staging` or `prod`.

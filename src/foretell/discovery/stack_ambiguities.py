@@ -1,7 +1,7 @@
 """Explain why a Terraform stack isn't planned, and suggest the settings that would change that.
 
-A *stack* is a root module with one Terraform workspace and set of variables. Planning it runs code
-with credentials. So Terraform is opt-in, and a stack with an uncertain configuration isn't planned.
+Planning a stack runs code with credentials. So Terraform is opt-in, and a stack with an uncertain
+configuration isn't planned.
 """
 
 from collections import defaultdict

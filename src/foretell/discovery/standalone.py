@@ -1,8 +1,8 @@
 """Choose how to render the changed files that no regular target renders (ADR 41).
 
-A *deployer* is the Flux or Argo CD object that deploys a path, and a `SourceUse` records the paths
-that it names. A use has a `diagnostic` if the plan couldn't follow the deployer, for example
-because it needs a plug-in. Plain kustomize or helm can still show the change:
+A `SourceUse` records the paths that a deployer names. A use has a `diagnostic` if the plan couldn't
+follow the deployer, for example because it needs a plug-in. Plain kustomize or helm can still show
+the change:
 
     web/base/deployment.yaml    the changed file
     web/overlays/staging        its deployer has rendered it: skipped

@@ -1,7 +1,7 @@
 """Convert the sources that are rendered as a fallback to inventories (ADR 41).
 
-A *source* is a chart, an overlay or a manifest. It's rendered *standalone* if no regular target
-shows a changed file. `standalone.py` and `unplanned.py` choose the sources.
+A source is rendered *standalone* if no regular target shows a changed file. `standalone.py` and
+`unplanned.py` choose the sources.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

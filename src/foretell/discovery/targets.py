@@ -1,7 +1,6 @@
 """Build the targets of one path, by guessing its tool, names and environments.
 
-A *target* is one deployment (an application) on one resource (a cluster). A `DiscoveredTarget` is a
-target in one revision, with the path that renders it. In each revision:
+A `DiscoveredTarget` is a target in one revision, with the path that renders it. In each revision:
 
     web/overlays/prod/eu    one target: deployment web, environment prod, resource eu
     charts/web              one for values-staging.yaml, and one for values-prod.yaml

@@ -1,8 +1,7 @@
 """Call an agent, and let it clean up.
 
-An *invocation* is one agent, such as Helm, planning one target, such as `web` on `prod-eu`. Each
-call is one *attempt*. An agent that waits for a remote run returns `Pending` with its state, and is
-called again until it finishes or times out.
+Each call of an agent is one *attempt*. An agent that waits for a remote run returns `Pending` with
+its state, and is called again until it finishes or times out.
 
 An invocation can create objects on other systems, such as a temporary Argo CD Application.
 *Leftovers* are those that it failed to delete, as after a crash.

@@ -1,8 +1,7 @@
 """Run a whole plan in one process, without a database or a queue.
 
-A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
-`prod-eu`. An *invocation* is one agent, such as Helm, planning one target. It's an asyncio task
-here and a queued job on a server. Both call the same functions, so they produce the same report.
+An invocation is an asyncio task here and a queued job on a server. Both call the same functions, so
+they produce the same report.
 
 `PlanRunner.run` shows the three stages for one deployment. `planning/planner.py` calls them
 separately, to plan several deployments that can depend on each other.

@@ -1,8 +1,8 @@
 """Hold the results of an in-memory plan, in the form in which a server's database returns them.
 
-An *invocation* is one agent planning one *target*, such as `apps` on the cluster `prod-eu`. It can
-return separate results for each *application* there, such as an Argo CD Application. Each of those
-appears in the report as a target of its own, with the cluster as its parent.
+The invocation for a cluster can return separate results for each *application* there, such as an
+Argo CD Application. Each of those appears in the report as a target of its own, with the cluster as
+its parent.
 
 Unmasked values are dropped here: only the policy rules may see them (ADR 16).
 """

@@ -1,4 +1,4 @@
-"""Set up a `PlanRunner` with its agents (Helm, Terraform and so on) and the services they use.
+"""Set up a `PlanRunner` with its agents and the services they use.
 
 `Trust` sets how far agents trust the planned files. `open_runner` sets up a laptop or a CI job. A
 server calls `make_tools` and `make_runner` itself.

@@ -1,9 +1,4 @@
-"""The inputs of a plan, and the targets and invocations that the engine builds from them.
-
-A *deployment* is an application or Terraform module, and a *resource* is the cluster or Terraform
-workspace that it's deployed to. The *inventory* lists both. A *target* is one deployment on one
-resource, such as `web` on `prod-eu`. An *invocation* is one agent planning one target.
-"""
+"""The inputs of a plan, and the targets and invocations that the engine builds from them."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,6 +1,5 @@
 """Match the agents of a target between the current and the proposed inventory.
 
-An agent is a configured plug-in, such as `{name: web, type: helm, config: {chart: charts/web}}`.
 `engine/targets/builder.py` plans one diff for each pair. Matching by name alone would make a
 renamed agent appear to delete and recreate all of its objects, so the config counts first.
 """

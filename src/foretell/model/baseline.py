@@ -1,4 +1,4 @@
-"""Record which state the diff of a target (a cluster or Terraform stack) is relative to.
+"""Record the *baseline*: the state that the diff of a target is relative to.
 
 Agents return the commits that they have planned. `engine/outcomes/baseline.py` uses them to warn
 about an outdated branch or deployment (ADR 49), and reports show them. The values appear in the API

@@ -1,8 +1,8 @@
 """The change of one Kubernetes object or Terraform resource.
 
 `Action` is the difference between the two revisions. `Effect` is its consequence in the cluster,
-which also depends on the *deployer*: the Helm release, Argo CD Application or Flux object that
-applies the object. For example, a manifest is removed from a Kustomization with `prune: false`:
+which also depends on the deployer. For example, a manifest is removed from a Kustomization with
+`prune: false`:
 
 >>> change = ResourceChange("Service", "web", Action.DELETE, namespace="shop", is_kept=True)
 >>> change.title, change.effect.value, change.tags

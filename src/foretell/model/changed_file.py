@@ -1,7 +1,7 @@
 """The changed files of a commit, and whether its plans show the effect of each.
 
-An empty diff proves nothing if no target (a planned cluster or Terraform stack) has read the edited
-file. So `engine/coverage/` classifies every changed file, and reports list the uncovered ones:
+An empty diff proves nothing if no target has read the edited file. So `engine/coverage/` classifies
+every changed file, and reports list the uncovered ones:
 
     apps/web/values.yaml    planned        read by the target `prod/web`
     apps/new/values.yaml    not-covered    looks like Helm values, but no target reads it

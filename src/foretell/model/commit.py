@@ -1,8 +1,8 @@
 """`CommitReport`: all plans of a commit, combined into one check result and one exit code.
 
-A commit has one plan for each deployment (an application or Terraform module), and a plan has a
-result for each target, such as `web` on `prod-eu`. Changes that no plan shows count too: if no
-target reads an edited values file, the check is neutral even though all plans are empty.
+A commit has one plan for each deployment, and a plan has a result for each target. Changes that no
+plan shows count too: if no target reads an edited values file, the check is neutral even though all
+plans are empty.
 
 `planning/commit.py` builds the report, and `report/` formats it as text, Markdown, HTML and JSON.
 `foretell.api` returns it to other Python programs, so its names are public.

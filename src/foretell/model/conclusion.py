@@ -1,7 +1,7 @@
 """Decide how a plan appears in CI: its check's conclusion, its comment and its exit code.
 
-The decisions use the `Summary`, which counts *targets* (one deployment on one cluster or Terraform
-workspace). The summary is None if the plan never got as far as selecting its targets.
+The decisions use the `Summary`, which counts targets. The summary is None if the plan never got as
+far as selecting its targets.
 """
 
 from enum import StrEnum

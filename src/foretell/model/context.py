@@ -1,15 +1,14 @@
 """`DispatchContext`: the complete input of an agent for one target.
 
-An agent is a plug-in such as `helm` or `terraform`. A target is one deployment (an application or
-Terraform module) on one resource (a cluster or Terraform workspace). The agent compares two sides:
+The agent compares two sides:
 
     DispatchContext(agent=helm)
     ├── current:  Side(version 1.4.0, agent_config={chart: charts/web}, variables={replicas: 3})
     └── proposed: Side(version 1.5.0, agent_config={chart: charts/web}, variables={replicas: 5})
 
-`engine/targets/builder.py` builds the context once from the inventory (Foretell's configuration),
-so later edits to the inventory can't affect a running plan (ADR 8). It contains references to
-secrets, never their values.
+`engine/targets/builder.py` builds the context once from the inventory, so later edits to the
+inventory can't affect a running plan (ADR 8). It contains references to secrets, never their
+values.
 
 Fields are hard to change: third-party agents read these classes through `foretell.agents`, a
 server stores them as JSON (see `server/store/codec.py` for renames), and

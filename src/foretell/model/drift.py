@@ -1,8 +1,8 @@
 """The result of `foretell drift`: differences between the repository and real infrastructure.
 
-The command plans files that haven't changed, so any change in a plan is drift. A *target* is one
-deployment on one cluster or Terraform workspace, and only the latter can be checked. `NO_DRIFT`
-closes the issue that `forges/issue.py` opens, so a failed or empty check must never get it.
+The command plans files that haven't changed, so any change in a plan is drift. Only Terraform
+targets can be checked. `NO_DRIFT` closes the issue that `forges/issue.py` opens, so a failed or
+empty check must never get it.
 """
 
 from dataclasses import dataclass, replace

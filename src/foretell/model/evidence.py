@@ -1,11 +1,8 @@
-"""The details that an agent, such as `helm` or `terraform`, returns besides its diffs.
+"""The details that an agent returns besides its diffs.
 
 An empty diff doesn't prove that a change is harmless: the edited file may never have been rendered.
 So `Evidence` records which files were read, and what couldn't be determined. Later steps use it to
 find the changed files that still need a render, and to assess the risk.
-
-A *target* is one deployment on one cluster or Terraform workspace. A *deployer* is an object that
-deploys others, such as an Argo CD Application or a Flux Kustomization.
 """
 
 from collections.abc import Set

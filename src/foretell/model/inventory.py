@@ -7,7 +7,7 @@ Selectors, which are CEL expressions, link its items. An empty selector matches 
     jobAgents:     [{name: helm, type: helm, config: {chart: charts/web}}]
     deployments:   [{name: Web, slug: web, jobAgentSelector: jobAgent.type == "helm"}]
 
-A *target* is one deployment on one resource. Here, the only one is `web` on `eu-1`.
+Here, the only target is `web` on `eu-1`.
 
 `inventory/load/build.py` creates these classes from YAML. A server stores them as JSON: see
 `server/store/codec.py` before renaming a field. Each item's `ref` is its unique name among

@@ -1,7 +1,6 @@
 """The lifecycle of an invocation: one agent, such as `helm`, planning one target.
 
-A target is one deployment on one cluster or Terraform workspace. An invocation can take several
-calls to the agent, for example to poll a run on HCP Terraform.
+An invocation can take several calls to the agent, for example to poll a run on HCP Terraform.
 """
 
 from dataclasses import dataclass, field

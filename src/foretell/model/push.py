@@ -1,8 +1,8 @@
 """Find the targets whose results have changed since the previous push to a pull request.
 
-A *target* is one deployment on one cluster or Terraform workspace. The previous plan may have
-expired, so a server keeps one digest per target for the last two commits, and compares those.
-Changing the input of `_digest_target` makes every target look altered on the next push.
+The previous plan may have expired, so a server keeps one digest per target for the last two
+commits, and compares those. Changing the input of `_digest_target` makes every target look altered
+on the next push.
 """
 
 from collections.abc import Mapping, Sequence

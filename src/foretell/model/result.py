@@ -1,7 +1,6 @@
-"""The outcome of a call to an agent, a plug-in such as `helm` or `terraform`.
+"""The outcome of a call to an agent.
 
-An agent plans one *target*: one deployment on one cluster or Terraform workspace. It returns
-`Done`, `Pending` or `Unsupported`. `Done` has one result for each *kind* of diff:
+An agent returns `Done`, `Pending` or `Unsupported`. `Done` has one result for each kind of diff:
 
     Done
     ├── KindResult "values"      the changed Helm values

@@ -1,4 +1,4 @@
-"""The roles of API tokens in a workspace (a tenant). `server/auth/tokens.py` ranks them."""
+"""The roles of API tokens in a workspace. `server/auth/tokens.py` ranks them."""
 
 from enum import StrEnum
 

@@ -1,8 +1,7 @@
 """Combine the results of each target into one status and one `has_changes`: its *rollup*.
 
-A *target* is one deployment on one cluster or Terraform workspace. Several *agents* (plug-ins such
-as `helm`) can plan it, and each can return several results. The worst status wins. `has_changes` is
-True, False or None (unknown), and unknown must never become "no changes" (ADR 6):
+Several agents can plan a target, and each can return several results. The worst status wins.
+`has_changes` is True, False or None (unknown), and unknown must never become "no changes" (ADR 6):
 
     first agent         second agent       target
     completed, False    completed, True    completed, True

@@ -1,7 +1,6 @@
 """Build a CEL selector for some of a plan's targets, such as those that need a deploy.
 
-A *target* is one resource (a cluster or Terraform workspace) in one environment. This selects all
-of staging, and one production cluster:
+This selects all of staging, and one production cluster:
 
     environment.name == "staging" || (environment.name == "prod" && resource.identifier in ["eu"])
 """

@@ -1,8 +1,7 @@
 """Build a `Side`: an agent's input for the current or the proposed state of one target.
 
-A *target* is one deployment (an application or Terraform module) on one *resource* (a cluster or
-Terraform workspace). Its side combines the config of the agent, a plug-in such as `helm`, with the
-deployment's overrides and variables. A variable can have a different value for each resource:
+A target's side combines the config of the agent with the deployment's overrides and variables. A
+variable can have a different value for each resource:
 
     variables:
       - key: replicas

@@ -1,7 +1,6 @@
 """Count a plan's targets, changed objects and policy denials.
 
-A *target* is one deployment on one cluster or Terraform workspace, and a `TargetRollup` combines
-its results. All reports and the exit code use the counts from `summarize`, so they always agree.
+All reports and the exit code use the counts from `summarize`, so they always agree.
 """
 
 from collections import Counter

@@ -1,7 +1,6 @@
 """Phrases that all report formats share: counts, statuses, overrides and names of targets.
 
-A *target* is one deployment on one *resource* (a cluster or Terraform workspace), and a
-`TargetRollup` combines its results. The phrases are plain text, which callers must escape.
+The phrases are plain text, which callers must escape.
 """
 
 from collections import Counter

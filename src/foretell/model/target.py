@@ -1,4 +1,4 @@
-"""Select the targets of a plan, and the agents (such as `helm`) that plan each target.
+"""Select the targets of a plan, and the agents that plan each target.
 
 A *target* is one deployment (an application or Terraform module) on one *resource* (a cluster or
 Terraform workspace) in an environment. It has to match four selectors, which are CEL expressions:

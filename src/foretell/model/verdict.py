@@ -1,12 +1,12 @@
 """Policy rules, and their verdicts on a planned change.
 
-A *verdict* is one rule's decision on one target (a deployment on one cluster or Terraform
-workspace). `policy/` evaluates the Rego. This module selects the rules, and creates the verdicts
-that need no evaluation. By default, they fail closed: a rule that can't be evaluated blocks the
-change, and so does a mandatory rule that received only part of it.
+A *verdict* is one rule's decision on one target. `policy/` evaluates the Rego. This module selects
+the rules, and creates the verdicts that need no evaluation. By default, they fail closed: a rule
+that can't be evaluated blocks the change, and so does a mandatory rule that received only part of
+it.
 
-Failing *findings*, the results of Foretell's built-in checks, become verdicts too. They can then
-block a change and be overridden in the same way as a rule's denial.
+Failing findings become verdicts too. They can then block a change and be overridden in the same way
+as a rule's denial.
 """
 
 from collections import defaultdict

@@ -1,7 +1,7 @@
 """Collect the variables of a Terraform module, and render a root module that passes them to it.
 
-A target (a TerraformCluster or TerraformMachinePool) names an image with a Terraform module. The
-module gets two sets of variables, which together with the image are the target's *inputs*:
+A target names an image with a Terraform module. The module gets two sets of variables, which
+together with the image are the target's *inputs*:
 
 - `values` come from Cluster API objects, for example `kubernetes_version`. The module contract of
   Cluster API Provider Terraform (CAPTF) defines them. A machine pool also gets its cluster's

@@ -1,4 +1,4 @@
-"""Build the Kubernetes Job that runs Terraform for a target (a TerraformCluster or machine pool).
+"""Build the Kubernetes Job that runs Terraform for a target.
 
 The pod's main container uses the target's image, which contains the Terraform module. An init
 container copies `foretell runner` into a shared volume, and the main container runs it.

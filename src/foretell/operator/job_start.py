@@ -1,4 +1,4 @@
-"""Start the Job that a reconcile has chosen for a target (a TerraformCluster or machine pool).
+"""Start the Job that a reconcile has chosen for a target.
 
 Terraform must never run in a Job that is missing from the target's saved history, because the
 operator reads only the result of the Job that the history names as active. So the order is:

@@ -1,4 +1,4 @@
-"""Follow the Kubernetes Jobs of one target (a TerraformCluster or machine pool), and clean up.
+"""Follow the Kubernetes Jobs of one target, and clean up.
 
 A Job's result decides whether a change needs an approval: a plan without changes needs none. So a
 result must come from the target's own Job. Names are predictable, so Jobs are matched by the UID in

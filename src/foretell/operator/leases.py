@@ -1,9 +1,9 @@
 """Kubernetes Leases that keep conflicting Terraform Jobs from running at the same time.
 
-Every Job takes the lease of its target (a TerraformCluster or machine pool), so a target runs one
-Job at a time. An apply or destroy also involves a lease for the whole cluster: a TerraformCluster
-takes it, and a machine pool only waits until it's free. So a pool doesn't start to apply while its
-cluster does, but several pools can apply at once.
+Every Job takes the lease of its target, so a target runs one Job at a time. An apply or destroy
+also involves a lease for the whole cluster: a TerraformCluster takes it, and a machine pool only
+waits until it's free. So a pool doesn't start to apply while its cluster does, but several pools
+can apply at once.
 
 A lease isn't released after a run. It counts as free when the Job that it names has finished.
 """

@@ -1,8 +1,8 @@
 """Watch the cluster, and reconcile the targets that each change affects.
 
-A *target* is a TerraformCluster or TerraformMachinePool. It's queued when it changes, when one of
-its Jobs or TerraformPlans changes, when its timer fires, or when an object changes that its last
-reconcile subscribed to, such as a Secret with variables.
+A target is queued when it changes, when one of its Jobs or TerraformPlans changes, when its timer
+fires, or when an object changes that its last reconcile subscribed to, such as a Secret with
+variables.
 
 Watches only trigger reconciles. Each reconcile reads from the API server, without a cache.
 """

@@ -1,4 +1,4 @@
-"""Read and write the TerraformPlans of one target (a TerraformCluster or machine pool).
+"""Read and write the TerraformPlans of one target.
 
 A TerraformPlan is a request for approval. It holds the hash and a summary of a Terraform plan:
 

@@ -1,8 +1,7 @@
 """Reconcile one target: read everything, record results, decide, and start at most one Job.
 
-A *target* is a TerraformCluster or TerraformMachinePool (a *pool*). Its *record* is a Secret with
-its Job history and last inputs (`record.Record`). With `applyPolicy: Manual`, an edit of a target
-takes four reconciles:
+A *pool* is a TerraformMachinePool. A target's *record* is a Secret with its Job history and last
+inputs (`record.Record`). With `applyPolicy: Manual`, an edit of a target takes four reconciles:
 
 1. The inputs differ from the applied ones: start a plan Job.
 2. The Job has finished: create a TerraformPlan with the plan's hash, and wait.

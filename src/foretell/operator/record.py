@@ -1,4 +1,4 @@
-"""The *record* of a target (a TerraformCluster or machine pool): its Job history and last inputs.
+"""The *record* of a target: its Job history and last inputs.
 
 It's stored as JSON in the Secret `captf-inputs-…`, so the field names of `Record` are a storage
 format. `storage` explains the Secret's owner and finalizer.

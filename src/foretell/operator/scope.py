@@ -1,8 +1,7 @@
 """The context of one reconcile (`Scope`), and helpers for Kubernetes objects.
 
-A *target* is the TerraformCluster or TerraformMachinePool (a *pool*) that is reconciled. The
-operator can read Secrets in many namespaces, and users choose the names in a target's spec. Other
-modules rely on three guarantees of `Scope`:
+The operator can read Secrets in many namespaces, and users choose the names in a target's spec.
+Other modules rely on three guarantees of `Scope`:
 
 - `get` reads only from the target's namespace, and `make_metadata` puts new objects there.
 - `owns` compares UIDs, so a new target doesn't inherit the Jobs or approved plans of a deleted

@@ -1,4 +1,4 @@
-"""Write the status of a target (a TerraformCluster or machine pool).
+"""Write the status of a target.
 
 Besides Jobs and conditions, a cluster's status has the `exports` output of its Terraform module.
 The cluster's machine pools read it from there, as one of their inputs.

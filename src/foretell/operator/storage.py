@@ -1,4 +1,4 @@
-"""Keep the Secrets of a target (a TerraformCluster or machine pool) for as long as it needs them.
+"""Keep the Secrets of a target for as long as it needs them.
 
     captf-inputs-…      the *record*: the Job history and the last inputs (module `record`)
     tfstate-default-…   the Terraform state (module `terraform_state`)

@@ -1,7 +1,7 @@
 """Report or replace a Job whose pod doesn't start, for example because its image doesn't exist.
 
-Such a Job keeps its target (a TerraformCluster or machine pool) from starting another one. If the
-target was edited since, the Job is replaced. That takes several reconciles:
+Such a Job keeps its target from starting another one. If the target was edited since, the Job is
+replaced. That takes several reconciles:
 
 1. Suspend the Job. Its pod may be starting right now. Unlike a deleted Job, a suspended one stays
    until the pod has stopped and shows whether it ran.

@@ -1,4 +1,4 @@
-"""Read and protect the Terraform state of a target (a TerraformCluster or machine pool).
+"""Read and protect the Terraform state of a target.
 
 Terraform's `kubernetes` backend writes the state, compressed with gzip, to the Secret
 `tfstate-default-…`. A large state continues in `…-part-1`, `…-part-2` and so on. Each of these

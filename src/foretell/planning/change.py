@@ -1,8 +1,7 @@
 """`PlannedChange`: the input for planning a commit. `local.py` and `pull_request.py` build it.
 
-A *deployment* is an application or Terraform module that Foretell plans (not a Kubernetes
-Deployment). A *target* is one deployment on one cluster or Terraform workspace, such as `web` on
-`prod-eu`. The inventory, `foretell.yaml`, either lists them or leaves discovery to guess them.
+The inventory, `foretell.yaml`, either lists the deployments and targets, or leaves discovery to
+guess them.
 """
 
 from collections.abc import Mapping, Sequence

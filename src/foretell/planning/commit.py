@@ -1,8 +1,7 @@
 """Plan a commit. Laptops, pipelines, servers and the Python API share this procedure (ADR 51).
 
-A *deployment* is an application or Terraform module, and a *target* is one deployment on one
-cluster or Terraform workspace. The *first round* renders both revisions of each target, and records
-which changed files it reads. Later rounds check for reverts, and render the files that none read.
+The *first round* renders both revisions of each target, and records which changed files it reads.
+Later rounds check for reverts, and render the files that none read.
 
 A server spreads the first round over its workers, and then calls `conclude_commit`. All other
 callers use `plan_commit`. To change a policy's verdict, a round must plan the target again.

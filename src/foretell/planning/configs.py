@@ -1,9 +1,8 @@
 """Find a pull request's targets under its own config, and under the base's (ADR 30).
 
-A *target* is one deployment on one cluster or Terraform workspace, such as `web` on `prod-eu`. A
-`DiscoveredTarget` is a target in one revision, with the path that renders it. A *config* is one way
-to derive the targets: a list of deployments, or discovery with certain settings. If only the head's
-config were planned, a pull request could hide a change:
+A `DiscoveredTarget` is a target in one revision, with the path that renders it. A *config* is one
+way to derive the targets: a list of deployments, or discovery with certain settings. If only the
+head's config were planned, a pull request could hide a change:
 
 - It edits `apps/web`, and adds that path to `discovery.exclude`. The base's settings still find it.
 - It adds files that make discovery drop or rename a target. Discovery in the base's files alone

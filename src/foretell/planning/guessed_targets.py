@@ -1,7 +1,6 @@
 """Remove the targets that discovery guessed, if their results would be misleading.
 
-A *target* is one deployment on one cluster, such as `web` on `prod-eu`, and a `TargetRollup` holds
-its results. Some wrong guesses show only in a render, so this runs after all targets are planned.
+Some wrong guesses show only in a render, so this runs after all targets are planned.
 """
 
 import os

@@ -4,8 +4,8 @@ As on a server, the job compares the tip of the target branch with the result of
 request's files are untrusted, so they are parsed in a sandbox.
 
 Planning with Terraform runs the pull request's code, so a pipeline can leave it to an earlier job
-that has none of Foretell's credentials for the forge (such as GitHub or GitLab). That job calls
-only `save_terraform_plans`, and passes the directory with the plans to the job that comments.
+that has none of Foretell's credentials for the forge. That job calls only `save_terraform_plans`,
+and passes the directory with the plans to the job that comments.
 """
 
 import os

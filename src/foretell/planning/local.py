@@ -1,7 +1,7 @@
 """Read and plan the change between two revisions that the user trusts.
 
-The inventory (`foretell.yaml`) is read at both revisions, so a plan also shows added and removed
-applications. A change must not weaken its own check, so the settings come from:
+The inventory is read at both revisions, so a plan also shows added and removed applications. A
+change must not weaken its own check, so the settings come from:
 
     policies                     the base, plus any that the head adds
     `ignore`, `maskNames`, ...   the base

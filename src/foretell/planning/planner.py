@@ -1,8 +1,4 @@
-"""Plan deployments in this process.
-
-A *deployment* is an application or Terraform module that Foretell plans. A *target* is one
-deployment on one cluster or Terraform workspace, and an *agent*, such as `helm`, renders it.
-"""
+"""Plan deployments in this process."""
 
 import asyncio
 from collections.abc import Callable, Sequence

@@ -1,8 +1,5 @@
 """Decide what to plan for a pull request. A pipeline and a server share this (ADR 30).
 
-A *deployment* is an application or Terraform module, and a *target* is one deployment on one
-*resource*: a cluster or Terraform workspace.
-
 A pull request can edit the inventory, `foretell.yaml`. Its version can't be ignored, because it may
 add targets and values. But it must not weaken its own check, or send secrets elsewhere. So:
 

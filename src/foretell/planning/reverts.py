@@ -9,7 +9,6 @@ another change of that field, but it only makes git agree with the cluster again
 
 To recognize this, an earlier commit is planned against both the base and the head. Somebody may
 have recreated the object in between, so the blocking finding becomes a note instead of vanishing.
-A `TargetRollup` holds the results of one *target*: a deployment on one cluster.
 """
 
 from collections import defaultdict

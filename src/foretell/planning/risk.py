@@ -6,8 +6,8 @@
     routine    images and charts only get minor updates, such as 1.3.10 → 1.3.11
     none       only documentation changes, or the same objects are rendered
 
-Each changed file and each affected target (one deployment on one resource, such as `web` on
-`prod-eu`) is rated, and the worst rating wins. docs/guides/updates.md has the rules for users.
+Each changed file and each affected target is rated, and the worst rating wins.
+docs/guides/updates.md has the rules for users.
 
 People merge `none` and `routine` unseen, and the author may be hostile. So the checks are allow
 lists, and everything else needs review. This module checks the rendered objects. The templates and

@@ -7,9 +7,8 @@ The report offers the block for `foretell.yaml`, for example:
         paths:
           charts/web: [staging, prod]
 
-Most settings come from *diagnostics*, which describe something that a plan couldn't determine. A
-diagnostic carries the setting that resolves it as JSON. The others confirm discovery's guesses.
-A `TargetRollup` holds the results of one *target*, such as `web` on the cluster `prod-eu`.
+Most settings come from diagnostics. A diagnostic carries the setting that resolves it as JSON. The
+other settings confirm discovery's guesses.
 """
 
 import json

@@ -1,7 +1,6 @@
 """Collect the documents that rules get as `input` in a finished plan.
 
-A plan has targets, such as a deployment on one cluster. An *invocation* is one run of an agent,
-such as Helm, on one target. Each invocation that completed with results has one policy input.
+Each invocation that completed with results has one policy input.
 """
 
 import re

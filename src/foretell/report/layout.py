@@ -13,9 +13,6 @@
     a deleted object         an alert, but neither a row in `changes` nor a diff
     a restart                the object's row, or else a sentence in `list_effects`
     a new version label      counted in `list_effects`, without a diff
-
-A *target* is one deployment on one resource, such as `web` on `prod-eu`, and a `TargetRollup` holds
-its results. Its *destination* is the cluster or environment by which the report refers to it.
 """
 
 from dataclasses import replace

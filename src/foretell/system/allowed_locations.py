@@ -1,7 +1,7 @@
 """Decide which directories and repository URLs an agent may read.
 
-An *agent* plans a deployment with one tool, such as Helm. On a server, its config is untrusted, so
-it may name only the locations that the server's settings list.
+On a server, an agent's config is untrusted, so it may name only the locations that the server's
+settings list.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,7 @@
 """Find the directory that an agent's config refers to: a chart, an overlay or plain manifests.
 
-An *agent* plans a deployment with one tool, such as Helm. Its config has a `path`, which
-`CheckoutProvider.find` looks up in the first of these places that applies:
+An agent's config has a `path`, which `CheckoutProvider.find` looks up in the first of these places
+that applies:
 
 1. The repository in the config's `repoURL`.
 2. The repository being planned (a `Checkout`).

@@ -1,4 +1,4 @@
-"""Find the files of a stack. A stack is a root module with everything that it reads.
+"""Find the files of a stack.
 
     live/prod/main.tf         the root module, with `source = "../../modules/db"`
     live/prod/dns/main.tf     left out, if it's a root module of its own

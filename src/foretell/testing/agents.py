@@ -1,9 +1,9 @@
 """The tests that every agent must pass, and helpers that build an agent's tools and contexts.
 
-An *agent* plans one kind of deployment, such as Terraform. Foretell calls its `plan` until that
-returns `Done`, and passes the `state` of each `Pending` outcome to the next call. These calls for
-one target are an *invocation*. Two optional methods clean up: `abandon` stops one invocation and
-deletes its temporary objects, and `sweep` deletes those of invocations that no longer run.
+Foretell calls an agent's `plan` until that returns `Done`, and passes the `state` of each `Pending`
+outcome to the next call. These calls for one target are an invocation. Two optional methods clean
+up: `abandon` stops one invocation and deletes its temporary objects, and `sweep` deletes those of
+invocations that no longer run.
 
 To test an agent, subclass `AgentContract` and give it the fixture `case`. Run it with pytest
 and pytest-asyncio in automatic mode:

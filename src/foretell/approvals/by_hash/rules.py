@@ -1,6 +1,6 @@
 """Find the policy rules for a stack, so that an apply can evaluate them again on its own plan.
 
-Policies select *targets*, but the command gets only a directory, and the inventory can deploy one
+Policies select targets, but the command gets only a directory, and the inventory can deploy one
 directory several times:
 
     infra/network    target staging    workspace staging, staging.tfvars

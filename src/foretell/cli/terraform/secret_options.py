@@ -1,7 +1,6 @@
 """The options that concern secrets in Terraform plans: the plan key, and the values to mask.
 
-The plan key is the secret that plan hashes are computed with. The options take the name of a file
-or of an environment variable, and never the key itself.
+The options take the name of a file or of an environment variable, and never the plan key itself.
 """
 
 import os

@@ -1,6 +1,6 @@
 """Find the Terraform stacks of the base and head revisions.
 
-A *stack* is one state of a root module or Terragrunt unit. This *stack list* declares two:
+This *stack list* declares two stacks:
 
     discovery:
       stacks:

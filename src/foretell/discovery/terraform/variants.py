@@ -1,7 +1,7 @@
 """The types that describe a Terraform stack.
 
 A root module can have several states. `db/` with `dev.tfvars` and `db/` with `prod.tfvars` are two
-*variants* of it. A *stack* is a directory together with one variant.
+*variants* of it. Each variant becomes a stack.
 """
 
 import posixpath

@@ -1,6 +1,6 @@
 """Validate an agent's config, render it, and parse it into the agent's pydantic model.
 
-A config in the inventory (`foretell.yaml`) can contain templates and secret references:
+A config in the inventory can contain templates and secret references:
 
     valuesFiles: ["values-{{ environment.name }}.yaml"]
     repoURL: {env: CHARTS_URL}

@@ -1,11 +1,10 @@
 """The interface of agents, and the tools and settings that they get.
 
-A *deployment* is an application or Terraform module, and a *target* is one deployment on one
-cluster or Terraform workspace, such as `web` on `prod-eu`. One agent planning one target is an
-*invocation*. The engine calls `plan` again for as long as it returns `Pending`.
+An *agent* is a plug-in that plans one type of deployment. The engine calls `plan` again for as long
+as it returns `Pending`.
 
-An agent's config comes from a trusted inventory (`foretell.yaml`). The `*_keys` attributes limit
-which keys less trusted parties can set: API callers, and the authors of pull requests (ADR 30).
+An agent's config comes from a trusted inventory. The `*_keys` attributes limit which keys less
+trusted parties can set: API callers, and the authors of pull requests (ADR 30).
 """
 
 from abc import ABC, abstractmethod

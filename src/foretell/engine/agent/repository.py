@@ -1,7 +1,7 @@
 """On a server: fetch a pull request's repository, and limit what its own inventory can configure.
 
-A *workspace* is a tenant of the server, and its inventory is trusted. But anybody who can push a
-branch can edit a repository's `foretell.yaml`, so that inventory gets no URL, secret or tool.
+A workspace's inventory is trusted. But anybody who can push a branch can edit a repository's
+`foretell.yaml`, so that inventory gets no URL, secret or tool.
 """
 
 from collections.abc import Collection

@@ -1,7 +1,7 @@
 """Decide for each changed file which targets read it, or why none does.
 
 "No changes" is only true if the plans have read every changed file that gets deployed. For example,
-if the only target (one application on one cluster) renders `charts/api` with `values-prod.yaml`:
+if the only target renders `charts/api` with `values-prod.yaml`:
 
     charts/api/values-prod.yaml   PLANNED        the target reads it
     charts/api/values-new.yaml    NOT_COVERED    looks like deployment input, but nothing reads it

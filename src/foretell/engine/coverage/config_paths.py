@@ -1,8 +1,8 @@
-"""Estimate the files that a deployment (an application or Terraform module) reads from its config.
+"""Estimate the files that a deployment reads from its config.
 
-This is the fallback if an agent (`helm`, `terraform`, a plug-in) hasn't reported the files that it
-read. Templates aren't rendered: a plain variable is looked up, and any other expression becomes a
-wildcard. In the environment `prod`:
+This is the fallback if an agent hasn't reported the files that it read. Templates aren't rendered:
+a plain variable is looked up, and any other expression becomes a wildcard. In the environment
+`prod`:
 
     chart: charts/api                               certain: charts/api and all files in it
     valuesFiles: ["{{ environment.name }}.yaml"]    certain: prod.yaml

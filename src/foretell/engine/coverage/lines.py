@@ -1,7 +1,6 @@
 """Locate findings in the changed files, so that a report can link to a line.
 
-A finding is a problem in a rendered object, such as a change to a Deployment's immutable
-`spec.selector`. It can get two lines:
+A finding, such as a change to a Deployment's immutable `spec.selector`, can get two lines:
 
 - Its *field line* is where the object's manifest defines `spec.selector`.
 - Its *cause* is the edit that led to it, perhaps in another file. Renderers have no source maps, so

@@ -1,7 +1,6 @@
 """Find the targets that read a changed file.
 
-A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
-the cluster `prod-eu`. Each agent that plans a target, such as `helm`, is a *reader*:
+Each agent that plans a target is a *reader*:
 
 - A *tracked* reader has reported the changed files that it read. That list is authoritative.
 - An *untracked* reader has no such list, for example because it failed. Its files are estimated

@@ -1,8 +1,8 @@
 """Mark the outcome of a render that rests on an assumption (ADR 41).
 
-Suppose that a pull request edits `apps/web`, and Foretell finds no *deployer* for it: no Argo CD
-Application or Flux object names that directory. `planning/fallback/` then renders it standalone.
-That shows the change, but proves nothing, because the real deployer may add values or variables:
+Suppose that a pull request edits `apps/web`, and Foretell finds no deployer for it.
+`planning/fallback/` then renders it standalone. That shows the change, but proves nothing, because
+the real deployer may add values or variables:
 
 - The outcome gets a diagnostic that states the assumption, so its findings don't block.
 - Mandatory policy rules treat it as incomplete input.

@@ -1,4 +1,4 @@
-"""Record the *baseline* of a diff, its old side, and warn if the diff has unrelated changes.
+"""Record the baseline of a diff, and warn if the diff has unrelated changes.
 
 A server compares a pull request with the deployed version (RFC 0004). So a diff can show changes
 that the pull request doesn't make:

@@ -1,8 +1,8 @@
 """Turn an agent's response into verdicts, which decide whether a pull request's check passes.
 
 A response is either `Done`, with diffs, or a `FinalStatus`, if the agent failed or couldn't plan.
-Verdicts come from the team's policy rules, and from *findings*: problems that the built-in checks
-detect, such as a change to an immutable field. Each application of a cluster gets its own.
+Verdicts come from the team's policy rules and from findings. Each application of a cluster gets its
+own.
 
 Local plans and the server both use this module, so they reach the same verdicts (ADR 51).
 """

@@ -1,4 +1,4 @@
-"""Select the policy rules that apply to a target, which is a deployment on one resource.
+"""Select the policy rules that apply to a target.
 
 A policy's selector matches a target's *identity*: the names and metadata of its deployment,
 environment, resource and agent. If a pull request edits those, the target has both the old and the

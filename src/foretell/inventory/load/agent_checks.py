@@ -1,7 +1,6 @@
 """Let the installed agents check their configs in an inventory.
 
-An *agent* is the code that plans with one tool, such as Helm. A *job agent* is an entry of the
-inventory that names an agent's `type` and gives it a `config`.
+A *job agent* is an entry of the inventory that names an agent's `type` and gives it a `config`.
 
 A server parses the YAML in a child process that has no agents, so the check has three steps:
 

@@ -1,8 +1,7 @@
 """Select the targets of each deployment, and warn about settings that are probably mistakes.
 
-A *target* is a deployment on one resource in one environment. Most warnings are about items that
-end up without one, such as a policy whose selector has a misspelled name. The inventory still loads
-with warnings. `errors.py` has the checks that reject it.
+Most warnings are about items that end up without a target, such as a policy whose selector has a
+misspelled name. The inventory still loads with warnings. `errors.py` has the checks that reject it.
 
 Selectors are evaluated in this process, without limits: see `inventory/selectors.py`.
 """

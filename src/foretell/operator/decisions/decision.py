@@ -1,4 +1,4 @@
-"""Choose the next Job of a target (a TerraformCluster or a machine pool), or how long to wait.
+"""Choose the next Job of a target, or how long to wait.
 
 A target needs an apply when, for example, the hash of its *inputs* (the Terraform module's image
 and variables) differs from the hash that the last apply stored with the Terraform state. Whether

@@ -1,4 +1,4 @@
-"""Jobs, and the history that a target (a TerraformCluster or a machine pool) keeps of them.
+"""Jobs, and the history that a target keeps of them.
 
 Decisions read the history and not the Jobs, which can be pruned, and which `clusterctl move`
 doesn't copy. `record_start` and `record_run` return an updated history.

@@ -1,6 +1,6 @@
 """Move the TerraformPlans of one target through their phases.
 
-A *target* is a TerraformCluster or a machine pool. Its plans end in one of three *finished* phases:
+A target's plans end in one of three *finished* phases:
 
     Pending -> Approved -> Applied      the apply Job succeeded
                Approved -> Failed       the apply Job computed another plan, and applied nothing

@@ -1,4 +1,4 @@
-"""Word the events and conditions of a target (a TerraformCluster or a machine pool).
+"""Word the events and conditions of a target.
 
 They report what happened and what to do next, such as the command that approves a plan. Nothing
 here affects which Job runs. `exports.py` explains a pool's *exports*, and when a pool is *held*.

@@ -1,8 +1,8 @@
 """Plan the Argo CD Applications that a commit affects.
 
 The engine plans inventories, so this builds two in memory: one of the live Applications, and one of
-the Applications after the commit. Each source directory becomes a *deployment*, whose targets are
-the Applications that render it.
+the Applications after the commit. Each source directory becomes a deployment, whose targets are the
+Applications that render it.
 """
 
 from collections.abc import Sequence

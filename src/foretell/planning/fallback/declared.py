@@ -6,8 +6,8 @@
           apps/web: [prod]    # deployed
           apps/old: []        # undeployed
 
-`apps/web` has its own target. So it no longer matters that the clusters of its *deployer*, such as
-an ApplicationSet, are unknown. A file in `apps/old` needs no target at all.
+`apps/web` has its own target. So it no longer matters that the clusters of its deployer, such as an
+ApplicationSet, are unknown. A file in `apps/old` needs no target at all.
 """
 
 import fnmatch

@@ -1,8 +1,8 @@
 """The report of a commit, while fallback renders add targets to it and remove others.
 
-Suppose that a target is Unknown only because its *deployer*, a Flux or Argo CD object, tracks a
-tag. If a fallback render shows the change to the same files, it replaces that target. A target that
-a policy rule blocks is never replaced, because an assumption must not unblock a change.
+Suppose that a target is Unknown only because its deployer tracks a tag. If a fallback render shows
+the change to the same files, it replaces that target. A target that a policy rule blocks is never
+replaced, because an assumption must not unblock a change.
 """
 
 from collections.abc import Mapping, Sequence, Set

@@ -1,8 +1,7 @@
 """Make four attempts to render the changed files that the regular targets don't show (ADR 41).
 
-A *deployer* is the Flux or Argo CD object that deploys a directory or a chart. A `SourceUse` lists
-the changed files that it may read, and has a `diagnostic` if Foretell can't follow it. A file is
-*unrendered* if it has such a deployer, or if no target reads it.
+A `SourceUse` lists the changed files that a deployer may read, and has a `diagnostic` if Foretell
+can't follow it. A file is *unrendered* if it has such a deployer, or if no target reads it.
 
 Each attempt assumes more than the one before. The first three get the files that are still
 unrendered, and the last gets those that seem to have no effect:

@@ -1,8 +1,8 @@
 """Guess which application a target or a changed object belongs to.
 
-A *target* is one deployment on one resource, such as `web` on `prod-eu`, and its name is usually
-the answer. But a *collection*, which has a generic name such as `apps` or `infra`, can hold many
-applications. Its objects are then named after the first of these that exists:
+An application usually has the name of its target. But a *collection*, which has a generic name such
+as `apps` or `infra`, can hold many applications. Its objects are then named after the first of
+these that exists:
 
     the Helm release             deployed by HelmRelease/shop/cart      ->  cart
     the directory                in apps/orders/prod/config.yaml        ->  orders

@@ -1,8 +1,7 @@
 """Regroup a report's changes by application or Terraform stack, for the headline.
 
-A *target* is one deployment on one resource, such as `web` on `prod-eu`. A `ChangeGroup` holds
-targets with equal changes. A headline such as "web 1.0 → 1.1 on dev and prod" needs the opposite
-view: one application, with its changes on all targets.
+A `ChangeGroup` holds targets with equal changes. A headline such as "web 1.0 → 1.1 on dev and prod"
+needs the opposite view: one application, with its changes on all targets.
 """
 
 from collections import defaultdict

@@ -1,6 +1,6 @@
 """Group targets with equal changes, so that reviewers read a few groups instead of 200 targets.
 
-A *target* (`TargetRollup`) is one deployment on one resource, such as `web` on `prod-eu`.
+For example:
 
     dev, staging    Deployment web gets a new image
     prod            Deployment web gets a new image, and Service web is deleted

@@ -1,4 +1,4 @@
-"""Count a plan's targets (clusters, applications or stacks) by status and by new version.
+"""Count a plan's targets by status and by new version.
 
 A `ChangeGroup` holds the targets that have the same changes.
 """

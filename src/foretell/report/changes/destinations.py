@@ -1,8 +1,7 @@
 """Write where a change happens: "on prod-eu", "in orders on staging" or "on 12 clusters".
 
-A *target* is one deployment on one resource, such as `web` on `prod-eu`. Its deployment,
-environment, cluster and application often have the same name, so a report uses only two names: the
-application, and the *destination*, which is a cluster or an environment.
+A target's deployment, environment, cluster and application often have the same name, so a report
+uses only two names: the application, and the *destination*, which is a cluster or an environment.
 
     environment   cluster   destination
     production    prod-eu   prod-eu       normally the cluster

@@ -4,7 +4,7 @@ The JSON report publishes them, and the server stores "Reviewed" marks under the
 input, including a prefix such as "review1", makes earlier digests stop matching.
 
 Two new passwords have the same masked diff. Where that matters, a digest also includes the hashes
-of the full content of each target (one deployment on one resource, such as `web` on `prod-eu`).
+of the full content of each target.
 """
 
 from collections.abc import Iterable, Sequence

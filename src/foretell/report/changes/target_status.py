@@ -1,7 +1,6 @@
 """Check whether a target fails, breaks something, or has an unknown result.
 
-A target is one cluster, application or Terraform stack in a plan. Its `TargetRollup` combines all
-of its results, findings and policy verdicts.
+A target's `TargetRollup` combines all of its results, findings and policy verdicts.
 """
 
 from foretell.model.change import ResourceChange

@@ -1,8 +1,8 @@
 """Find the new versions of charts and images, and separate them from other changed fields.
 
-Updating a chart changes many fields: the version in its *deployer* (the HelmRelease or Application
-that deploys it), the `helm.sh/chart` label of every object, and often image tags. A report
-mentions each `Update` once, and describes only the remaining fields.
+Updating a chart changes many fields: the version in its deployer, the `helm.sh/chart` label of
+every object, and often image tags. A report mentions each `Update` once, and describes only the
+remaining fields.
 """
 
 import re

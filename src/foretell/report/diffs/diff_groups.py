@@ -1,7 +1,7 @@
 """Choose the diffs of a report: each distinct change once, the most dangerous first.
 
-A *target* is one deployment on one resource, such as `web` on `prod-eu`. The input already merges
-equal changes of one object across targets. This module also merges across objects:
+The input already merges equal changes of one object across targets. This module also merges across
+objects:
 
 1. Rank each change, and remove the hunks that only repeat a new version.
 2. Group the objects that change in the same way.

@@ -3,8 +3,7 @@
 The `make_*` functions build documents, and the `encode*` functions return bytes. The model uses ""
 for an absent value: `value or None` writes it as null, and `value or msgspec.UNSET` omits the key.
 
-A *target* is one deployment on one resource, such as `web` on `prod-eu`. A *rollup* is a target, or
-one tool's run for it, with the status computed from its results.
+A *rollup* is a target, or one tool's run for it, with the status computed from its results.
 """
 
 from dataclasses import replace

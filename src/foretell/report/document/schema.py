@@ -8,9 +8,7 @@
                 ├── ResultDocument     one kind of output, such as manifests or Helm values
                 └── VerdictDocument    the result of one policy rule
 
-A *deployment* is an application or Terraform module that Foretell plans. A *resource* is the
-cluster or Terraform workspace that it's deployed to, but the `resources` of a diff are its changed
-objects. A *workspace* in Foretell's sense is a tenant of the server.
+The `resources` of a diff are its changed objects, and not the inventory's resources.
 
 Keys are camelCase, and times are RFC 3339 in UTC. A field that is `msgspec.UNSET` is omitted. The
 class docstrings are published in the OpenAPI and JSON schemas, so they use the camelCase names.

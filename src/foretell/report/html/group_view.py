@@ -1,8 +1,7 @@
 """Build the view model of the dialog that shows diffs on a plan's page.
 
-A *target* is one deployment on one resource, such as `web` on `prod-eu`. Targets with the same
-changes form a *change group*, whose dialog shows the diffs of one of them. It shows one *kind* of
-result at a time, such as `manifest` or Helm `values`. Here, "kind" never means a Kubernetes kind.
+A change group's dialog shows the diffs of one of its targets. It shows one kind of result at a
+time, such as `manifest` or Helm `values`. Here, "kind" never means a Kubernetes kind.
 
 The templates `plan/group.html` and, in `server/web/`, `plan/dialog.html` read these attributes.
 """

@@ -1,7 +1,7 @@
 """The rows of the three tables on a plan's page.
 
-- `TargetRow`: a *target*, which is one deployment on one resource, such as `web` on `prod-eu`.
-- `GroupRow`: one *change group*, the targets that have the same changes and status.
+- `TargetRow`: one target.
+- `GroupRow`: one change group, whose targets also have the same status.
 - `ObjectRow`: one Kubernetes object or Terraform resource, across all targets.
 
 Jinja templates in `templates/` and `server/web/templates/` read these attributes. mypy doesn't

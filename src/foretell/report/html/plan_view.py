@@ -2,8 +2,8 @@
 
 The page has three views of the same results:
 
-- Targets: a row for each *target*, one deployment on one resource, such as `web` on `prod-eu`.
-- Groups: a row for each *change group*, the targets that have the same changes and status.
+- Targets: a row for each target.
+- Groups: a row for each change group.
 - Objects: a row for each changed object, across all targets.
 
 The server caches a completed plan's view for all users, so request state is passed in as a `Query`

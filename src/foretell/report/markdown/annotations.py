@@ -6,7 +6,7 @@ There are three sources, each used only if it names a file in the repository:
 - Denials of policy rules. A rule can return `file`, `line` and `endLine` next to its `msg`.
 - Changed objects, which get a notice on the first line of their file.
 
-One file often feeds many targets (clusters or Terraform stacks), so equal annotations are merged.
+One file often feeds many targets, so equal annotations are merged.
 """
 
 from collections import defaultdict

@@ -1,6 +1,6 @@
 """Format the body that a plan's comment and the drift issue have in common.
 
-A *target* is one deployment on one resource, such as `web` on `prod-eu`. The body's parts are:
+The body's parts are:
 
     introduction    from the caller
     alerts          failures, denials and deletions; up to half of the free space

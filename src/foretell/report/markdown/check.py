@@ -1,10 +1,7 @@
 """Build the content of GitHub check runs.
 
-A check covers one of three scopes:
-
-- A *target*: one deployment on one resource, such as `web` on `prod-eu`.
-- A *plan*: all targets of one *deployment*, an application or Terraform module that Foretell plans.
-- A *commit*: the plans of all deployments in a repository.
+A check covers one of three scopes: a target, the *plan* of all targets of one deployment, or a
+*commit*, with the plans of all deployments in a repository.
 
 This module writes the title, summary and conclusion. `check_text.py` formats the diffs of a target
 or plan, and `annotations.py` the comments on files. `limit` is in characters, and applies to the

@@ -1,7 +1,6 @@
 """Format the `text` of a GitHub check: the diffs below its summary.
 
-A *target* is one deployment on one resource, such as `web` on `prod-eu`. Each of its *agents*, such
-as Argo CD or Terraform, returns one result per *kind* of output. The text has these three levels:
+Each of a target's agents returns one result per kind of output. The text has these three levels:
 
     ### prod / eu, prod / us       targets with identical results
     #### web (argo-cd)             a section for each agent

@@ -1,8 +1,7 @@
 """Format the pull request comment for one deployment's plan that was requested through the API.
 
-A *deployment* is an application or Terraform module that Foretell plans, and a *target* is one
-deployment on one resource, such as `web` on `prod-eu`. This module writes about the whole plan, and
-`body.py` adds the targets' table and diffs. See tests/golden/rfc/comment.md for an example.
+This module writes about the whole plan, and `body.py` adds the targets' table and diffs. See
+tests/golden/rfc/comment.md for an example.
 
 CI pipelines and the webhook report on a whole commit instead, with `commit.py`.
 """

@@ -1,8 +1,7 @@
 """Format Markdown tables and lists, with as many rows as fit in a `budget` of characters.
 
-The columns are defined in `sections/`, which the terminal and HTML use too. A row is a
-changed object, a *target* (one deployment on one resource, such as `web` on `prod-eu`), or a
-*change group* (the targets that get identical changes).
+The columns are defined in `sections/`, which the terminal and HTML use too. A row is a changed
+object, a target or a change group.
 """
 
 from collections import Counter

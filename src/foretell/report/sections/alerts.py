@@ -5,10 +5,8 @@
     Deletes on prod: ConfigMap `web`                                     deletions.py
     Unknown on dev: the registry doesn't answer. Check the URL ...       this module
 
-This module writes the lines about policy rules, and about planning itself: the errors and notes of
-the *agents* (tools such as Helm), and the *diagnostics* (things that a plan couldn't determine, or
-had to assume). A *target* is one deployment on one resource, such as `web` on `prod-eu`. Targets
-with the same message share a line.
+This module writes the lines about policy rules, and about planning itself: the agents' errors and
+notes, and the diagnostics. Targets with the same message share a line.
 """
 
 from collections import defaultdict

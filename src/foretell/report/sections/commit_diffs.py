@@ -3,8 +3,8 @@
 A chart upgrade repeats its version in many places. The report shortens two of them:
 
 - Objects in which only labels such as `helm.sh/chart` change are counted, and get no diff.
-- The diff of a *deployer* (such as a HelmRelease or an Application) is collapsed if it only
-  sets a version, and the objects that it deploys show the effect.
+- The diff of a deployer is collapsed if it only sets a version, and the objects that it deploys
+  show the effect.
 """
 
 from collections import Counter

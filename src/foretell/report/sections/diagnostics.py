@@ -1,4 +1,4 @@
-"""The wording for diagnostics: the things that a plan couldn't determine.
+"""The wording for diagnostics.
 
 Each reason that makes a result unknown needs an entry in `_EXPLANATIONS`.
 docs/reference/unknown.md describes the reasons in detail.

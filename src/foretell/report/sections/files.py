@@ -1,7 +1,7 @@
 """Report on the commit as a whole: its failed plans, and the coverage of its changed files.
 
-A file is *covered* if a planned target, such as a cluster, reads it. An uncovered file that looks
-like deployment input gets an alert, because it may have an effect that the report doesn't show.
+A file is *covered* if a planned target reads it. An uncovered file that looks like deployment input
+gets an alert, because it may have an effect that the report doesn't show.
 """
 
 from collections.abc import Iterator, Sequence

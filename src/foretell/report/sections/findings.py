@@ -1,7 +1,6 @@
 """Turn findings into report lines, and define `FindingLine`, which all alerts use.
 
-A *finding* is a problem that a built-in check detects in a change. A *target* is one deployment on
-one resource, such as `web` on `prod-eu`. Targets with the same finding share a line:
+Targets with the same finding share a line:
 
     Will fail on 12 clusters: Service `web` can't change its `clusterIP` (immutable-field)
 """

@@ -1,11 +1,8 @@
 """The tables that list a plan's targets.
 
-A *deployment* is an application or Terraform module that Foretell plans. A *resource* is the
-cluster or Terraform workspace that it's deployed to. A *target* is one deployment on one resource.
-
 `TARGET_COLUMNS` has a row for each target, whose results are combined in a `TargetRollup`. Large
-plans use `GROUP_COLUMNS`, with a row for each *change group*: targets with identical changes.
-A column that you add here appears in every output format that shows the table.
+plans use `GROUP_COLUMNS`, with a row for each change group. A column that you add here appears in
+every output format that shows the table.
 """
 
 from collections.abc import Iterable

@@ -1,8 +1,7 @@
 """Show changes that are merged but not yet deployed, separately from a pull request's own.
 
 If a cluster runs an older version than the target branch, its plan has differences that the pull
-request didn't cause. These become notes and collapsed diffs, one set for each *change group*
-(targets with identical changes).
+request didn't cause. These become notes and collapsed diffs, one set for each change group.
 """
 
 from collections.abc import Sequence

@@ -2,7 +2,7 @@
 
 Two things are called a plan here. A *Foretell plan* is this server's preview of a change. A
 *TerraformPlan* is a Kubernetes object that Foretell's operator creates, and applies after approval.
-If both have the same *plan hash* (`p2:…`), the API and the pages link the first to the second.
+If both have the same plan hash (`p2:…`), the API and the pages link the first to the second.
 
 This module only reads: it can't approve anything. One Kubernetes client serves all workspaces, so
 Kubernetes doesn't keep them apart. `ApprovalReader` does: a workspace sees only the namespaces that

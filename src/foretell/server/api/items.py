@@ -1,8 +1,7 @@
 """Validate and save a workspace's inventory, as a whole or one item at a time.
 
-The inventory defines what Foretell plans. Its *items* are deployments, environments, resources
-(such as clusters), job agents and policies. An item's *ref* is its slug, identifier or name.
-`item_parsing.py` turns a request's body into items.
+An inventory's *items* are deployments, environments, resources, job agents and policies. An item's
+*ref* is its slug, identifier or name. `item_parsing.py` turns a request's body into items.
 
 An item that already exists keeps its stored id, because its plans refer to that id.
 

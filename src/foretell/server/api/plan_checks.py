@@ -1,8 +1,8 @@
 """Check a request for a plan against the workspace's inventory, before the plan is saved.
 
 `bodies.py` has already validated its form. A request can override the config of the deployment's
-*agents*, such as Helm or Terraform, in `jobAgentConfig`. That input is untrusted: it must not refer
-to secrets, and can only set the keys that each agent allows.
+agents in `jobAgentConfig`. That input is untrusted: it must not refer to secrets, and can only set
+the keys that each agent allows.
 """
 
 from foretell.engine.targets.request_config import check_request_config, find_agents

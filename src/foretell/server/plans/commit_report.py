@@ -1,8 +1,8 @@
 """Derive the webhook's comments and checks from the stored pull requests and plans (ADR 63).
 
-The webhook starts one `Plan` (a job) for each deployment, an application or Terraform module. Its
-result is a `PlanReport`, and a `CommitReport` lists several of those in `plans`. Plans are
-submitted one by one, so `web` can finish before `database` has a plan. The check must then wait.
+The webhook starts one `Plan` (a job) for each deployment. Its result is a `PlanReport`, and a
+`CommitReport` lists several of those in `plans`. Plans are submitted one by one, so `web` can
+finish before `database` has a plan. The check must then wait.
 
 A comment belongs to a pull request, but a check to a commit, for which anybody can open a second
 pull request. `choose_check` therefore considers all of them.

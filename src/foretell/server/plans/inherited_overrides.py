@@ -1,8 +1,8 @@
 """Keep a pull request's overrides for as long as the overridden change stays the same.
 
-An *override* is a person's decision to accept a change that a policy rule denied on a target, such
-as `web` on `prod-eu`. Each push gets a new plan, and so does each *merge group*, a commit of
-GitHub's merge queue. The new plan inherits an override if two digests match:
+An *override* is a person's decision to accept a change that a policy rule denied on a target. Each
+push gets a new plan, and so does each *merge group*, a commit of GitHub's merge queue. The new plan
+inherits an override if two digests match:
 
 - The *denial digest* covers what the person saw: the target branch, the target, its diffs, the
   version of the rule and its messages.

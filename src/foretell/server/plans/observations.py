@@ -1,8 +1,7 @@
 """Save information that plans discover about a deployment's targets, for its page and API.
 
-A *target* is a resource in an environment, such as the cluster `eu-1` in `production`. Only a plan
-reads which revision Argo CD has synced there, or which targets a repository defines in its own
-files. The saved copies are for display: each plan reads the originals again.
+Only a plan reads which revision Argo CD has synced for a target, or which targets a repository
+defines in its own files. The saved copies are for display: each plan reads the originals again.
 """
 
 from collections.abc import Iterator, Sequence

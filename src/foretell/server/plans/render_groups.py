@@ -1,8 +1,8 @@
 """Group the agent calls that render the same manifests, so that one worker runs them (ADR 9).
 
 If 100 clusters use one chart with the same values, it needs to be rendered only once. But renders
-contain secrets, so they are cached only in a worker's memory. The *invocations* (one agent's call
-for one cluster) must therefore go to the same worker.
+contain secrets, so they are cached only in a worker's memory. The clusters' invocations must
+therefore go to the same worker.
 
 Groups are estimated from the configs. A wrong guess costs only time, because the worker's cache
 uses the real inputs.

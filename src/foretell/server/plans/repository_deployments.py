@@ -1,12 +1,11 @@
 """Find the deployments that use a git repository, and the workspace that it belongs to.
 
-A *workspace* is a tenant of the server. Only one may plan and comment on a repository's pull
-requests. Its *inventory* lists its *deployments* (applications or Terraform modules) and the agents
-that plan them. A deployment can refer to `acme/shop` in three ways, and any one is enough:
+Only one workspace may plan and comment on a repository's pull requests. A deployment can refer to
+`acme/shop` in three ways, and any one is enough:
 
     its metadata               github/owner: acme, github/repo: shop
     its or its agent's config  repoURL: https://github.com/acme/shop
-    a URL template in either   rendered for each *target*, such as `web` on the cluster `prod-eu`
+    a URL template in either   rendered for each target
 
 To avoid evaluating every inventory, the database first searches for the text "shop". The ids of the
 matching inventory items are called `candidate_ids` below. They only narrow the search: being a

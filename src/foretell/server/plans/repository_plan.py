@@ -1,9 +1,8 @@
 """Convert the stored plan of a whole repository into a report for each deployment (ADR 26).
 
-A *deployment* is an application or Terraform module, and a *target* is one deployment on one
-resource, such as `web` on `prod-eu`. If a server reads the deployments from a repository, it stores
-one plan with all their targets, plus a `RepositoryRecord` with their names and the changed files.
-Comments and pages need a `CommitReport` instead, which has one `PlanReport` per deployment.
+If a server reads the deployments from a repository, it stores one plan with all their targets, plus
+a `RepositoryRecord` with their names and the changed files. Comments and pages need a
+`CommitReport` instead, which has one `PlanReport` per deployment.
 """
 
 from collections import defaultdict

@@ -4,8 +4,8 @@ A server splits `plan_commit` into jobs. The step `fan_out` calls `read_deployme
 plan those deployments' targets: the *first round*. The step `conclude` then runs the later rounds.
 It may run on another machine, so it fetches and reads the same two commits again.
 
-A *workspace* is a tenant of the server. Its config is trusted, and has one deployment, the *owner*,
-that stands for the whole repository. The deployments that the repository defines are untrusted.
+The workspace's config is trusted, and has one deployment, the *owner*, that stands for the whole
+repository. The deployments that the repository defines are untrusted.
 """
 
 import asyncio

@@ -1,7 +1,6 @@
 """Retry a plan: run its errored invocations again, and copy the results of the others.
 
-An *invocation* is one agent, such as Argo CD, planning one *target*, such as `web` on `prod-eu`. If
-one of 50 targets timed out, the retry is a new plan with all 50, of which 49 are copied. It can
+If one of 50 targets timed out, the retry is a new plan with all 50, of which 49 are copied. It can
 therefore replace the earlier plan in the comment and the checks.
 
 A result is copied only if the agent's input, and any policy rules that checked it, are unchanged.

@@ -1,7 +1,7 @@
 """Choose the checks that show a server's plan on GitHub, with their ids and names.
 
-A plan gets one check per *target*, such as a cluster or a Terraform stack, so that a branch
-protection rule can require each of them. Above a limit, all targets share a *combined* check.
+A plan gets one check per target, so that a branch protection rule can require each of them. Above a
+limit, all targets share a *combined* check.
 """
 
 from collections.abc import Sequence

@@ -1,8 +1,8 @@
 """Step 4b: run the later rounds of a whole repository's plan, and complete it.
 
-In the *first round*, workers planned the known targets, such as `web` on `prod-eu`. Later rounds
-check for reverts, and render the changed files that no target has read (see `planning/commit.py`).
-They can add targets, and replace those of the first round.
+In the *first round*, workers planned the known targets. Later rounds check for reverts, and render
+the changed files that no target has read (see `planning/commit.py`). They can add targets, and
+replace those of the first round.
 
 The later rounds run in memory, with no transaction open, and one transaction saves their results.
 If the worker dies, the next one starts again.

@@ -1,8 +1,6 @@
 """Step 2: expand a plan into targets and invocations, and enqueue their `invoke` jobs.
 
-A *target* is one deployment (an application or Terraform module) on one resource, such as `web` on
-the cluster `prod-eu`. An *invocation* is one agent, such as Helm, planning one target. Selectors
-pick both from the *inventory*, the list of deployments, environments, resources and agents.
+Selectors pick the targets and their agents from the inventory.
 
 The inventory usually comes from the server's database. For the plan of a whole repository it comes
 from the pull request, so it's untrusted and its size is limited.

@@ -1,4 +1,4 @@
-"""Step 4: complete the plan once all its invocations (agent calls) have a final status.
+"""Step 4: complete the plan once all its invocations have a final status.
 
 This step looks for unfinished invocations in its own transaction, after the one that saved an
 invocation's result. If one transaction did both, two invocations that finish at the same time could

@@ -1,7 +1,7 @@
 """Store the data of the web pages: browser sessions, review marks and lists of plans.
 
-A *change group* is a diff that several clusters or stacks share. Each person can mark it as
-reviewed. The mark is stored by the group's digest, independently of any plan.
+Each person can mark a change group as reviewed. The mark is stored by the group's digest,
+independently of any plan.
 
 The lists of plans include an expired plan for 30 more days, without its results. The statements are
 in `sql/page.sql`.

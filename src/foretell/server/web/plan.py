@@ -1,8 +1,7 @@
 """The page of a plan, its dialog, and its forms: review, override and plan again.
 
-A *target* is one destination of the plan, such as a cluster. A *change group* is a set of targets
-that have the same changes. The dialog shows one group, which the parameter `group` selects by the
-id of one of its targets.
+The dialog shows one change group, which the parameter `group` selects by the id of one of its
+targets.
 """
 
 import asyncio

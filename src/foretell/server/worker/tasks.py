@@ -2,8 +2,7 @@
 
     [pull_request →] submit → fan_out → invoke → settle [→ conclude] → report
 
-A plan has *targets*, such as clusters. An *invocation* is the call of one *agent*, such as Argo CD
-or Terraform, for one target. `foretell.server.steps` describes the steps.
+`foretell.server.steps` describes the steps.
 """
 
 from collections.abc import Mapping, Sequence

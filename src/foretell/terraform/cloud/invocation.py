@@ -1,7 +1,7 @@
 """The inputs and services that the steps of an invocation share.
 
-An invocation is the planning of one target, which here is one run in one workspace. It takes
-several calls to the agent, and each call builds a new `CloudInvocation`.
+Here, an invocation is one run in one workspace. It takes several calls to the agent, and each call
+builds a new `CloudInvocation`.
 """
 
 from dataclasses import dataclass, field, replace

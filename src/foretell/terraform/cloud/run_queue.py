@@ -1,8 +1,8 @@
 """Limit the runs that Foretell queues, so that a large plan doesn't block other users.
 
 An organization executes only a few runs at once, and the rest wait in one queue. A pull request
-with 200 targets could fill that queue for a long time. So each invocation (the planning of one
-target) needs a slot before it uploads anything:
+with 200 targets could fill that queue for a long time. So each invocation needs a slot before it
+uploads anything:
 
     reserve_slot   the run is "preparing": only this process counts it
     mark_created   the run exists, so the server counts it as pending

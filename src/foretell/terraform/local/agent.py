@@ -5,7 +5,7 @@ passes all targets to `set_peers`. These *peers* share one `StackSchedule`, whic
 after the stacks whose outputs it reads. Any other target is planned on its own.
 
 Invariant: Terraform runs code of the pull request, so in a pipeline that comments, it can't read
-the plan key (which signs approvals) or the token that writes comments. There are two setups:
+the plan key or the token that writes comments. There are two setups:
 
 - One job: Terraform is isolated. `_require_isolation` refuses to run it otherwise.
 - Two jobs: the first one has neither secret, runs Terraform and saves the plan (`_save`). The

@@ -1,7 +1,7 @@
 """Resolve the config of one side of a plan: its templates, secrets and environment variables.
 
-A *side* is the base (`context.current`) or the head (`context.proposed`) of a target. The *plan
-key* is the secret that signs approvals, so whoever has it can approve any plan.
+A *side* is the base (`context.current`) or the head (`context.proposed`) of a target. Whoever has
+the plan key can approve any plan.
 
 Terraform runs code of the pull request, so this module limits the variables that it gets:
 

@@ -1,8 +1,8 @@
 """Warn that applying a plan will fail, lose data, or make something public.
 
 Terraform plans a deletion of a protected database without complaint, and only fails during the
-apply. The checks here predict such problems from the tables in `resource_types.py`. Each problem is
-a "finding", and an "opening" is a phrase from `exposure.py` that describes public access.
+apply. The checks here predict such problems from the tables in `resource_types.py`. An "opening" is
+a phrase from `exposure.py` that describes public access.
 
 The checks read real values, because a masked value could hide a problem. So a check's message may
 contain a secret until `list_findings` masks it, as its last step. A finding's `object` isn't masked

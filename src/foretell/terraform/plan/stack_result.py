@@ -1,11 +1,10 @@
 """Add facts about a stack to its plan's result, where Terraform's plan doesn't show them.
 
-A "stack" is a root module with its state. Its plan can show "No changes" although the pull request
-points it to another backend or edits a committed state file. `add_stack_facts` adds those as
-changes, and adds notes about an empty state and about programs that run, such as provisioners.
+A stack's plan can show "No changes" although the pull request points it to another backend or edits
+a committed state file. `add_stack_facts` adds those as changes, and adds notes about an empty state
+and about programs that run, such as provisioners.
 
-The "base" is the revision that the pull request is compared with, and the "head" is the proposed
-one. An "upstream" is another stack whose outputs this one reads.
+An "upstream" is another stack whose outputs this one reads.
 """
 
 from collections.abc import Iterator

@@ -9,8 +9,7 @@
     orders and menu change on prod
 
 A result of None means that the form doesn't fit. The forms are ordered from alarming to routine,
-and the last one fits any change, so add a new form above it. A *target* (`TargetRollup`) is one
-deployment on one resource, such as `web` on `prod-eu`.
+and the last one fits any change, so add a new form above it.
 """
 
 from collections import Counter

@@ -2,7 +2,7 @@
 
 Most headlines have the shape SUBJECT VERB DESTINATION, as in "orders and menu will fail on prod".
 The subject names applications or Terraform stacks, and the destination names the clusters or
-environments. A *target* is one deployment on one resource, such as `web` on `prod-eu`.
+environments.
 """
 
 from collections.abc import Iterable, Sequence

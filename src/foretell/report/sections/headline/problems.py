@@ -3,8 +3,8 @@
 The most urgent problem becomes the headline, and the others are only counted:
 "web will fail on staging (and 2 other problems)".
 
-A *target* is one deployment on one resource, such as `web` on `prod-eu`. Its `TargetRollup` has the
-*findings* of built-in checks, and *verdicts* on whether a policy rule or a check blocks the change.
+A `TargetRollup` has a target's findings, and *verdicts* on whether a policy rule or a check blocks
+the change.
 """
 
 import re

@@ -6,7 +6,7 @@
     db changes on prod, with other changes also on staging    (only staging gets the version)
 
 A version bump looks harmless, so the headline must not hide anything else behind it. It names only
-the *destinations* (clusters or environments) that get the version, and mentions other changes.
+the destinations that get the version, and mentions other changes.
 """
 
 from collections.abc import Mapping, Sequence

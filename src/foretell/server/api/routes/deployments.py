@@ -1,8 +1,7 @@
 """List the deployments of a workspace, and read and record the version on each of their targets.
 
-A *deployment* is an application or a Terraform module. A *target* is a resource, such as a cluster,
-in an environment. A target can have a *recorded* version, which a client reported after deploying,
-and an *observed* one, which a plan read from Argo CD. The responses never contain config.
+A target can have a *recorded* version, which a client reported after deploying, and an *observed*
+one, which a plan read from Argo CD. The responses never contain config.
 """
 
 from collections.abc import Sequence

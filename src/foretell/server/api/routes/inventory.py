@@ -1,7 +1,7 @@
 """Routes for a workspace's inventory and its single items.
 
-The inventory's items are deployments, environments, resources (such as clusters), job agents and
-policies. `api/items.py` validates and saves them.
+The inventory's items are deployments, environments, resources, job agents and policies.
+`api/items.py` validates and saves them.
 
 The routes for single items are the same for each kind, so `_add_item_routes` generates them.
 """

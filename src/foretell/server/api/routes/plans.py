@@ -1,8 +1,6 @@
 """Routes to request, read, follow and cancel plans.
 
-A *plan* previews a version of a deployment (an application or Terraform module) on each of its
-*targets*, such as the cluster `eu-1` in the environment `prod`. An *agent*, such as Helm or
-Terraform, computes the changes. One run of an agent for one target is an *invocation*.
+A *plan* previews a version of a deployment on each of its targets.
 
 Workers compute the plan. `create_plan` only validates and saves the request, then waits briefly:
 

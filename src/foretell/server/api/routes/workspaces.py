@@ -1,4 +1,4 @@
-"""Create and rename workspaces. A workspace is a team's inventory, plans and tokens.
+"""Create and rename workspaces.
 
 An *instance admin* has an admin token for all workspaces (`caller.workspace_id` is None). A
 *workspace admin* has a token for one workspace, and can only rename that one.

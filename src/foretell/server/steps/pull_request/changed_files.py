@@ -1,6 +1,6 @@
 """Match the files that a pull request changes with the deployments of its repository.
 
-A deployment, an application or Terraform module, can list its files in two metadata keys:
+A deployment can list its files in two metadata keys:
 
     github/paths: charts/web/**, *.tf   It's planned automatically only if a changed file matches.
     github/reads: charts/web            If nothing there changed, it's *untouched*: planned last.

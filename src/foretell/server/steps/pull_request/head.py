@@ -1,7 +1,6 @@
 """Plan the head commit of a pull request, and stop the plans of its earlier commits.
 
-A repository can have several deployments (applications or Terraform modules), each with a plan.
-A deployment is planned in two cases:
+A repository can have several deployments, each with a plan. A deployment is planned in two cases:
 
 - Automatically, once per head, if the changed files affect it and the pull request passes the
   server's filters for drafts, labels and forks. Reopening or retargeting counts as a new head.
