@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from foretell.errors import AgentRejected, AgentUnavailable
-from foretell.kubernetes.argocd.server.background import BackgroundPlans
+from foretell.kubernetes.argocd.server.agent import BackgroundPlans
 from foretell.model.plan import InvocationId
 from foretell.model.result import Done
 from tests.support.waiting import TIMEOUT

@@ -8,7 +8,7 @@ A render normally deletes its own temporary Application. `abandon` covers cancel
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
@@ -16,20 +16,19 @@ from typing import Any
 from foretell.engine.agent.config import is_template_or_reference
 from foretell.engine.agent.errors import mask_errors, mask_outcome, reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.inventory.validation import FieldError
-from foretell.kubernetes.argocd.server.background import BackgroundPlans
 from foretell.kubernetes.argocd.server.config import CONFIG, DEFAULT_TIMEOUT, ArgoCdConfig
 from foretell.kubernetes.argocd.server.errors import translate_errors
 from foretell.kubernetes.argocd.server.plan import ApplicationPlanner
 from foretell.kubernetes.argocd.server.pool import ServerPool
 from foretell.kubernetes.argocd.server.render import ServerRenderer
 from foretell.kubernetes.argocd.server.side import configure_side
-from foretell.kubernetes.argocd.server.sweep import sweep_server
 from foretell.kubernetes.argocd.server.temporary_application import (
     RenderPurpose,
     delete_temporary_app,
     make_temporary_name,
+    sweep_server,
 )
 from foretell.model.context import DispatchContext
 from foretell.model.invocation import Leftovers
@@ -46,6 +45,8 @@ _MAX_PARALLEL_CONFIGS = 8
 """How many targets resolve their config at the same time. The limit lets the first targets start
 rendering before all configs have been read."""
 _SERVER_KEYS = ("serverUrl", "apiKey", "caFile", "concurrency", "timeout")
+
+_RESULT_TTL = timedelta(minutes=2)
 
 
 class ArgoCdAgent(Agent):
@@ -180,6 +181,80 @@ class ArgoCdAgent(Agent):
                 f"Argo CD did not render {side.application.name} in {seconds:.0f} s ({timings})",
                 reason="timeout",
             ) from None
+
+
+class BackgroundPlans:
+    """Runs one task for each invocation, and keeps its result until it is fetched.
+
+    Plans keep running between the engine's polls, so that a slow render doesn't block a worker.
+
+    A result that nobody fetches within `result_ttl` is dropped: the next call may have gone to
+    another worker, which makes its own plan.
+    """
+
+    def __init__(self, result_ttl: timedelta = _RESULT_TTL) -> None:
+        self._result_ttl = result_ttl
+        self._tasks: dict[InvocationId, asyncio.Task[Outcome]] = {}
+
+    def __len__(self) -> int:
+        return len(self._tasks)
+
+    async def wait_for_result(
+        self,
+        invocation_id: InvocationId,
+        start: Callable[[], Awaitable[Outcome]],
+        *,
+        timeout: timedelta,
+    ) -> Outcome | None:
+        """Return the result, or None if the plan is still running. The first call starts it."""
+        task = self._tasks.get(invocation_id) or self._start(invocation_id, start)
+        await asyncio.wait({task}, timeout=timeout.total_seconds())
+        if not task.done():
+            return None
+
+        self._remove_finished_task(invocation_id, task)
+        if task.cancelled():
+            # A CancelledError would look as if the caller itself was canceled.
+            raise AgentUnavailable("the plan was canceled while it ran")
+        return task.result()
+
+    async def cancel(self, invocation_id: InvocationId) -> None:
+        """Cancel a plan, if it's running."""
+        task = self._tasks.pop(invocation_id, None)
+        if task is not None:
+            await _cancel_tasks([task])
+
+    async def close(self) -> None:
+        """Cancel all plans."""
+        tasks = list(self._tasks.values())
+        self._tasks.clear()
+        await _cancel_tasks(tasks)
+
+    def _start(
+        self, invocation_id: InvocationId, start: Callable[[], Awaitable[Outcome]]
+    ) -> asyncio.Task[Outcome]:
+        """Start a plan in the background. An uncollected result expires after `result_ttl`."""
+        task = self._tasks[invocation_id] = asyncio.ensure_future(start())
+        loop = asyncio.get_running_loop()
+        seconds = self._result_ttl.total_seconds()
+        task.add_done_callback(
+            lambda _: loop.call_later(seconds, self._remove_finished_task, invocation_id, task)
+        )
+        return task
+
+    def _remove_finished_task(
+        self, invocation_id: InvocationId, task: asyncio.Task[Outcome]
+    ) -> None:
+        if self._tasks.get(invocation_id) is task:
+            del self._tasks[invocation_id]
+        if not task.cancelled():
+            task.exception()  # otherwise asyncio logs an unretrieved exception
+
+
+async def _cancel_tasks(tasks: Sequence[asyncio.Task[Outcome]]) -> None:
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
 
 
 def _read_server_config(config: JsonObject) -> ArgoCdConfig | None:

@@ -7,27 +7,33 @@ and render are None.
 
 A plan has two results. For example, a new Helm parameter `replicas=3` shows in the diff of the
 rendered manifests (the Deployment), and in the diff of the Application object (`spec.source.helm`).
+
+A secret parameter such as `db.password` can appear in an error from Argo CD, in the diff of the
+manifests, and in the diff of the Application. Each is masked separately. Secrets that are found in
+the texts of `DiffConfig.related` are masked in the diff too.
 """
 
+import json
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from foretell.engine.agent.errors import mask_quoted_secrets
 from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.kubernetes.agent.compare import compare_manifests
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff
 from foretell.kubernetes.argocd.deployer import make_application_rules
+from foretell.kubernetes.argocd.repository import is_pinned
 from foretell.kubernetes.argocd.server.application_diff import (
     diff_applications,
     differ_only_in_revisions,
 )
 from foretell.kubernetes.argocd.server.errors import translate_errors
-from foretell.kubernetes.argocd.server.masking import (
-    configure_application_diff,
-    configure_manifest_diff,
-    make_diff_config,
-    mask_parameters,
+from foretell.kubernetes.argocd.server.live_parameters import (
+    find_live_only_values,
+    mask_live_only_values,
 )
 from foretell.kubernetes.argocd.server.notes import (
     describe_side_effects,
@@ -35,7 +41,6 @@ from foretell.kubernetes.argocd.server.notes import (
     list_proposed_notes,
     list_temporary_name_notes,
 )
-from foretell.kubernetes.argocd.server.planned_revision import discount_planned_revision
 from foretell.kubernetes.argocd.server.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.query import (
     ManifestQuery,
@@ -48,10 +53,10 @@ from foretell.kubernetes.argocd.server.render import (
     ServerRenderer,
     make_deleted_object_stubs,
 )
-from foretell.kubernetes.argocd.server.revisions import find_compared_revisions
 from foretell.kubernetes.argocd.server.side import ApplicationSide
-from foretell.kubernetes.argocd.server.sources import prefix_with_source
+from foretell.kubernetes.argocd.server.sources import list_tool_options, prefix_with_source
 from foretell.kubernetes.argocd.server.target import ApplicationTarget, find_target
+from foretell.kubernetes.argocd.server.template import JsonMap
 from foretell.kubernetes.argocd.server.temporary_application import (
     RenderPurpose,
     TemporaryApplication,
@@ -59,12 +64,19 @@ from foretell.kubernetes.argocd.server.temporary_application import (
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.releases import ReleaseObjects
-from foretell.model.context import DispatchContext
-from foretell.model.result import Done, Unsupported
+from foretell.model.baseline import Baseline, ComparedRevisions
+from foretell.model.change import Action
+from foretell.model.change_summary import assess_change
+from foretell.model.context import DispatchContext, Version
+from foretell.model.plan import CommitRef
+from foretell.model.result import Done, KindResult, Unsupported
+from foretell.model.revision import COMMIT_KEYS, is_commit_id, is_same_commit
 from foretell.secrets.masking import Secrets
+from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
 from foretell.system.memory_cache import await_both_sides
 from foretell.system.target_secrets import list_target_secrets
+from foretell.text.diff.fields import FieldChange
 from foretell.text.nested import find_strings, get_field
 
 NOT_HYDRATED = (
@@ -77,6 +89,8 @@ _RANDOM_VALUES_WARNING = (
     "values that look random (a checksum, a password) may differ in each render: Argo CD before "
     "3.2 needs a temporary Application to detect them"
 )
+
+_TARGET_REVISION = re.compile(r"spec\.(?:source|sources\[[^\]]*\])\.targetRevision")
 
 
 class _Renders(NamedTuple):
@@ -127,7 +141,7 @@ class ApplicationPlanner:
 
         phases.begin("compare")
         renders = _attach_sync_rules(target, current, proposed)
-        diff_config = configure_manifest_diff(target)
+        diff_config = _configure_manifest_diff(target)
         manifest_diff = await compare_manifests(
             self._tools, renders.current, renders.proposed, diff_config
         )
@@ -175,7 +189,7 @@ class ApplicationPlanner:
             self._render_proposed(base_target, base_query),
             self._render_proposed(head_target, head_query),
         )
-        diff_config = replace(make_diff_config(head_target), has_findings=False)
+        diff_config = replace(_make_diff_config(head_target), has_findings=False)
         diff = await compare_manifests(self._tools, base_render, head_render, diff_config)
         return Done((diff.result,), diagnostics=diff.diagnostics)
 
@@ -217,9 +231,9 @@ class ApplicationPlanner:
             return await self._renderer.render(target.server, query)
         except InvalidRequest as error:
             message = prefix_with_source(error.message, sources)
-            raise InvalidRequest(await mask_parameters(self._tools, target, message)) from None
+            raise InvalidRequest(await _mask_parameters(self._tools, target, message)) from None
         except AgentRejected as error:  # it may quote a condition in the Application's status
-            message = await mask_parameters(self._tools, target, error.message)
+            message = await _mask_parameters(self._tools, target, error.message)
             raise AgentRejected(message, reason=error.reason) from None
 
     async def _recheck_random_changes(
@@ -256,12 +270,69 @@ class ApplicationPlanner:
     ) -> ManifestDiff:
         """Compare the Application object itself, and mask the secrets in its parameters."""
         manifests = tuple(render.text for render in renders.existing)
-        diff_config = await configure_application_diff(
+        diff_config = await _configure_application_diff(
             self._tools, target, manifests, manifest_diff
         )
         desired = None if target.is_removed else target.desired.document
         with translate_errors():
             return await diff_applications(self._tools, target.live_app, desired, diff_config)
+
+
+async def _mask_parameters(tools: AgentTools, target: ApplicationTarget, message: str) -> str:
+    """Mask the parameters that look secret, and those that only the live Application has."""
+    secret_names = get_name_patterns(target.context.compare)
+    message = await tools.isolation.run(
+        mask_quoted_secrets, message, _list_all_tool_options(target), secret_names
+    )
+    return await tools.isolation.run(
+        mask_live_only_values,
+        message,
+        live=list_tool_options(target.live_sources),
+        desired=list_tool_options(target.desired.pinned_sources),
+        public_text=json.dumps(target.desired.document),
+    )
+
+
+def _configure_manifest_diff(target: ApplicationTarget) -> DiffConfig:
+    """Return a config that masks a secret parameter wherever the chart prints it."""
+    parameters = tuple(map(json.dumps, _list_all_tool_options(target)))
+    return replace(_make_diff_config(target), related=parameters)
+
+
+async def _configure_application_diff(
+    tools: AgentTools,
+    target: ApplicationTarget,
+    manifests: tuple[str, ...],
+    manifest_diff: ManifestDiff,
+) -> DiffConfig:
+    """Return a config that also masks the secret parameters that have harmless names."""
+    diff_config = _make_diff_config(target)
+    live_options = list_tool_options(target.live_sources)
+    desired_options = list_tool_options(target.desired.pinned_sources)
+
+    # A parameter with a harmless name is secret if the chart renders it as a password.
+    if live_options or desired_options:
+        diff_config = replace(diff_config, related=manifests)
+
+    # A value from `argocd app set` may have been kept out of git because it's secret.
+    if live_options and live_options != desired_options:
+        public_text = json.dumps(target.desired.document) + (manifest_diff.result.diff or "")
+        live_only_values = await tools.isolation.run(
+            find_live_only_values, live_options, desired_options, public_text
+        )
+        diff_config = replace(diff_config, always_masked=live_only_values)
+
+    return diff_config
+
+
+def _make_diff_config(target: ApplicationTarget) -> DiffConfig:
+    """Return a config that masks the secrets that the template refers to."""
+    placeholders = frozenset(target.side.placeholders)
+    return DiffConfig(target.context.compare, placeholders, subject="the Application")
+
+
+def _list_all_tool_options(target: ApplicationTarget) -> list[JsonMap]:
+    return list_tool_options([*target.live_sources, *target.desired.pinned_sources])
 
 
 async def _can_bypass_cache(server: ArgoCdServer, query: ManifestQuery) -> bool:
@@ -313,9 +384,9 @@ def _make_outcome(
         # Without the current manifests, an empty diff proves nothing. None means unknown.
         manifest_result = replace(manifest_result, has_changes=None)
     version = target.context.side.version
-    application_result = discount_planned_revision(application_diff.result, version)
+    application_result = _discount_planned_revision(application_diff.result, version)
 
-    compared = find_compared_revisions(
+    compared = _find_compared_revisions(
         target,
         current_commit=current.revision if current else "",
         proposed_commit=proposed.revision if proposed else "",
@@ -334,3 +405,78 @@ def _make_outcome(
         compared=compared,
         observed_version=compared.version if target.is_synced else None,
     )
+
+
+def _discount_planned_revision(result: KindResult, version: Version) -> KindResult:
+    """Don't count it as a change that `targetRevision` moves to the planned version.
+
+    If the template sets `targetRevision` from the version, a plan of `v1.5.0` has the change
+    `v1.4.0 -> v1.5.0` for every Application, even if its manifests stay the same. Other changed
+    fields still count. The diff text and both documents are kept, for readers and policy rules.
+    """
+    if len(result.resources) != 1 or not result.has_changes:
+        return result
+    (change,) = result.resources
+    if change.action is not Action.MODIFY or change.is_suppressed:
+        return result
+
+    other_fields = tuple(
+        field for field in change.fields if not _is_planned_revision(field, version)
+    )
+    if other_fields == change.fields:
+        return result
+    if other_fields:
+        return replace(result, resources=(assess_change(replace(change, fields=other_fields)),))
+
+    # Only the revision changed. Also clear the unmasked changes, which policy rules read.
+    unmasked = replace(result.unmasked, changes=()) if result.unmasked else None
+    return replace(
+        result, has_changes=False, resources=(), additions=0, deletions=0, unmasked=unmasked
+    )
+
+
+def _is_planned_revision(field: FieldChange, version: Version) -> bool:
+    commits = [version.metadata[key] for key in COMMIT_KEYS if key in version.metadata]
+    revisions = [version.tag, f"v{version.tag}", f"refs/tags/{version.tag}", *commits]
+    return bool(_TARGET_REVISION.fullmatch(field.path)) and field.new in revisions
+
+
+def _find_compared_revisions(
+    target: ApplicationTarget, *, current_commit: str, proposed_commit: str
+) -> ComparedRevisions:
+    """Return the revisions of the live and the desired Application.
+
+    The arguments are the commits that Argo CD reported with the two renders. As in the result,
+    an unknown commit is empty. Argo CD 3.5.13 reports none.
+    """
+    sources = target.desired.pinned_sources
+    index = _find_changed_source(sources, target.context.head)
+    if len(sources) > 1:
+        # A response has one field for the commit, so it may be that of another source.
+        current_commit = proposed_commit = ""
+
+    desired_revision = sources[index].revision
+    new_commit = proposed_commit or (desired_revision if is_commit_id(desired_revision) else "")
+    if target.live_app is None:
+        return ComparedRevisions(Baseline.LIVE, proposed_commit=new_commit)
+
+    # For example, the live source tracks `main`, and Argo CD has deployed its commit `4a6bd27`.
+    live_index = min(index, len(target.live_sources) - 1)  # the change may add sources
+    tracked = target.live_sources[live_index].revision
+    synced_revisions = target.live_app.synced_revisions
+    deployed = synced_revisions[live_index] if synced_revisions else tracked
+    old_commit = deployed if is_commit_id(deployed) else current_commit
+
+    # A tag such as `v1.4.0` identifies the deployed version. For a branch, prefer the commit.
+    version = tracked if is_pinned(tracked) else old_commit or deployed
+    return ComparedRevisions(Baseline.DEPLOYED, version, old_commit, new_commit)
+
+
+def _find_changed_source(sources: Sequence[ApplicationSource], head: CommitRef | None) -> int:
+    """Return the index of the last source that is at the pull request's head, or else 0."""
+    if head is None:
+        return 0
+    indexes = [
+        index for index, source in enumerate(sources) if is_same_commit(source.revision, head.sha)
+    ]
+    return max(indexes, default=0)

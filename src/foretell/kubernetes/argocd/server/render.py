@@ -12,6 +12,7 @@ Errors may quote an Application's secrets outside of a Helm command. The caller 
 
 import asyncio
 import json
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -19,13 +20,14 @@ from typing import Any
 
 from prometheus_client import Counter as Metric
 
-from foretell.errors import AgentUnavailable, InvalidRequest, NotFound
+from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, NotFound
 from foretell.kubernetes.agent.manifests import Manifests
 from foretell.kubernetes.argocd.server.client import ArgoCD
-from foretell.kubernetes.argocd.server.errors import explain_forbidden
-from foretell.kubernetes.argocd.server.models import Application
+from foretell.kubernetes.argocd.server.errors import CACHED_ERROR_MARKER, explain_forbidden
+from foretell.kubernetes.argocd.server.helm_command import mask_helm_parameters
+from foretell.kubernetes.argocd.server.models import Application, ManifestResponse
 from foretell.kubernetes.argocd.server.pool import ArgoCdServer
-from foretell.kubernetes.argocd.server.query import ManifestQuery
+from foretell.kubernetes.argocd.server.query import OWN_REVISION, ApplicationRef, ManifestQuery
 from foretell.kubernetes.argocd.server.sources import prefix_with_source
 from foretell.kubernetes.argocd.server.target import ApplicationTarget
 from foretell.kubernetes.argocd.server.temporary_application import (
@@ -36,13 +38,15 @@ from foretell.kubernetes.argocd.server.temporary_application import (
     make_temporary_name,
 )
 from foretell.kubernetes.argocd.server.tracking import restore_tracking
-from foretell.kubernetes.argocd.server.verification import render_and_verify
 from foretell.model.digest import digest
 from foretell.model.plan import InvocationId
 from foretell.system.memory_cache import MemoryCache
 
 RENDERS = Metric("foretell_argocd_renders", "Render requests, by type of Application", ["of"])
 _SEPARATOR = "\n---\n"
+
+_COMMIT = re.compile(r"(?![0-9]{7,39}\Z)[0-9a-f]{7,64}")
+"""A commit id. A number that is shorter than a full id may be a tag, such as `20240101`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +142,7 @@ class ServerRenderer:
                     return await self._render_temporary(client, application, query)
 
             RENDERS.labels(of="original").inc()
-            response = await render_and_verify(client, query)
+            response = await _render_and_verify(client, query)
             text = _SEPARATOR.join(response.manifests)
             return RenderedApplication(text, namespace=query.namespace, revision=response.revision)
 
@@ -155,7 +159,7 @@ class ServerRenderer:
             if self._temporary_renders[application.invocation_id].is_canceled:
                 raise AgentUnavailable(f"the render of {application.original_name} was canceled")
             RENDERS.labels(of="temporary").inc()
-            response = await render_and_verify(client, query)
+            response = await _render_and_verify(client, query)
         except NotFound as error:
             # `abandon` or a sweep deleted the Application before it was rendered.
             raise AgentUnavailable(f"the temporary Application {name} was deleted") from error
@@ -219,3 +223,77 @@ def make_deleted_object_stubs(live_app: Application, proposed: RenderedApplicati
         if (resource.kind, resource.namespace, resource.name) not in proposed_objects
     )
     return _SEPARATOR.join(map(json.dumps, manifests))
+
+
+async def _render_and_verify(client: ArgoCD, query: ManifestQuery) -> ManifestResponse:
+    """Render the Application, and check that the server rendered the expected commit.
+
+    Retries without the server's cache after a cached error or a wrong commit. Raises AgentRejected
+    if the commit is still wrong, or if the result is empty because of an error.
+    """
+    application = query.application
+    expected = query.expected_revision
+    try:
+        response = await _request_manifests(client, application)
+    except InvalidRequest as error:
+        if CACHED_ERROR_MARKER not in error.message:
+            raise
+        response = await _request_manifests(client, application, no_cache=True)
+
+    if _is_wrong_commit(response.revision, expected):
+        response = await _request_manifests(client, application, no_cache=True)
+    if _is_wrong_commit(response.revision, expected):
+        raise AgentRejected(
+            f"Argo CD rendered the wrong commit of {application.name}: expected {expected}, got "
+            f"{response.revision}. Its cache is stale: refresh the Application and plan again",
+            reason="stale",
+        )
+
+    # An Application may really have no objects. Its conditions distinguish that from a failure.
+    if not response.manifests:
+        await _raise_on_error_conditions(client, application)
+    return response
+
+
+async def _request_manifests(
+    client: ArgoCD,
+    application: ApplicationRef | TemporaryApplication,
+    *,
+    no_cache: bool = False,
+) -> ManifestResponse:
+    revision = OWN_REVISION
+    if isinstance(application, ApplicationRef):
+        revision = application.revision
+        no_cache = no_cache or application.no_cache
+    return await client.render_application(
+        application.name,
+        project=application.project,
+        namespace=application.namespace,
+        revision=revision,
+        no_cache=no_cache,
+    )
+
+
+def _is_wrong_commit(rendered: str, expected: str | None) -> bool:
+    """Return whether two commit ids differ. A branch, a tag or a missing id can't be checked.
+
+    This is never true with Argo CD 3.5.13, whose `GetManifests` doesn't report the commit.
+    """
+    if not rendered or not expected or not _COMMIT.fullmatch(expected):
+        return False
+    return not (rendered.startswith(expected) or expected.startswith(rendered))
+
+
+async def _raise_on_error_conditions(
+    client: ArgoCD, application: ApplicationRef | TemporaryApplication
+) -> None:
+    """Raise AgentRejected if the Application's status has an error condition."""
+    stored_app = await client.get_application(
+        application.name, project=application.project, namespace=application.namespace
+    )
+    errors = [condition for condition in stored_app.status.conditions if condition.is_error]
+    if errors:
+        details = "; ".join(
+            f"{error.type}: {mask_helm_parameters(error.message)}" for error in errors
+        )
+        raise AgentRejected(f"Argo CD could not render {application.name}: {details}")

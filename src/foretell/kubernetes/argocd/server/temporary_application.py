@@ -7,27 +7,34 @@ such as `web-plan-1a2b3c4d`, fetches its manifests and deletes it. The copy belo
 The copy has only the project, destination, sources and the harmless `ignoreDifferences`. Other
 fields are dangerous: a finalizer would delete the original's objects along with the copy, an owner
 reference would let an ApplicationSet prune the copy, and automated sync would deploy it.
+
+A crashed worker or a failed deletion can leave a copy in Argo CD. So each one is labeled as
+temporary, and annotated with its creation time and its invocation, for `sweep_server`.
 """
 
 import asyncio
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence, Set
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import Self
 
+from prometheus_client import Gauge
+
 from foretell.errors import ForetellError
 from foretell.kubernetes.argocd.application import PLAN_LABEL
 from foretell.kubernetes.argocd.server.client import ArgoCD
+from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.server.template import API_VERSION, DesiredApplication, JsonMap
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
+from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId
 from foretell.system.quiet import get_log
 
-CREATED_AT_ANNOTATION = "ctrlplane.dev/plan-created-at"
+_CREATED_AT_ANNOTATION = "ctrlplane.dev/plan-created-at"
 ORIGINAL_ANNOTATION = "ctrlplane.dev/plan-original"
-INVOCATION_ANNOTATION = "ctrlplane.dev/plan-invocation"
+_INVOCATION_ANNOTATION = "ctrlplane.dev/plan-invocation"
 SKIP_RECONCILE_ANNOTATION = "argocd.argoproj.io/skip-reconcile"
 """Makes the controller of Argo CD 2.7 and newer skip the temporary Application, which the server
 still renders. Otherwise, the controller would warn that two Applications share the same objects."""
@@ -40,6 +47,11 @@ _HASH_DIGITS = 8
 TEMPORARY_NAME_GLOB = "*-plan-" + "?" * _HASH_DIGITS
 """Matches every temporary name. Users have this pattern in their Argo CD RBAC policies."""
 _DELETE_TIMEOUT = timedelta(seconds=20)
+
+LEFTOVERS = Gauge(
+    "foretell_argocd_leftovers", "Temporary Applications that could not be deleted", ["server"]
+)
+_SELECTOR = f"{PLAN_LABEL}=true"
 
 
 class RenderPurpose(StrEnum):
@@ -94,9 +106,9 @@ def make_temporary_application(
         "name": name,
         "labels": {PLAN_LABEL: "true"},
         "annotations": {
-            CREATED_AT_ANNOTATION: created_at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
+            _CREATED_AT_ANNOTATION: created_at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
             ORIGINAL_ANNOTATION: application.name,
-            INVOCATION_ANNOTATION: invocation_id,
+            _INVOCATION_ANNOTATION: invocation_id,
             SKIP_RECONCILE_ANNOTATION: "true",
         },
     }
@@ -134,3 +146,74 @@ async def delete_temporary_app(client: ArgoCD, name: str, project: str, namespac
             await client.delete_application(name, project=project, namespace=namespace)
     except (ForetellError, TimeoutError) as error:
         get_log().warning("argocd.not_deleted", application=name, error=str(error) or "timeout")
+
+
+async def sweep_server(
+    client: ArgoCD,
+    url: str,
+    *,
+    older_than: timedelta,
+    running_ids: frozenset[InvocationId],
+    now: datetime,
+) -> Leftovers:
+    """Delete the temporary Applications that are older than `older_than`.
+
+    Keeps Applications that belong to a running invocation. If a finalizer blocks a deletion, the
+    next sweep tries again.
+    """
+    orphans = [
+        application
+        for application in await client.list_applications(selector=_SELECTOR)
+        if _is_orphaned(application, older_than, running_ids, now)
+    ]
+    for application in orphans:
+        namespace = application.metadata.namespace
+        await delete_temporary_app(client, application.name, application.spec.project, namespace)
+
+    # Argo CD accepts a deletion even if a finalizer blocks it, so list the Applications again.
+    still_listed = await client.list_applications(selector=_SELECTOR) if orphans else []
+    stuck = _get_names(still_listed) & _get_names(orphans)
+    removed_count = len(orphans) - len(stuck)
+
+    LEFTOVERS.labels(server=url).set(len(stuck))
+    if orphans:
+        get_log().info("argocd.swept", server=url, removed=removed_count)
+    for name in sorted(stuck):
+        get_log().warning("argocd.leftover", server=url, application=name)
+    return Leftovers(removed_count, tuple(sorted(stuck)))
+
+
+def _is_orphaned(
+    application: Application,
+    older_than: timedelta,
+    running_ids: Set[InvocationId],
+    now: datetime,
+) -> bool:
+    """Return whether a finished invocation left this Application behind.
+
+    The caller lists Applications by `PLAN_LABEL`. The label is checked here too, in case the server
+    ignores the label selector.
+    """
+    metadata = application.metadata
+    age = _compute_age(application, now)
+    return (
+        metadata.labels.get(PLAN_LABEL) == "true"
+        and metadata.annotations.get(_INVOCATION_ANNOTATION, "") not in running_ids
+        and age is not None
+        and age > older_than
+    )
+
+
+def _compute_age(application: Application, now: datetime) -> timedelta | None:
+    """Return the age from our annotation or the server's timestamp, or None if both are missing."""
+    metadata = application.metadata
+    try:
+        created_at = datetime.fromisoformat(metadata.annotations.get(_CREATED_AT_ANNOTATION, ""))
+    except ValueError:
+        timestamp = metadata.creation_timestamp
+        return None if timestamp is None else now - timestamp
+    return now - (created_at if created_at.tzinfo else created_at.replace(tzinfo=UTC))
+
+
+def _get_names(applications: Iterable[Application]) -> set[str]:
+    return {application.name for application in applications}
