@@ -8,6 +8,7 @@ This module runs in the sandbox. `map_together` is a `map` that batches the down
 of all its items: see `steps.py`.
 
 Mirrors `GenerateApplications` in applicationset/controllers/template/template.go (Argo CD 3.5.13).
+The other Go functions that are named below are from the same version.
 """
 
 import json
@@ -17,7 +18,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import NotRenderable
-from foretell.kubernetes.argocd.application_template import make_application, merge_templates
+from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER
 from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER, has_cluster_generator
 from foretell.kubernetes.argocd.generators import GeneratorRunner, list_kinds
 from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates
@@ -26,6 +27,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ApplicationSet
+from foretell.model.config_merge import merge_config
 from foretell.model.diagnostic import make_suggestion
 from foretell.reasons import Reason
 from foretell.text.yaml import dump
@@ -49,7 +51,7 @@ def generate_applications(context: StepContext, source: ApplicationSet) -> Rende
     templates = SetTemplates(Fields(source.spec, "spec."), context)
     inputs, problems = _run_generators(templates, source)
     applications = map_together(
-        lambda entry: make_application(templates, entry.template, entry.parameters), inputs
+        lambda entry: _make_application(templates, entry.template, entry.parameters), inputs
     )
 
     applications, duplicate_problems = _drop_duplicate_names(applications)
@@ -73,7 +75,7 @@ def _run_generators(
 
     def run(generator: Fields, kind: str) -> list[_ApplicationInput] | RenderProblem:
         generator_template = generator.get_map(kind).get_map("template").value
-        template = merge_templates(generator_template, spec.get_map("template").value)
+        template = _merge_templates(generator_template, spec.get_map("template").value)
         # If the clusters are unknown, so are the labels of `in-cluster`, which may have a Secret
         # too. `_list_cluster_problems` reports that Applications are missing.
         if not are_clusters_known and _needs_cluster_metadata(generator, spec):
@@ -102,6 +104,65 @@ def _needs_cluster_metadata(generator: Fields, spec: Fields) -> bool:
     text = json.dumps([generator.value, spec.pick("template", "templatePatch")])
     uses_metadata = "metadata.labels" in text or "metadata.annotations" in text
     return uses_metadata and has_cluster_generator(Fields({"generators": [generator.value]}))
+
+
+def _merge_templates(override: Any, default: Any) -> Any:
+    """Fill the empty fields of a generator's template from the ApplicationSet's template.
+
+    Mirrors `mergeGeneratorTemplate` in applicationset/generators/generator_spec_processor.go.
+    """
+    if not (isinstance(override, Mapping) and isinstance(default, Mapping)):
+        return override or default
+
+    merged = dict(override)
+    for key, value in default.items():
+        # Argo CD stores `valuesObject` as raw JSON, so the generator's replaces the default.
+        if key == "valuesObject" and override.get(key):
+            continue
+        merged[key] = _merge_templates(override.get(key), value)
+    return merged
+
+
+def _make_application(
+    templates: SetTemplates, template: Mapping[str, Any], parameters: Parameters
+) -> dict[str, Any]:
+    """Return the manifest for a template and one set of parameters."""
+    # The controller drops null values while it renders a template, even in `valuesObject`.
+    without_nulls = merge_config(template)
+    unrendered = {"template": without_nulls, **templates.spec.pick("templatePatch")}
+    rendered = Fields(templates.render(unrendered, parameters), "spec.")
+
+    manifest = rendered.get_map("template")
+    metadata = manifest.get_map("metadata").pick("name", "labels", "annotations", "finalizers")
+    # `RenderTemplateParams` adds this finalizer too, but only if there are any parameters.
+    if not templates.spec.get_map("syncPolicy").get_bool("preserveResourcesOnDeletion"):
+        metadata.setdefault("finalizers", [RESOURCES_FINALIZER])
+    application = Fields({"metadata": metadata, "spec": manifest.get_map("spec").value})
+
+    patch = Fields.parse(rendered.get_str("templatePatch"), "spec.templatePatch")
+    return _apply_patch(application, patch)
+
+
+def _apply_patch(application: Fields, patch: Fields) -> dict[str, Any]:
+    """Apply `templatePatch`, a strategic merge patch that replaces every list but `finalizers`.
+
+    Mirrors `applyTemplatePatch` in applicationset/controllers/template/patch.go.
+    """
+    patch_metadata = patch.get_map("metadata")
+    finalizers = patch_metadata.get_strs("finalizers")
+    finalizers += application.get_map("metadata").get_strs("finalizers")
+    if "finalizers" in patch_metadata.value and patch_metadata.value["finalizers"] is None:
+        finalizers = []
+
+    # A patch can't change the project or the namespace, which is always the ApplicationSet's.
+    # In `merge_config`, None removes a field.
+    enforced = {
+        "apiVersion": "argoproj.io/v1alpha1",
+        "kind": "Application",
+        "metadata": {"namespace": None, "finalizers": list(dict.fromkeys(finalizers)) or None},
+        "spec": {"project": application.get_map("spec").value.get("project")},
+    }
+    return merge_config(application.value, patch.value, enforced)
 
 
 def _drop_duplicate_names(

@@ -15,12 +15,12 @@ Mirrors `init` and `Replace` in applicationset/utils/utils.go (Argo CD 3.5.13).
 
 import re
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Literal
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.kubernetes.argocd.go_template_tokens import GoOperand, find_actions, parse_operand
 from foretell.text.nested import get_map
 
 MissingKey = Literal["default", "invalid", "zero", "error"]
@@ -56,6 +56,58 @@ _STRING_MAPS = (".metadata.labels", ".metadata.annotations", ".values")
 In Helm it would be nil. Sprig's `get` returns "" too, so it replaces the lookup.
 """
 
+_COMMENT = re.compile(r"(?s)\{\{(?:-\s)?/\*.*?\*/(?:\s-)?\}\}")
+_ACTION_START = re.compile(r"\{\{(?:-\s)?")
+_TOKEN = re.compile(
+    r"""\s*+(
+        (?<=\s)-\}\} | \}\}         # the end of the action
+        | := | [(|,=]               # punctuation
+        | \)[\w.]*+                 # a closing parenthesis with its fields, as in `(...).name`
+        | "(?>[^"\\\n]|\\.)*+"      # a string
+        | '(?>[^'\\\n]|\\.)*+'      # a character
+        | `[^`]*+`                  # a raw string
+        | [^\s"'`()|,=:}]++         # a name, number, variable or field access
+    )""",
+    re.VERBOSE,
+)
+_IDENTIFIER = r"[^\W\d]\w*+"
+_FIELD_ACCESS = re.compile(
+    rf"""
+    (?P<base> \$\w*+ | {_IDENTIFIER} )?  # `$cluster`, `$`, `now` or nothing
+    (?P<fields> (?>\.{_IDENTIFIER})++ )  # `.path.basename`
+    """,
+    re.VERBOSE,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Action:
+    """One `{{ ... }}`. `body_start` and `end` are the offsets just after its two delimiters."""
+
+    tokens: list[str]
+    closing_delimiter: str
+    body_start: int
+    end: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Operand:
+    """A word or a pipeline in parentheses, and the fields to look up in it.
+
+    `$cluster.name` has the base `$cluster`, and `.name` has an empty base.
+    """
+
+    base: str
+    fields: Sequence[str] = ()
+
+    @property
+    def receiver(self) -> str:
+        """Return the expression that has the fields: `$cluster`, or `.` for `.name`."""
+        return self.base or "."
+
+    def __str__(self) -> str:
+        return ".".join((self.base, *self.fields))
+
 
 def rewrite_template(text: str, missing_key: MissingKey) -> str:
     """Return the equivalent template for Helm. Raises AgentRejected if it's invalid.
@@ -65,7 +117,7 @@ def rewrite_template(text: str, missing_key: MissingKey) -> str:
     """
     pieces = []
     position = 0
-    for action in find_actions(text):
+    for action in _find_actions(text):
         body = _ActionRewriter(action.tokens, missing_key).rewrite()
         pieces.append(f"{text[position : action.body_start]} {body} {action.closing_delimiter}")
         position = action.end
@@ -75,11 +127,11 @@ def rewrite_template(text: str, missing_key: MissingKey) -> str:
 def uses_missing_key(text: str, parameters: Mapping[str, Any]) -> bool:
     """Return whether any branch of a template names a parameter that doesn't exist."""
     open_blocks: list[str] = []
-    for action in find_actions(text):
+    for action in _find_actions(text):
         # `$` always means the parameters. `.` does too, except inside `range` and `with`.
         is_dot_rebound = "range" in open_blocks or "with" in open_blocks
         parameter_names = ("$",) if is_dot_rebound else ("$", ".")
-        for operand in map(parse_operand, action.tokens):
+        for operand in map(_parse_operand, action.tokens):
             if operand.fields and operand.receiver in parameter_names:
                 *parents, key = operand.fields
                 if key not in get_map(parameters, *parents):
@@ -155,20 +207,20 @@ class _ActionRewriter:
             return f"get {argument_text}"  # for `index .metadata.labels "env"`
         return f"{function} {argument_text}"
 
-    def _read_operand(self) -> GoOperand:
+    def _read_operand(self) -> _Operand:
         token = self._pending.popleft()
         if _HELM_ONLY_FUNCTION.fullmatch(token):
             raise AgentRejected(f'failed to parse template: function "{token}" not defined')
         if token != "(":
-            return parse_operand(token)
+            return _parse_operand(token)
 
         pipeline = self._read_pipeline()
         if not self._pending:
             raise AgentRejected("failed to parse template: unclosed left paren")
         _parenthesis, *fields = self._pending.popleft().split(".")  # one token, as in `).name`
-        return GoOperand(f"({pipeline})", fields)
+        return _Operand(f"({pipeline})", fields)
 
-    def _rewrite_access(self, operand: GoOperand) -> str:
+    def _rewrite_access(self, operand: _Operand) -> str:
         """Return an expression for the operand that treats a missing key as Argo CD does.
 
         error:    .a.b       ->  (and (include "argo.require" (list . "a" "b")) .a.b)
@@ -190,3 +242,37 @@ class _ActionRewriter:
         # Without parentheses, Helm fails if a parent is missing. Go's default is "no value".
         opening = "(" * len(operand.fields)
         return opening + operand.base + "".join(f".{name})" for name in operand.fields)
+
+
+def _find_actions(text: str) -> Iterator[_Action]:
+    """Yield the actions, without comments. Raises AgentRejected if one isn't closed.
+
+    `web-{{ .env | lower }}` has one action, with the tokens `.env`, `|` and `lower`.
+    """
+    position = 0
+    while opening := _ACTION_START.search(text, position):
+        if comment := _COMMENT.match(text, opening.start()):
+            position = comment.end()
+        else:
+            action = _tokenize_action(text, opening.end())
+            yield action
+            position = action.end
+
+
+def _tokenize_action(text: str, body_start: int) -> _Action:
+    tokens: list[str] = []
+    position = body_start
+    while match := _TOKEN.match(text, position):
+        token = match[1]
+        position = match.end()
+        if token.endswith("}}"):
+            return _Action(tokens, closing_delimiter=token, body_start=body_start, end=position)
+        tokens.append(token)
+    raise AgentRejected("failed to parse template: unclosed action")
+
+
+def _parse_operand(token: str) -> _Operand:
+    """Split a field access. Any other token becomes a base without fields."""
+    if access := _FIELD_ACCESS.fullmatch(token):
+        return _Operand(access["base"] or "", access["fields"].removeprefix(".").split("."))
+    return _Operand(token)

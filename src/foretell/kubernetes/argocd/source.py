@@ -11,7 +11,9 @@ automatic discovery of plug-ins. This module runs in the sandbox: see `steps.py`
 """
 
 import posixpath
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd.allow_lists import SOURCE, describe_undeclared
@@ -19,25 +21,21 @@ from foretell.kubernetes.argocd.directory import read_directory
 from foretell.kubernetes.argocd.environment import UNKNOWN_REVISION, BuildEnvironment
 from foretell.kubernetes.argocd.helm_options import HelmOptions
 from foretell.kubernetes.argocd.kustomize_options import read_kustomize_source
-from foretell.kubernetes.argocd.overrides import apply_overrides
 from foretell.kubernetes.argocd.plugins import (
     add_plugin_variables,
     check_plugin_inputs,
     find_equivalent,
 )
-from foretell.kubernetes.argocd.source_files import (
-    ArgoSourceFiles,
-    ChartSourceFiles,
-    GitSourceFiles,
-    open_files,
-)
 from foretell.kubernetes.argocd.steps import StepContext
+from foretell.kubernetes.helm.archives import read_chart_files
 from foretell.kubernetes.jsonnet.source import JsonnetSource
-from foretell.kubernetes.sources.directories import is_chart
+from foretell.kubernetes.sources.allow_lists import AllowList
+from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.specs import ArgoSource, SourceSpec
+from foretell.kubernetes.sources.specs import ArgoSource, GitPath, RemoteChart, SourceSpec
+from foretell.model.config_merge import merge_config
 from foretell.reasons import Reason
 
 TOOLS = ("kustomize", "helm", "directory", "plugin")
@@ -48,6 +46,8 @@ _UNKNOWN_REVISION_PROBLEM = RenderProblem(
     Reason.CLUSTER_DATA,
     lacks_objects=False,
 )
+
+_FREE_FORM = AllowList()
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +67,45 @@ class ResolvedSource:
     uses_planned_commit: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class _GitSourceFiles:
+    """A directory in a git checkout."""
+
+    location: GitPath
+    reader: RepositoryReader
+
+    @property
+    def revision(self) -> str:
+        """Return the value of `$ARGOCD_APP_REVISION`."""
+        # Only the planned checkout records reads. Any other checkout is named after its commit.
+        return UNKNOWN_REVISION if self.reader.reads else self.reader.root.name
+
+    def read_optional(self, name: str) -> bytes | None:
+        """Return the content of a file, or None if it doesn't exist."""
+        path = self.reader.find(posixpath.join(self.location.path, name))
+        return self.reader.read(path) if path.is_file() else None
+
+
+@dataclass(frozen=True, slots=True)
+class _ChartSourceFiles:
+    """The archive of a chart from a chart repository or registry."""
+
+    location: RemoteChart
+    contents: Mapping[str, bytes] = field(repr=False)
+
+    @property
+    def revision(self) -> str:
+        """Return the value of `$ARGOCD_APP_REVISION`."""
+        return self.location.version
+
+    def read_optional(self, name: str) -> bytes | None:
+        """Return the content of a file, or None if it doesn't exist."""
+        return self.contents.get(name)
+
+
+_SourceFiles = _GitSourceFiles | _ChartSourceFiles
+
+
 def resolve_source(context: StepContext, source: ArgoSource) -> ResolvedSource:
     """Choose the source's tool, and translate its options.
 
@@ -74,7 +113,7 @@ def resolve_source(context: StepContext, source: ArgoSource) -> ResolvedSource:
         AgentRejected: Argo CD would reject the source too.
         NotRenderable: Only Argo CD can render it, for example with a plug-in.
     """
-    files = open_files(context, source.location)
+    files = _open_files(context, source.location)
     options, problems = _apply_override_files(source, files)
     environment = BuildEnvironment.for_source(source, files.revision)
     resolver = _ToolResolver(context, source, files, environment)
@@ -85,7 +124,7 @@ def resolve_source(context: StepContext, source: ArgoSource) -> ResolvedSource:
     else:
         resolved = resolver.resolve_tool(tool, options.get_map(tool))
 
-    if isinstance(files, GitSourceFiles):
+    if isinstance(files, _GitSourceFiles):
         problems += files.reader.problems  # collected while the resolver read files
     problems += resolved.problems
     uses_planned_commit = environment.uses_unknown_revision
@@ -99,8 +138,19 @@ def resolve_without_documents(context: StepContext, source: ArgoSource) -> Resol
     return replace(resolve_source(context, source), documents=())
 
 
+def _open_files(context: StepContext, location: GitPath | RemoteChart) -> _SourceFiles:
+    """Open the directory or chart. Raises AgentRejected if the directory doesn't exist."""
+    if isinstance(location, RemoteChart):
+        return _ChartSourceFiles(location, read_chart_files(context.require(location)))
+
+    reader = context.open_repository(location)
+    if not reader.resolve(reader.root, location.path).is_dir():
+        raise AgentRejected(f"{location.path}: app path is not a directory")
+    return _GitSourceFiles(location, reader)
+
+
 def _apply_override_files(
-    source: ArgoSource, files: ArgoSourceFiles
+    source: ArgoSource, files: _SourceFiles
 ) -> tuple[Fields, list[RenderProblem]]:
     """Return the overridden options, and a problem for each unknown field in an override file."""
     names = (
@@ -117,13 +167,70 @@ def _apply_override_files(
         if content := files.read_optional(name):
             patch = Fields.parse(content, name)
             # Argo CD accepts `Helm` for `helm`. Patching an empty map corrects the case.
-            canonical_patch = replace(patch, value=apply_overrides({}, patch.value))
+            canonical_patch = replace(patch, value=_apply_overrides({}, patch.value))
             problems += describe_undeclared(SOURCE.check(canonical_patch))
-            options = apply_overrides(options, patch.value)
+            options = _apply_overrides(options, patch.value)
     return Fields(options, source.prefix), problems
 
 
-def _choose_tool(options: Fields, files: ArgoSourceFiles) -> str:
+def _apply_overrides(options: Any, patch: Any, fields: AllowList = SOURCE) -> Any:
+    """Return the patched options. `fields` provides the correct case of the names at this level.
+
+    Argo CD's docs call an override file a merge patch. But Argo CD decodes the patched JSON into
+    the Go struct that still holds the old options, which changes the rules:
+
+    - Field names are case-insensitive.
+    - Null doesn't remove a field.
+    - A list element inherits the fields of the old element at the same index.
+
+    Only `helm.valuesObject`, which is raw JSON, behaves like a real merge patch.
+
+    Mirrors `mergeSourceParameters` in reposerver/repository/repository.go (Argo CD 3.5.13).
+
+    >>> options = {"helm": {"parameters": [{"name": "tag", "value": "v1"}]}}
+    >>> _apply_overrides(options, {"Helm": {"parameters": [{"value": "v2"}]}})
+    {'helm': {'parameters': [{'name': 'tag', 'value': 'v2'}]}}
+    """
+    if isinstance(patch, list):
+        old_by_index = dict(enumerate(options)) if isinstance(options, list) else {}
+        return [
+            _apply_overrides(old_by_index.get(index), new, fields)
+            for index, new in enumerate(patch)
+        ]
+    if not isinstance(patch, Mapping):
+        return patch
+
+    merged = dict(options) if isinstance(options, Mapping) else {}
+    canonical_names = {name.lower(): name for name in fields.names}
+    for key, new in patch.items():
+        name: str = canonical_names.get(key.lower()) or key
+        if new is None:
+            continue
+        if name == "valuesObject":
+            merged[name] = _apply_merge_patch(merged.get(name), new)
+        else:
+            nested_fields = fields.nested.get(name, _FREE_FORM)
+            merged[name] = _apply_overrides(merged.get(name), new, nested_fields)
+    return merged
+
+
+def _apply_merge_patch(value: Any, patch: Any) -> Any:
+    """Apply a JSON merge patch (RFC 7386). Unlike `merge_config`, keep the nulls in `value`."""
+    if not isinstance(patch, Mapping):
+        return patch
+    if not isinstance(value, Mapping):
+        return merge_config(patch)  # the patch without its nulls
+
+    merged = dict(value)
+    for key, new in patch.items():
+        if new is None:
+            merged.pop(key, None)
+        else:
+            merged[key] = _apply_merge_patch(value.get(key), new)
+    return merged
+
+
+def _choose_tool(options: Fields, files: _SourceFiles) -> str:
     declared = [tool for tool in TOOLS if tool in options]
     if len(declared) > 1:
         raise AgentRejected(
@@ -133,7 +240,7 @@ def _choose_tool(options: Fields, files: ArgoSourceFiles) -> str:
     if declared:
         return declared[0]
 
-    if isinstance(files, ChartSourceFiles):
+    if isinstance(files, _ChartSourceFiles):
         return "helm"
     directory = files.reader.find(files.location.path)
     if files.reader.find_kustomization(directory):
@@ -145,7 +252,7 @@ def _choose_tool(options: Fields, files: ArgoSourceFiles) -> str:
 class _ToolResolver:
     context: StepContext
     source: ArgoSource
-    files: ArgoSourceFiles
+    files: _SourceFiles
     environment: BuildEnvironment
 
     def resolve_plugin(self, plugin: Fields) -> ResolvedSource:
@@ -161,7 +268,7 @@ class _ToolResolver:
 
     def resolve_tool(self, tool: str, options: Fields) -> ResolvedSource:
         files = self.files
-        if isinstance(files, ChartSourceFiles):
+        if isinstance(files, _ChartSourceFiles):
             if tool != "helm":
                 field = options.prefix.rstrip(".")
                 raise NotRenderable(f"{field} isn't supported for a packed chart")

@@ -8,12 +8,11 @@ name its Go methods, such as `GetSources`.
 
 import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from foretell.kubernetes.argocd.spec_defaults import remove_defaults
 from foretell.model.plan import JsonObject
 from foretell.text.nested import get_field, get_map, get_maps
 
@@ -21,6 +20,13 @@ HELM_SECRETS = re.compile(r"\Asecrets(?:://|\+(?:gpg|age)-import(?:-kubernetes)?
 """The schemes of the plug-in helm-secrets. Source: its wiki, "ArgoCD Integration"."""
 _IN_CLUSTER_NAMES = ("https://kubernetes.default.svc", "in-cluster")
 _SOURCE_FIELDS = ("sourceHydrator", "sources", "source")
+
+_KEPT_WHEN_EMPTY = frozenset({"enabled"})
+"""Fields that Argo CD saves even if they are false, because false and unset differ for them."""
+_SERVER_ADDED_MAPS = frozenset({"jsonnet"})
+"""The server adds these fields, with an empty map."""
+_FREE_FORM_FIELDS = frozenset({"valuesObject"})
+"""Fields with arbitrary user data, in which Argo CD keeps empty and false values."""
 
 
 class SourceType(StrEnum):
@@ -89,7 +95,7 @@ class ApplicationSource:
             return SourceType.HELM
         if self.ref and not self.path:
             return SourceType.REF
-        return next((tool for tool in _TOOLS if remove_defaults(self.get_options(tool))), None)
+        return next((tool for tool in _TOOLS if _remove_defaults(self.get_options(tool))), None)
 
     @property
     def values_files(self) -> list[str]:
@@ -229,7 +235,7 @@ class ApplicationSpec:
 
     def normalize(self) -> JsonObject:
         """Return the fields in a form that is the same before and after Argo CD saves them."""
-        fields: JsonObject = remove_defaults({**self.fields, "project": self.project})
+        fields: JsonObject = _remove_defaults({**self.fields, "project": self.project})
         return fields
 
 
@@ -247,6 +253,31 @@ def widen_glob(path: str) -> str:
     """
     wildcard = re.search(r"[*?\[{]", path)
     return posixpath.dirname(path[: wildcard.start()]) if wildcard else path
+
+
+def _remove_defaults(value: Any) -> Any:
+    """Remove the empty and false fields that Argo CD drops, and the `jsonnet: {}` that it adds.
+
+    Follows the JSON tags in pkg/apis/application/v1alpha1/types.go (Argo CD 3.3.0). Since 3.4.0,
+    Argo CD keeps some more false values, such as `selfHeal: false`, and no longer adds
+    `jsonnet: {}`.
+
+    >>> _remove_defaults({"automated": {"prune": False, "enabled": False}, "helm": {"values": ""}})
+    {'automated': {'enabled': False}, 'helm': {}}
+    """
+    if isinstance(value, list):
+        return [_remove_defaults(element) for element in value]
+    if not isinstance(value, Mapping):
+        return value
+
+    normalized = {}
+    for key, original in value.items():
+        child = original if key in _FREE_FORM_FIELDS else _remove_defaults(original)
+        is_empty = child is None or child is False or child in ("", [])
+        is_added_by_server = key in _SERVER_ADDED_MAPS and child == {}
+        if key in _KEPT_WHEN_EMPTY or not (is_empty or is_added_by_server):
+            normalized[key] = child
+    return normalized
 
 
 def _locate_file(source: ApplicationSource, name: str) -> FileInSource | None:
