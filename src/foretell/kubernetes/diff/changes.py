@@ -11,12 +11,12 @@ A `Pair` contains secrets, so only the last two types may supply values for a re
 different secrets can have the same mask, so the unmasked form decides whether the object changes.
 """
 
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
-from foretell.kubernetes.diff.exposed_secrets import exposes_secret
 from foretell.kubernetes.diff.identity import (
     KUSTOMIZE_HASH,
     Identity,
@@ -34,17 +34,22 @@ from foretell.kubernetes.diff.sides import PreparedObjects
 from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.secrets.change_notes import annotate_changes
+from foretell.secrets.masking import Secrets
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.diff.fields import FieldChange, find_field_changes
 from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.encoded_text import decode_for_display, describe_encoding
 from foretell.text.line_endings import unify_line_endings
-from foretell.text.nested import get_map, is_equal
+from foretell.text.nested import FieldPath, find_differences, get_at, get_map, is_equal
 from foretell.text.yaml import dump, locate_fields
 
 _MASKED_NOTE = "a masked part changes"
 _DECODED_NOTE = "binaryData decoded"
 _LINE_ENDINGS_NOTE = "line endings"
 _RESULT_KIND = "manifest"
+
+_CIPHERTEXT = re.compile(r"ENC\[AES256_GCM,|Ag[A-D][A-Za-z0-9+/]{680}")
+"""The start of a SOPS value, or of a Sealed Secrets value that is encrypted with a 4096-bit key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +169,7 @@ class Differ:
         return replace(
             result,
             change=_assess_impact(change, original),
-            exposes_secret=exposes_secret(unmasked, self._secrets),
+            exposes_secret=_exposes_secret(unmasked, self._secrets),
             is_approximate=text_diff.approximate,
         )
 
@@ -314,6 +319,35 @@ def _assess_impact(change: ResourceChange, pair: Pair) -> ResourceChange:
     if is_new_service and get_map(pair.new, "spec").get("type") == "LoadBalancer":
         return replace(change, impact=Impact.ACCESS)
     return change
+
+
+def _exposes_secret(pair: Pair, secrets: Secrets) -> bool:
+    """Return whether the change adds an unencrypted secret to an object that isn't a Secret."""
+    if is_secret_manifest(pair.new):
+        return False
+    new_secrets = _list_plaintext_secrets(pair.new, secrets)
+    return bool(new_secrets and new_secrets - _list_plaintext_secrets(pair.old, secrets))
+
+
+def _list_plaintext_secrets(manifest: KubeObject | None, secrets: Secrets) -> set[str]:
+    masked = secrets.mask_manifest(manifest)
+    if masked is manifest:  # nothing was masked
+        return set()
+
+    plaintexts = set[str]()
+    for path in find_differences(manifest, masked):
+        text = str(get_at(manifest, path))
+        if _is_encrypted(path, text):
+            continue
+        # If the text alone reveals no secret, it was masked as a whole because of its field.
+        spans = secrets.find_spans(text) or [(0, len(text))]
+        plaintexts.update(text[start:end] for start, end in spans)
+    return plaintexts
+
+
+def _is_encrypted(path: FieldPath, text: str) -> bool:
+    """Return whether a value is meant to be public, as those of a SealedSecret and of SOPS are."""
+    return "encryptedData" in path or path[:1] == ("sops",) or bool(_CIPHERTEXT.match(text))
 
 
 def _decode_binary_data(

@@ -1,4 +1,4 @@
-"""Give objects with random names the same identity in all renders.
+"""Give each object a unique identity that matches across renders, even if its name is random.
 
 A chart that names a Pod `test-{{ randAlphaNum 5 }}` would seem to delete one Pod and add another in
 every plan. Rendering the same revision twice reveals which segments of the name are random:
@@ -13,14 +13,20 @@ only one render. Only identities change here: the manifests keep their names.
 """
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence, Set
+from dataclasses import replace
 from functools import cached_property, partial
 
-from foretell.kubernetes.diff.duplicates import number_duplicates
-from foretell.kubernetes.diff.identity import NAMESPACE, RANDOM, Identity, NameScope
+from foretell.kubernetes.diff.identity import (
+    NAMESPACE,
+    RANDOM,
+    Identity,
+    NameScope,
+    has_generated_name,
+)
 from foretell.kubernetes.diff.manifests import Manifest, ParsedRender
-from foretell.kubernetes.diff.similarity import extract_content, match_by_content
+from foretell.kubernetes.diff.similarity import ObjectContent, extract_content, match_by_content
 
 _SEPARATORS = re.compile(r"([^A-Za-z0-9]+)")
 _LONG_NUMBER = re.compile(r"[0-9]{6,}")
@@ -43,7 +49,7 @@ def stabilize_identities(base: Renders, head: Renders) -> tuple[Renders, Renders
 
     # Numbering comes last, because several objects can end up as `test-<random>`.
     names = _RandomNames(base, head)
-    numbered = list(number_duplicates([*names.replace_in(base), *names.replace_in(head)]))
+    numbered = list(_number_duplicates([*names.replace_in(base), *names.replace_in(head)]))
     return numbered[: len(base)], numbered[len(base) :]
 
 
@@ -187,3 +193,69 @@ def _make_segment_pattern(first: str, second: str) -> str:
         # This is a number of any length, or random text that happens to have no letter.
         return f"([0-9]+|{same_length})"
     return f"({same_length})" if len(first) == len(second) else "([A-Za-z0-9]+)"
+
+
+def _number_duplicates(renders: Sequence[ParsedRender]) -> Iterator[ParsedRender]:
+    """Yield each render with unique identities. Its objects keep their order.
+
+    A chart can have two hooks named `migrate`, one for `pre-install` and one for `pre-upgrade`, and
+    both run. Objects with the same `generateName`, or the same `<random>` name, also coexist.
+
+    Numbering them by position would turn a reordering into a change. Instead, each object takes the
+    number of the most similar object in the earlier renders.
+    """
+    numberings: dict[Identity, _Numbering] = {}
+    for render in renders:
+        counts = Counter(manifest.identity for manifest in render.manifests)
+        numberings |= {identity: _Numbering() for identity, count in counts.items() if count > 1}
+
+    for render in renders:
+        yield _number_render(render, numberings) if numberings else render
+
+
+class _Numbering:
+    """Assigns numbers to the objects with one identity, consistently from render to render."""
+
+    def __init__(self) -> None:
+        self._latest_content_by_number: dict[int, ObjectContent] = {}
+
+    def assign(self, content_by_position: dict[int, ObjectContent]) -> dict[int, int]:
+        """Return {position in the render: number} for the objects of the next render."""
+        # An object's rank is its index when sorted by content. Matching ranks instead of positions
+        # keeps ties independent of the order of the documents.
+        positions = sorted(
+            content_by_position, key=lambda position: content_by_position[position].text
+        )
+        content_by_rank = dict(enumerate(content_by_position[position] for position in positions))
+        rank_by_number = match_by_content(self._latest_content_by_number, content_by_rank)
+        number_by_rank = {rank: number for number, rank in rank_by_number.items()}
+
+        number_by_position = {}
+        for rank, position in enumerate(positions):
+            unused_number = len(self._latest_content_by_number) + 1  # numbers have no gaps
+            number = number_by_rank.get(rank, unused_number)
+            self._latest_content_by_number[number] = content_by_rank[rank]
+            number_by_position[position] = number
+        return number_by_position
+
+
+def _number_render(render: ParsedRender, numberings: dict[Identity, _Numbering]) -> ParsedRender:
+    duplicates: dict[Identity, dict[int, ObjectContent]] = defaultdict(dict)
+    for position, manifest in enumerate(render.manifests):
+        if manifest.identity in numberings:
+            duplicates[manifest.identity][position] = extract_content(manifest)
+
+    manifests = list(render.manifests)
+    for identity, content_by_position in duplicates.items():
+        for position, number in numberings[identity].assign(content_by_position).items():
+            numbered = _add_number(identity, number)
+            manifests[position] = replace(manifests[position], identity=numbered)
+    return replace(render, manifests=tuple(manifests))
+
+
+def _add_number(identity: Identity, number: int) -> Identity:
+    if number == 1:
+        return identity
+    if has_generated_name(identity):  # `<random>` becomes `<random 2>`
+        return identity._replace(name=identity.name.replace(">", f" {number}>"))
+    return identity._replace(number=number)
