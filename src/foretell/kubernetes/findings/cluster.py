@@ -319,7 +319,7 @@ class ClusterState:
 
 @dataclass(frozen=True, slots=True)
 class RawFinding:
-    """A finding that isn't masked yet. `publish.py` turns it into a `Finding`.
+    """A finding that isn't masked yet. `table.py` turns it into a `Finding`.
 
     Attributes:
         subject: The object that has the problem, or None if there is no single one.

@@ -57,7 +57,7 @@ class FieldProblem:
     """One reason for a refusal, not masked yet. Parts that the error lacks are empty.
 
     Attributes:
-        field: The path in the server's notation. `field_paths.py` converts it.
+        field: The path in the server's notation. `refusal.py` converts it.
         reason: A category such as `invalid value`, or else the first line of the message.
         value: The refused value, if it's a short scalar. A string keeps its quotes.
         detail: The broken rule, such as `must be greater than or equal to 0`.

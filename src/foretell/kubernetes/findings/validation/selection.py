@@ -9,10 +9,16 @@ validated objects are always the first steps, and only this module relies on tha
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, read_crd_scopes
+from foretell.kubernetes.diff.identity import (
+    CRD,
+    NAMESPACE,
+    KubeObject,
+    read_crd_scopes,
+    read_group_kind,
+)
 from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings.cluster import (
     ClusterInput,
@@ -29,6 +35,7 @@ from foretell.kubernetes.findings.validation.candidates import (
 )
 from foretell.kubernetes.findings.validation.dry_run import (
     CLAIM,
+    DEFAULT_CLASS_ANNOTATION,
     LIMIT_KINDS,
     POLICY_AND_BINDING,
     QUOTA,
@@ -39,13 +46,10 @@ from foretell.kubernetes.findings.validation.dry_run import (
     DryRunStep,
     StepErrors,
     StepFailure,
+    make_object,
     read_parameter_kind,
 )
 from foretell.kubernetes.findings.validation.stand_ins import StandIns
-from foretell.kubernetes.findings.validation.storage_classes import (
-    assign_storage_class,
-    make_missing_classes,
-)
 from foretell.text.nested import find_strings, get_map, get_maps
 
 _NAMESPACE_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
@@ -138,11 +142,59 @@ def _make_dry_run(
     steps = [
         DryRunStep(prepare(old.value) if old else None, prepare(new.value)) for old, new in pairs
     ]
-    steps = [assign_storage_class(step, state) for step in steps]
-    missing_classes = make_missing_classes(steps, state)
+    steps = [_assign_storage_class(step, state) for step in steps]
+    missing_classes = _make_missing_classes(steps, state)
     manifests = [prepare(resource.value) for resource in (*context, *conflicting_services)]
     steps += (DryRunStep(value, after=None) for value in manifests + missing_classes)
     return DryRun(tuple(steps), cluster_input.kube_version)
+
+
+def _assign_storage_class(step: DryRunStep, state: ClusterState) -> DryRunStep:
+    """Give both versions of a claim the most likely class, if the old one names none.
+
+    A claim can grow only if it has a class that allows it. The real cluster may have assigned or
+    preinstalled that class, but the private API server that validates the change starts empty.
+    """
+    old = step.before
+    new = step.after
+    if not old or not new or read_group_kind(new) != CLAIM:
+        return step
+    old_spec = get_map(old, "spec")
+    new_spec = get_map(new, "spec")
+    if "storageClassName" in old_spec:
+        return step
+
+    default_names = (
+        storage_class.identity.name
+        for storage_class in state.list_kind(STORAGE_CLASS)
+        if storage_class.annotations.get(DEFAULT_CLASS_ANNOTATION) == "true"
+    )
+    name = new_spec.get("storageClassName") or next(default_names, "default")
+    return DryRunStep(
+        before=old | {"spec": old_spec | {"storageClassName": name}},
+        after=new | {"spec": new_spec | {"storageClassName": name}},
+    )
+
+
+def _make_missing_classes(assigned: Iterable[DryRunStep], state: ClusterState) -> list[KubeObject]:
+    """Return the classes that the results of `_assign_storage_class` use, and `state` lacks."""
+    known_names = {known.identity.name for known in state.list_kind(STORAGE_CLASS)}
+    used_names = [
+        str(step.before["spec"]["storageClassName"])
+        for step in assigned
+        if step.before and step.after and read_group_kind(step.after) == CLAIM
+    ]
+    return [_make_expandable_class(name) for name in used_names if name not in known_names]
+
+
+def _make_expandable_class(name: str) -> KubeObject:
+    return make_object(
+        "storage.k8s.io/v1",
+        "StorageClass",
+        name,
+        provisioner="example.com/unknown",
+        allowVolumeExpansion=True,
+    )
 
 
 def _allows_renaming_namespaces(resource: ClusterObject) -> bool:
