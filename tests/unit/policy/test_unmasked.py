@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from foretell.kubernetes.diff import IgnoreRule, make_kind_result
-from foretell.kubernetes.gitops.compare.outcome import _merge_cluster_results
+from foretell.kubernetes.gitops.compare.comparer import _merge_cluster_results
 from foretell.model.change import Action, Impact
 from foretell.model.digest import Key
 from foretell.model.result import Kind, KindResult

@@ -8,9 +8,8 @@ deploys. Start reading at `comparer.py`, whose `ApplicationComparer.compare` run
     shared_secrets.py      find the secrets that one application copies from another
     failed_sources.py      mask and show the inputs of sources that can't be rendered
     cluster_diff.py        compare an application's objects in one cluster
-    outcome.py             combine its clusters, and decide whether the result is complete
     uses.py                record how it uses the changed files, for the fallback renderer
-    findings.py            check all applications of a cluster together
 
-`target.py` has the settings that these steps share.
+`comparer.py` itself combines an application's clusters, and then checks all applications of a
+cluster together. `target.py` has the settings that these steps share.
 """

@@ -2,7 +2,7 @@
 
 An application (an Argo CD Application or Flux Kustomization) can span clusters: its manifest may be
 in a management cluster, and its workloads in `prod-eu`. Objects in different clusters can have the
-same name, so each cluster is compared separately. `outcome.py` combines the results.
+same name, so each cluster is compared separately. `comparer.py` combines the results.
 """
 
 import posixpath
@@ -39,7 +39,7 @@ class ClusterDiff:
 
     Attributes:
         is_fully_shown: False if a chart update may have effects that the diff doesn't show.
-        findings_input: The changes and unmasked objects, for the checks in `findings.py`.
+        findings_input: The changes and unmasked objects, for the built-in checks.
     """
 
     cluster: str

@@ -6,14 +6,20 @@ marked as unaffected without being compared. Objects outside of any application,
 of a plain Helm chart, form the group `NO_APPLICATION`.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.kubernetes.agent.base import UNAFFECTED
+from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.deleted_scopes import find_scope
+from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
+from foretell.kubernetes.findings.collect import collect_findings
+from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
 from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.compare.application_names import choose_application_names
 from foretell.kubernetes.gitops.compare.applications import (
@@ -27,8 +33,6 @@ from foretell.kubernetes.gitops.compare.cluster_diff import (
     list_clusters,
 )
 from foretell.kubernetes.gitops.compare.failed_sources import UNKNOWN_RESULT, FailedSources
-from foretell.kubernetes.gitops.compare.findings import add_findings
-from foretell.kubernetes.gitops.compare.outcome import combine_cluster_diffs
 from foretell.kubernetes.gitops.compare.shared_secrets import (
     find_shared_secrets,
     guess_transformed_secrets,
@@ -40,16 +44,33 @@ from foretell.kubernetes.gitops.compare.uses import (
     list_uses,
 )
 from foretell.kubernetes.gitops.incomparable import LeftOut
-from foretell.kubernetes.gitops.pairs import SourcePairs
-from foretell.model.diagnostic import Diagnostic
+from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
+from foretell.kubernetes.helm.rule_input import changes_a_deployer
+from foretell.kubernetes.sources.objects import OWN_CLUSTER
+from foretell.model.diagnostic import Diagnostic, is_unknown
+from foretell.model.digest import digest
 from foretell.model.evidence import RemoteChange, list_remote_changes
-from foretell.model.result import Done
+from foretell.model.result import Done, KindResult, Unmasked
+from foretell.model.rollup import aggregate_has_changes
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.target_secrets import list_target_secrets
 
 _REASONS_THAT_KEEP_SUBJECT = (Reason.NEW_ERROR, Reason.ONE_SIDE, Reason.NOT_COMPARABLE)
 """Their messages are built around the subject, as in "it is unknown whether X changes"."""
+
+_SKIPPED_RELATED_SOURCES = Diagnostic(
+    Reason.SKIPPED_RELATED_SOURCES,
+    "too many other charts may relate to this change, so the checks saw only some of them. To "
+    "check against all of them, plan with `--all`",
+    is_preexisting=True,
+)
+_ADMISSION_POLICIES = Diagnostic(
+    Reason.NOT_CHECKED,
+    "the cluster's Kyverno or Gatekeeper policies weren't evaluated. To test them, pass them the "
+    "output of `foretell render`",
+    is_preexisting=True,
+)
 
 
 @dataclass(frozen=True)
@@ -106,7 +127,7 @@ class ApplicationComparer:
             all_diffs += diffs
             outcomes[application.name] = self._add_masked_evidence(outcome, application, secrets)
 
-        outcomes = await add_findings(
+        outcomes = await _add_findings(
             outcomes, all_diffs, unaffected=unaffected, target=target, pairs=pairs, tools=self.tools
         )
 
@@ -174,12 +195,83 @@ async def _compare_application(
             for cluster in list_clusters(application):
                 diff = await comparer.compare(application, cluster, secrets)
                 diffs.append(diff)
-            return await combine_cluster_diffs(comparer, application, diffs, secrets), diffs
+            return await _combine_cluster_diffs(comparer, application, diffs, secrets), diffs
     except AgentRejected as error:
         if is_only_one:
             raise
         # One invalid application must not hide the diffs of the others.
         return Done((UNKNOWN_RESULT,), failure=error.message), diffs
+
+
+async def _combine_cluster_diffs(
+    comparer: ClusterComparer,
+    application: ApplicationObjects,
+    diffs: Sequence[ClusterDiff],
+    secrets: frozenset[str],
+) -> Done:
+    """Return the application's outcome, still without findings and with unmasked diagnostics.
+
+    A diagnostic that hides objects, such as a chart that can't be downloaded, removes the result's
+    content hash. Unless it's pre-existing, it also adds a second, Unknown result with the diff of
+    the input files.
+    """
+    result = _merge_cluster_results([diff.result for diff in diffs])
+    if not all(diagnostic.is_note for diagnostic in application.diagnostics):
+        # The hash wouldn't cover the missing objects, or the real inputs behind an assumption.
+        result = replace(result, content_hash="", plan_key_id="")
+
+    results = [result]
+    if is_unknown(application.diagnostics):
+        all_secrets = secrets.union(result.unmasked.secrets if result.unmasked else ())
+        results.append(await comparer.failed_sources.diff_changed_inputs(application, all_secrets))
+
+    diagnostics = list(application.diagnostics)
+    for diff in diffs:
+        diagnostics += diff.diagnostics
+    if result.has_changes:
+        if comparer.pairs.has_admission_policies:
+            diagnostics.append(_ADMISSION_POLICIES)
+        if any(diff.cluster in comparer.pairs.skipped_related_sources for diff in diffs):
+            diagnostics.append(_SKIPPED_RELATED_SOURCES)
+
+    # With `follow: false`, the diff shows an edited HelmRelease, but not the objects of its chart.
+    shows_deployed_objects = comparer.target.config.follow or not changes_a_deployer(result)
+    return Done(
+        tuple(results),
+        notes=tuple(dict.fromkeys(note for diff in diffs for note in diff.notes)),
+        diagnostics=tuple(diagnostics),
+        is_fully_shown=shows_deployed_objects and all(diff.is_fully_shown for diff in diffs),
+    )
+
+
+def _merge_cluster_results(results: Sequence[KindResult]) -> KindResult:
+    """Return one result for all clusters, so that a policy rule gets all changes at once."""
+    if len(results) == 1:
+        return results[0]
+    hashes = [result.content_hash for result in results]
+    return replace(
+        results[0],
+        current="---\n".join(result.current for result in results if result.current),
+        proposed="---\n".join(result.proposed for result in results if result.proposed),
+        has_changes=aggregate_has_changes(result.has_changes for result in results),
+        content_hash=digest(SCHEME, hashes) if all(hashes) else "",
+        diff="".join(result.diff or "" for result in results),
+        additions=sum(result.additions for result in results),
+        deletions=sum(result.deletions for result in results),
+        resources=tuple(change for result in results for change in result.resources),
+        suppressed=sum(result.suppressed for result in results),
+        unmasked=_merge_unmasked([result.unmasked for result in results if result.unmasked]),
+    )
+
+
+def _merge_unmasked(clusters: Sequence[Unmasked]) -> Unmasked:
+    return Unmasked(
+        current=[obj for cluster in clusters for obj in cluster.current],
+        proposed=[obj for cluster in clusters for obj in cluster.proposed],
+        changes=tuple(change for cluster in clusters for change in cluster.changes),
+        secrets=frozenset(secret for cluster in clusters for secret in cluster.secrets),
+        variants=tuple(variant for cluster in clusters for variant in cluster.variants),
+    )
 
 
 def _list_masked_remote_changes(
@@ -214,3 +306,65 @@ def _mask_diagnostics(
             detail=mask(diagnostic.detail),
             suggestion=mask(diagnostic.suggestion),
         )
+
+
+async def _add_findings(
+    outcomes: Mapping[str, Done],
+    cluster_diffs: Sequence[ClusterDiff],
+    *,
+    unaffected: Iterable[ApplicationObjects],
+    target: ComparedTarget,
+    pairs: SourcePairs,
+    tools: AgentTools,
+) -> dict[str, Done]:
+    """Return the outcomes by application name, each with the findings that its changes cause.
+
+    Applications are compared one by one, but checked together for each cluster, because their
+    objects refer to each other. For example, `infra` may delete a ConfigMap that a Deployment of
+    `web` mounts.
+
+    Args:
+        unaffected: The applications that weren't compared. The checks look up objects in them.
+    """
+    compared_by_cluster = defaultdict[str, list[ComparedApplication]](list)
+    for diff in cluster_diffs:
+        compared_by_cluster[diff.cluster].append(diff.findings_input)
+
+    unaffected_by_cluster = defaultdict[str, list[KubeObject]](list)
+    for application in unaffected:
+        for obj in application.latest.objects:
+            unaffected_by_cluster[obj.cluster].append(obj.value)
+
+    # Only affected sources count, so that `--all`, which renders the others too, finds the same.
+    lacks_objects = any(pair.head and pair.head.lacks_objects for pair in pairs.affected)
+    fully_rendered = {
+        render.source.deployed_by for render in pairs.head if not render.lacks_objects
+    }
+    argo_objects = [
+        obj.value
+        for obj in list_objects(pairs.head)
+        if obj.identity.group_kind in (APPLICATION, PROJECT)
+    ]
+
+    outcomes = dict(outcomes)
+    for cluster, compared in compared_by_cluster.items():
+        lacks_related_sources = cluster in pairs.skipped_related_sources
+        kube_version = target.config.kube_version if cluster == OWN_CLUSTER else None
+        cluster_input = ClusterInput(
+            compared,
+            target.context.compare,
+            unaffected_by_cluster[cluster],
+            has_render_problems=lacks_objects or lacks_related_sources,
+            lacks_related_sources=lacks_related_sources,
+            kube_version=kube_version or "",
+            placeholders=target.placeholders,
+            rendered_deployers=fully_rendered,
+            argo_objects=argo_objects,
+        )
+        review = await collect_findings(cluster_input, tools.isolation, tools.api_servers)
+
+        for name in {application.name for application in compared}:
+            main_result, *other_results = outcomes[name].results
+            results = review.add_to(main_result, name), *other_results
+            outcomes[name] = replace(outcomes[name], results=results)
+    return outcomes
