@@ -6,6 +6,5 @@ Start reading at `find.py`. Its `find_diagnostics` runs the checks of these modu
     hidden_values.py     values that only the cluster has, such as those of a Secret
     repositories.py      git repositories and OCI artifacts that may contain the changed files
 
-`change.py` has the input that all checks share. `certain_errors.py` recognizes the new errors that
-would occur however the source is deployed.
+`change.py` has the input that all checks share.
 """

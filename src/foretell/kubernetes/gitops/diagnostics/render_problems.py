@@ -15,13 +15,15 @@ CI sets, the diagnostic is usually an assumption: the diff is shown, but needs r
 """
 
 import posixpath
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from enum import Enum, auto
 
+from foretell.errors import ForetellError, MissingPath
 from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER
-from foretell.kubernetes.gitops.diagnostics.certain_errors import is_certain_error
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
+from foretell.kubernetes.gitops.git_paths import list_git_paths
 from foretell.kubernetes.gitops.pairs import SourcePair, list_objects
 from foretell.kubernetes.gitops.problem_changes import (
     is_repaired,
@@ -29,10 +31,14 @@ from foretell.kubernetes.gitops.problem_changes import (
     list_removed_problems,
     only_repairs_yaml,
 )
+from foretell.kubernetes.helm.render import ChartError
+from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.problems import (
+    FluxCheck,
     MissingValue,
     ProblemScope,
+    RaisedError,
     RenderProblem,
     ValueOrigin,
 )
@@ -41,6 +47,9 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field
 from foretell.text.wording import join_with_and
+
+_VARIABLE = re.compile(r"\$[{(A-Z]|\{\{|cannot unmarshal (?:!!)?str")
+"""Matches `${x}`, `$(x)`, `$X` and `{{`, or Go's error for such text in place of a number."""
 
 
 class _Remaining(Enum):
@@ -72,7 +81,7 @@ def _diagnose_new_problem(
 ) -> Diagnostic:
     title = pair.source.title
     if _is_error_of_change(problem, pair, change):
-        is_certain = is_certain_error(problem, pair, assumes_sources=change.assumes_sources)
+        is_certain = _is_certain_error(problem, pair, assumes_sources=change.assumes_sources)
         return Diagnostic(Reason.NEW_ERROR, problem.message, title, is_certain=is_certain)
     if problem.has_placeholder and (problem.missing_input or pair.base is None):
         return _describe_placeholder(problem, pair)
@@ -113,6 +122,48 @@ def _uses_guessed_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
         return False
     sources = [get_field(deployer.value, "spec", key) for key in ("source", "sources")]
     return any(LOCAL_CLUSTER.name in text for text in find_strings(sources))
+
+
+def _is_certain_error(problem: RenderProblem, pair: SourcePair, *, assumes_sources: bool) -> bool:
+    """Return whether a new error would also occur in the real deployment, whatever that is.
+
+    If no Flux or Argo CD object is known to deploy a path, Foretell renders it standalone. It may
+    then fail only for lack of something that the real deployment supplies: a Helm value, a Flux
+    variable, or a generated file that git ignores. Such an error doesn't block the pull request. A
+    *certain* error does, such as a template with a syntax error, or a kustomization that lists a
+    deleted file.
+
+    Args:
+        assumes_sources: Whether the planned revision stands in for other branches and tags.
+    """
+    if isinstance(problem.cause, MissingValue | FluxCheck) or not problem.is_error:
+        return False
+    if _mentions_variable(problem.message):
+        return False
+
+    error = problem.cause.error if isinstance(problem.cause, RaisedError) else None
+    if assumes_sources and _may_fit_other_revision(error, pair):
+        return False
+
+    if isinstance(error, ChartError):
+        return error.failure.is_syntax_error
+    return not (isinstance(error, MissingPath) and error.is_ignored)
+
+
+def _mentions_variable(message: str) -> bool:
+    patterns = [_VARIABLE, *(renderer.missing_input_pattern for renderer in list_file_renderers())]
+    return any(pattern.search(message) for pattern in patterns if pattern)
+
+
+def _may_fit_other_revision(error: ForetellError | None, pair: SourcePair) -> bool:
+    """Return whether the spec may be valid for the branch or tag that it really tracks.
+
+    For example, an Application's `path` may exist at its `targetRevision: v1`, but not in the head.
+    """
+    if not pair.has_same_spec:
+        return True
+    named_paths = {posixpath.normpath(location.path) for location in list_git_paths(pair.source)}
+    return isinstance(error, MissingPath) and error.path in named_paths
 
 
 def _diagnose_remaining_problems(
