@@ -1,9 +1,14 @@
-"""Store charts and unpacked artifacts in the cache directory.
+"""Store charts, downloaded archives and unpacked artifacts in the cache directory.
 
 Several processes share the cache, so each entry is written to a staging directory and then renamed
-into place. Each use updates the entry's modification time, which `prune_charts` checks.
+into place. Each use updates the entry's modification time, which `_prune_charts` checks.
+
+A downloaded archive is named after its content, as `SHA256.tgz` (ADR 42). A *pointer* is a file
+that is named after a cache key, and contains the name of an archive. Using a pointer doesn't renew
+it, so a version is downloaded again after `_CACHE_TTL`, in case it was overwritten on the server.
 """
 
+import hashlib
 import os
 import time
 from collections.abc import Iterable, Mapping
@@ -17,7 +22,7 @@ from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart
 from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.tree import remove_read_only, safe_join
 
-CACHE_TTL = timedelta(days=7)
+_CACHE_TTL = timedelta(days=7)
 
 
 def store_chart(files: Mapping[str, bytes], cache: Path) -> tuple[Path, ChartInfo]:
@@ -35,8 +40,31 @@ def add_to_cache(copy: Path, cache: Path) -> tuple[Path, ChartInfo]:
     if not cached.is_dir():
         _move_into_cache(copy, cached)
     os.utime(cached)
-    prune_charts(cache)
+    _prune_charts(cache)
     return cached, info
+
+
+def find_archive(cache: Path, key: str) -> Path | None:
+    """Return the archive for a key, or None if it's missing, expired or corrupt."""
+    pointer = cache / key
+    with suppress(OSError, ValueError):
+        if time.time() - pointer.stat().st_mtime < _CACHE_TTL.total_seconds():
+            path = cache / pointer.read_text()
+            if path.name == _name_archive(path.read_bytes()):
+                os.utime(path)  # protects it from pruning
+                return path
+    return None
+
+
+def store_archive(cache: Path, key: str, content: bytes) -> Path:
+    """Write an archive and then its pointer, each atomically. Return the archive's path."""
+    archive_name = _name_archive(content)
+    with make_staging_dir(cache) as staging_dir:
+        for name, data in ((archive_name, content), (key, archive_name.encode())):
+            (staging_dir / name).write_bytes(data)
+            os.replace(staging_dir / name, cache / name)
+    _prune_charts(cache)
+    return cache / archive_name
 
 
 def unpack_artifact(archive: Path) -> Path:
@@ -52,12 +80,16 @@ def unpack_artifact(archive: Path) -> Path:
     return directory
 
 
-def prune_charts(cache: Path) -> None:
-    """Delete the cached charts that were unused for longer than `CACHE_TTL`."""
+def _prune_charts(cache: Path) -> None:
+    """Delete the cached charts that were unused for longer than `_CACHE_TTL`."""
     for path in cache.iterdir():
         with suppress(OSError):  # another process deleted it first
-            if time.time() - path.stat().st_mtime > CACHE_TTL.total_seconds():
+            if time.time() - path.stat().st_mtime > _CACHE_TTL.total_seconds():
                 remove_read_only(path)
+
+
+def _name_archive(content: bytes) -> str:
+    return f"{hashlib.sha256(content).hexdigest()}.tgz"
 
 
 def _write_files(files: Iterable[tuple[str, bytes]], directory: Path) -> None:

@@ -7,8 +7,11 @@ real number is only in the cluster: the two renders get different numbers.
 """
 
 import asyncio
+import gzip
 import os
 import re
+import shutil
+import tarfile
 import tempfile
 from collections.abc import Sequence
 from contextlib import suppress
@@ -28,9 +31,9 @@ from foretell.kubernetes.helm.client import (
     get_helm,
 )
 from foretell.kubernetes.helm.failures import TemplateFailure, read_failure
+from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
 from foretell.kubernetes.helm.key_order import pack_with_sorted_keys
 from foretell.kubernetes.helm.render_inputs import HelmInputs
-from foretell.kubernetes.helm.revision import copy_with_revision
 from foretell.kubernetes.helm.template_features import TemplateFeature, values_to_search_text
 from foretell.kubernetes.helm.values import encode_values
 from foretell.model.digest import digest
@@ -53,6 +56,9 @@ FIRST_UPGRADE_NOTE = (
 _RENDERED_AS_INSTALL_NOTE = (
     "the chart is rendered as an install, because it fails as an upgrade if `lookup` finds nothing"
 )
+
+_REVISION_TEMPLATE_PATH = f"templates/{'z/' * 40}revision.yaml"
+"""Deeper than any realistic template, including those of nested dependencies."""
 
 
 class ChartError(RendererError):
@@ -190,7 +196,7 @@ class HelmRenderer:
                 path = inputs.chart.path
                 if run.revision != _DEFAULT_REVISION:
                     path = await asyncio.to_thread(
-                        copy_with_revision, path, helm.directory, run.revision
+                        _copy_with_revision, path, helm.directory, run.revision
                     )
                 arguments = _list_template_arguments(inputs, path, options)
                 completed = await helm.run(
@@ -200,6 +206,34 @@ class HelmRenderer:
             if completed.returncode != 0:
                 raise AgentRejected(_describe_failure(completed, inputs, path, helm.directory))
             return completed.stdout.decode("utf-8", "replace")
+
+
+def _copy_with_revision(chart: Path, directory: Path, revision: int) -> Path:
+    """Copy a chart into `directory`, and return the copy. `read_chart` must have accepted it.
+
+    `helm template` has no option for `.Release.Revision`, so the copy gets one more template that
+    sets the number. All templates share `.Release`, and Helm renders the one with the deepest path
+    first (`sortTemplates` in pkg/engine/engine.go, Helm 3.19.0).
+    """
+    template = b'{{ $_ := set .Release "Revision" %d }}' % revision
+    copy = directory / "revised" / chart.name
+    if chart.is_dir():
+        # Omit .helmignore, which is already applied and could exclude the new template.
+        for name in set(list_chart_files(chart)) - {HELMIGNORE}:
+            (copy / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(chart / name, copy / name)
+        (copy / _REVISION_TEMPLATE_PATH).parent.mkdir(parents=True, exist_ok=True)
+        (copy / _REVISION_TEMPLATE_PATH).write_bytes(template)
+        return copy
+
+    # Concatenated gzip files unpack as one, so the untrusted archive needn't be opened.
+    # Build one tar entry by hand, without the end marker that would hide the chart's own entries.
+    member = tarfile.TarInfo(f"chart/{_REVISION_TEMPLATE_PATH}")
+    member.size = len(template)
+    entry = member.tobuf() + template.ljust(tarfile.BLOCKSIZE, b"\0")
+    copy.parent.mkdir()
+    copy.write_bytes(gzip.compress(entry) + chart.read_bytes())
+    return copy
 
 
 def _describe_failure(

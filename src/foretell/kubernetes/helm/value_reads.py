@@ -4,7 +4,7 @@
     {{ toYaml .Values.podLabels }}    names `podLabels`, and may read any key below it
     {{ if .Values.probes }}           names `probes`, but reads no key below it
 
-`unread_values.py` compares the result with the values that a release sets. Conditions and aliases
+`chart_version.py` compares the result with the values that a release sets. Conditions and aliases
 follow pkg/chartutil/dependencies.go (Helm 3.19.0).
 """
 

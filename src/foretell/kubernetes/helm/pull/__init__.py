@@ -2,6 +2,6 @@
 
 Foretell downloads charts itself, so that it controls which hosts it connects to, and where it sends
 credentials. `puller.py` resolves a version, with `index.py` for chart repositories and `oci.py` for
-OCI registries, and stores the archive with `archive_cache.py`. `credentials.py` finds the machine's
+OCI registries, and stores the archive with `helm/cache.py`. `credentials.py` finds the machine's
 credentials, and `named_sources.py` lists the URLs for which a pull request may use them.
 """
