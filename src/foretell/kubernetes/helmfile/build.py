@@ -9,7 +9,9 @@ helmfile runs in up to three phases:
 """
 
 import os
+import posixpath
 import re
+import shutil
 import tempfile
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
@@ -28,10 +30,9 @@ from foretell.errors import (
 )
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.file_search import read_input
-from foretell.kubernetes.helmfile.checkout_copy import CheckoutCopy, copy_checkout
 from foretell.kubernetes.helmfile.command import BuildCommand, find_binary
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
-from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFile
+from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFile, edit_file
 from foretell.kubernetes.helmfile.values_files import (
     ORIGINAL_SUFFIX,
     State,
@@ -44,7 +45,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.system.checkout_provider import CheckoutTree
-from foretell.system.isolation.landlock import OpenedFiles, can_confine
+from foretell.system.isolation.landlock import ELF_MAGIC, OpenedFiles, can_confine
 from foretell.system.isolation.process import CompletedProcess
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.reads import Reads
@@ -85,6 +86,8 @@ _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unex
 """Matches the mistakes in a template that don't depend on the value of a variable."""
 _MAX_ERROR_LENGTH = 1000
 
+_MAX_EDITED_BYTES = 1024**2
+
 
 @dataclass(frozen=True, slots=True)
 class Build:
@@ -118,6 +121,19 @@ class Build:
     def has_only_real_inputs(self) -> bool:
         """Whether helmfile has read files, and none of them needs a placeholder."""
         return bool(self.opened) and not self.features
+
+
+@dataclass(frozen=True, slots=True)
+class _CheckoutCopy:
+    """An edited checkout. Paths are relative to `root`, which is "" among the `directories`.
+
+    Attributes:
+        edited: The files that use something that a plan can't evaluate, without their text.
+    """
+
+    root: Path
+    directories: Sequence[str]
+    edited: Mapping[str, EditedFile] = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +175,7 @@ async def build_helmfile(
 
     with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as name:
         work_dir = Path(name).resolve()
-        copy = await tools.isolation.run(copy_checkout, root, work_dir / "repository")
+        copy = await tools.isolation.run(_copy_checkout, root, work_dir / "repository")
         command = BuildCommand(
             helmfile=helmfile,
             helm=helm,
@@ -185,8 +201,54 @@ async def build_helmfile(
         return replace(build, has_hidden_variable=await _depends_on_variables(runs, names))
 
 
+def _copy_checkout(root: Path, copy: Path) -> _CheckoutCopy:
+    """Copy a checkout to the new directory `copy`, with the edits of `placeholders.py`.
+
+    Unedited files may be hard links, so never write into them.
+    """
+    edited = {}
+    directories = [""]
+    for directory in directories:  # it grows during the loop
+        (copy / directory).mkdir()
+        for entry in list(os.scandir(root / directory)):
+            path = posixpath.join(directory, entry.name)
+            if entry.name == ".git":
+                continue
+            if entry.is_symlink():
+                (copy / path).symlink_to(os.readlink(entry))
+            elif entry.is_dir():
+                directories.append(path)
+            elif entry.is_file() and (file := _copy_file(Path(entry), copy / path)):
+                edited[path] = replace(file, text="")
+    return _CheckoutCopy(copy, directories, edited)
+
+
+def _copy_file(source: Path, destination: Path) -> EditedFile | None:
+    with source.open("rb") as stream:
+        content = stream.read(_MAX_EDITED_BYTES)
+    if content.startswith(ELF_MAGIC):
+        return None  # even confined, helmfile could start an executable that it can read
+
+    text = content.decode(errors="surrogateescape")
+    if len(content) < _MAX_EDITED_BYTES:
+        file = edit_file(source.name, text)
+    else:
+        file = EditedFile(
+            text, hidden_uses=frozenset({f"anything in the large file {source.name}"})
+        )
+
+    if file.text != text:
+        destination.write_bytes(file.text.encode(errors="surrogateescape"))
+    else:
+        try:
+            os.link(source, destination)
+        except OSError:
+            shutil.copyfile(source, destination)
+    return file if file.features or file.hidden_uses else None
+
+
 async def _run_and_watch(
-    tools: AgentTools, command: BuildCommand, copy: CheckoutCopy, *, root: Path, path: str
+    tools: AgentTools, command: BuildCommand, copy: _CheckoutCopy, *, root: Path, path: str
 ) -> tuple[_Runs, frozenset[str]]:
     """Return helmfile's output, and the files that it has opened."""
     if not can_confine():

@@ -12,16 +12,10 @@ Each added file can name more paths, so the search repeats until it finds no new
 import os
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence, Set
 
 from foretell.kubernetes.file_search import read_input
-from foretell.kubernetes.helmfile.release_paths import add_matching_files, list_references
-from foretell.kubernetes.helmfile.root_paths import (
-    WHOLE_REPOSITORY,
-    list_included_files,
-    list_named_paths,
-)
-from foretell.system.reads import Reads
+from foretell.system.reads import Reads, list_paths_to_parents
 from foretell.text.paths import find_reachable
 
 _HAS_OWN_PATHS = re.compile(rb"releases|helmfiles|readFile|readDir|isFile|isDir|include|ref\+")
@@ -41,6 +35,36 @@ _INCLUDES_ANY_FILE = re.compile(
 _ROOT_DIRECTORY = ""
 _VARIABLE_OR_WILDCARD_STARTS = "{$*%?["
 _NAME = re.compile(r"[\w.-]++")
+
+# Paths that vary by release
+_RELEASE_FIELD = r"\{\{-? *+\.Release\.(?:Name|Namespace) *+-?\}\}"
+_PATH_BY_RELEASE = re.compile(
+    rf"(?<![\w./-])(?:\.\./)(?>[\w./-]|{_RELEASE_FIELD}){{1,300}}+(?![{{$*%])"
+    r'|(?<=printf ")\.\./(?>[\w./-]|%[sv]){1,300}+(?="(?> ++\.Release\.Name(?>space)?+)++ *+\))'
+)
+"""Matches a path in which nothing varies but a release's name and namespace.
+
+The second form is `(printf "../apps/%s/values.yaml" .Release.Name)`.
+"""
+_RELEASE_VARIABLE = re.compile(rf"{_RELEASE_FIELD}|%[sv]")
+
+# Paths of a helmfile at the root
+_WHOLE_REPOSITORY = "."
+_PATH = re.compile(r"(?:(?<![\w./@+-])|(?<=://))(?>\./)?+([\w.][\w./@+-]*+)([{$*%?\[]?)")
+"""Matches a word, and the start of a variable or a wildcard that continues it."""
+_READ_CALL = re.compile(r"""\b(?:readFile|readDir\w*+|isFile|isDir)\b *+("[^"]*+")?""")
+"""Captures `"a.yaml"` in `readFile "a.yaml"`, and nothing for a computed path: `readFile $name`."""
+_EXEC_CALL = re.compile(r"\{\{[^{}]{0,200}?\b(?:exec|envExec) ")
+_COMPUTED_START = re.compile(
+    r"""(?mx) (?: ^[ ]*+- | \b(?:path|chart|file): | [\[,] ) [ ]*+
+        (?: ["']? (?:\./)? \{\{ (?!-?[ ]*+to(?:Yaml|Json))  # a template
+          | (?:["']|["']?\./) [*?]                         # a wildcard
+          | ["']? \./? ["']? [ ]*+ (?:$|[\],}]) )          # the directory itself
+    """
+)
+"""Matches an entry whose first directory may be any: `path: {{ .Values.x }}`, `- "*/a"`, `- .`."""
+_BASES = re.compile(r"(?m)^bases:.*+(?>\n[^a-zA-Z\n].*+|\n(?=\n))*+")
+"""Matches the top-level key `bases` and its lines, up to the next top-level key."""
 
 
 def add_possible_inputs(reads: Reads, path: str) -> None:
@@ -81,7 +105,7 @@ class _Search:
         while True:
             files = set[str]()
             for pattern in self._list_patterns():
-                files.update(add_matching_files(self._reads, pattern, self._release_words))
+                files.update(_add_matching_files(self._reads, pattern, self._release_words))
             if files <= scanned:
                 return
 
@@ -100,7 +124,7 @@ class _Search:
         content = read_input(self._reads.root, file)
         directory = posixpath.dirname(file)
         if b".." in content:
-            for reference in list_references(content.decode(errors="replace")):
+            for reference in _list_references(content.decode(errors="replace")):
                 self._references.add(reference)
                 self._paths_from_root.add(posixpath.join("/", directory, reference))
 
@@ -116,7 +140,17 @@ class _Search:
 
 
 class _RootSearch(_Search):
-    """For a helmfile at the root, takes the paths that its files name instead of the whole root."""
+    """For a helmfile at the root, takes the paths that its files name instead of the whole root.
+
+    A helmfile is assumed to read its whole directory. In the root, that would include all
+    documentation and source code. So there, only the paths that its files name count:
+
+        helmfiles:
+          - path: apps/web/helmfile.yaml       reads apps/web, but not docs/
+          - path: "{{ .Values.directory }}"    may read anything
+
+    The search works on text, because the files are templates. It includes uncertain paths.
+    """
 
     def __init__(self, reads: Reads, helmfile: str) -> None:
         self._top_names = os.listdir(reads.root)
@@ -139,13 +173,13 @@ class _RootSearch(_Search):
 
     def _list_included(self, file: str) -> Iterator[str]:
         text = read_input(self._reads.root, file).decode(errors="replace")
-        for pattern in list_included_files(text):
+        for pattern in _list_included_files(text):
             yield from self._reads.add_files(pattern)
 
     def _add_named_paths(self, file: str, *, is_in_root: bool) -> None:
         text = read_input(self._reads.root, file).decode(errors="replace")
-        for pattern in set(list_named_paths(text, is_in_root=is_in_root)):
-            if pattern == WHOLE_REPOSITORY or self._may_exist(pattern):
+        for pattern in set(_list_named_paths(text, is_in_root=is_in_root)):
+            if pattern == _WHOLE_REPOSITORY or self._may_exist(pattern):
                 self._named_paths.add(pattern)
 
     def _may_exist(self, pattern: str) -> bool:
@@ -178,3 +212,84 @@ def _list_other_helmfiles(reads: Reads, start: str, directory: str) -> set[str]:
         if _RELEASES.search(text) and not any(name in other for other in texts.values()):
             others.add(path)
     return others - {start}
+
+
+def _list_references(text: str) -> Iterator[str]:
+    """Yield the paths to other directories. Those that vary by release keep their variables."""
+    by_release = [path for path in _PATH_BY_RELEASE.findall(text) if _RELEASE_VARIABLE.search(path)]
+    yield from by_release
+    for path in by_release:
+        text = text.replace(path, "")
+    yield from list_paths_to_parents(text.encode())
+
+
+def _add_matching_files(reads: Reads, pattern: str, words: Set[str]) -> Iterator[str]:
+    """Record and yield the files that a path may stand for. A leading `/` means the root.
+
+    A helmfile that bootstraps a cluster often takes each release's values from a path such as
+    `../apps/{{ .Release.Namespace }}/{{ .Release.Name }}/values.yaml`. Treating the variables as
+    wildcards would run helmfile for every edit under `apps/`. So they match only the words that
+    occur in the helmfile, which include the names and namespaces of its releases.
+    """
+    pattern = pattern.removeprefix("/")
+    prefix, *rest = _RELEASE_VARIABLE.split(pattern)
+    if not rest:
+        yield from reads.add_files(pattern)
+        return
+
+    directory = reads.add(posixpath.dirname(prefix))
+    if directory is None:  # it's outside the checkout
+        return
+
+    segments = pattern.split("/")[prefix.count("/") :]
+    split_segments = [_RELEASE_VARIABLE.split(segment) for segment in segments]
+    for file in reads.list_files(directory):
+        names = file.removeprefix(directory).lstrip("/").split("/")
+        pairs = zip(split_segments, names, strict=False)
+        if all(_may_match(literals, name, words) for literals, name in pairs):
+            yield from reads.add_files(file)
+
+
+def _may_match(literals: Sequence[str], name: str, words: Set[str]) -> bool:
+    """Return whether a path segment, given as the texts around its variables, can be this name.
+
+    >>> _may_match(["values-", ".yaml"], "values-web.yaml", {"web"})
+    True
+    """
+    match literals:
+        case [text]:
+            return text in (name, "", ".", "..")
+        case [prefix, suffix]:
+            fits = name.startswith(prefix) and name.endswith(suffix)
+            return fits and name.removeprefix(prefix).removesuffix(suffix) in words
+        case _:
+            return True  # with several variables, assume that it matches
+
+
+def _list_named_paths(text: str, *, is_in_root: bool) -> Iterator[str]:
+    """Yield the paths in a helmfile or a values template that may start at the root.
+
+    A path ends at the first character of a variable or a wildcard: `apps/*.yaml` yields `apps/*`.
+
+    Args:
+        is_in_root: Whether the text is the root helmfile or one of its bases. Then any word may be
+            a directory. In other files, a word such as `docs` is too common to count.
+    """
+    if _EXEC_CALL.search(text) or (is_in_root and _COMPUTED_START.search(text)):
+        yield _WHOLE_REPOSITORY
+
+    for argument in _READ_CALL.findall(text):
+        yield argument.strip('"') or _WHOLE_REPOSITORY
+
+    for path, variable in _PATH.findall(text):
+        is_path = is_in_root or "/" in path or "." in path
+        if is_path and path.strip("./"):
+            yield path + variable
+
+
+def _list_included_files(text: str) -> Iterator[str]:
+    """Yield the bases and the files that a template reads. Their paths start at the helmfile."""
+    for block in _BASES.findall(text):
+        yield from _list_named_paths(block, is_in_root=False)
+    for argument in filter(None, _READ_CALL.findall(text)):
+        yield argument.strip('"')

@@ -14,7 +14,6 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from foretell.kubernetes.helmfile.environment_secrets import move_secrets_to_values
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
 
 SECRET = f"{PLACEHOLDER_PREFIX}secret"
@@ -77,6 +76,24 @@ _EVENTS = re.compile(
 _PLAN_EVENT = re.compile(r"prepare|cleanup")
 """The events that even `helmfile build` triggers."""
 
+# An environment's `secrets`
+_ENVIRONMENTS = re.compile(r"(?m)^environments:.*+(?>\n(?![\w-]).*+)*+")
+"""Matches the top-level key `environments` and its lines, up to the next top-level key."""
+_FLOW_LIST = re.compile(r"(?m)^( ++)(values|secrets): *+\[((?>[^\[\]{}\n]|\{\{|\}\})*+)\] *+$")
+"""Matches a line such as `secrets: [a.yaml, b.yaml]`."""
+_LIST = r"(values|secrets): *+$((?>\n(?:\1[ -].*+| *+(?:#.*+)?$))*+)"
+"""Captures a key and the lines of its block list. Group 1 must be the key's indentation."""
+_LISTS = re.compile(rf"(?m)^( ++){_LIST}(?:((?>\n\1\w++: \w.*+)*+)\n\1{_LIST})?")
+"""Matches the `values` and `secrets` of an environment, in either order. One may be absent.
+
+    secrets:           # groups 1 and 2: the indentation and the first key
+      - a.yaml         # group 3: its items
+    kubeContext: prod  # group 4: the fields between the lists
+    values:            # group 5: the second key
+      - b.yaml         # group 6: its items
+"""
+_ITEM = re.compile(r"\n *+- ")
+
 
 @dataclass(frozen=True, slots=True)
 class EditedFile:
@@ -126,7 +143,7 @@ def edit_file(path: str, text: str) -> EditedFile:
 
     edited = _EVENTS.sub(lambda events: _PLAN_EVENT.sub(r"\g<0>-skipped", events[0]), edited)
     if is_helmfile:
-        edited = move_secrets_to_values(edited.replace("\r\n", "\n"))
+        edited = _move_secrets_to_values(edited.replace("\r\n", "\n"))
 
     env_names = (call["name"] for _, call in calls if call["function"] == "env")
     return EditedFile(
@@ -190,3 +207,37 @@ def _edit_call(call: re.Match[str], action: str) -> str:
 def _print_instead(call: re.Match[str], name: str) -> str:
     # This format takes any arguments, and prints none of them.
     return f'printf "{PLACEHOLDER_PREFIX}{name}%.0[1]T"' + call[0].removeprefix(call["function"])
+
+
+def _move_secrets_to_values(helmfile: str) -> str:
+    r"""Append the `secrets` of each environment to its `values`, which need no decryption plug-in.
+
+    >>> print(_move_secrets_to_values("environments:\n  prod:\n    secrets: [a]\n    values: [b]"))
+    environments:
+      prod:
+        values:
+        - b
+        - a
+    """
+
+    def edit_section(section: re.Match[str]) -> str:
+        with_block_lists = _FLOW_LIST.sub(_to_block_list, section[0])
+        return _LISTS.sub(_join_lists, with_block_lists)
+
+    return _ENVIRONMENTS.sub(edit_section, helmfile)
+
+
+def _to_block_list(flow_list: re.Match[str]) -> str:
+    indent, key, items = flow_list.groups()
+    lines = (f"\n{indent}- {item.strip()}" for item in items.split(",") if item.strip())
+    return f"{indent}{key}:{''.join(lines)}"
+
+
+def _join_lists(lists: re.Match[str]) -> str:
+    indent, first_key, first_items, between, second_key, second_items = lists.groups("")
+    items = {second_key: second_items, first_key: first_items}  # of a repeated key, keep the first
+    values = items.get("values", "")
+    secrets = items.get("secrets", "")
+    if item := _ITEM.search(values):
+        secrets = _ITEM.sub(item[0], secrets)  # the two lists may be indented differently
+    return f"{indent}values:{values}{secrets}{between}"

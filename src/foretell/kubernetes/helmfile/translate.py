@@ -11,7 +11,7 @@ The upstream functions named below are in pkg/state of helmfile 1.5.2.
 import os
 import posixpath
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -20,6 +20,7 @@ from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
 from foretell.kubernetes.diff.releases import HELM, DeployerRules
 from foretell.kubernetes.gitops.readers import make_problem
 from foretell.kubernetes.helm.config import split_oci_tag
+from foretell.kubernetes.helm.values import merge_values
 from foretell.kubernetes.helmfile.build import Build
 from foretell.kubernetes.helmfile.fields import (
     OPTION_FIELDS,
@@ -28,8 +29,7 @@ from foretell.kubernetes.helmfile.fields import (
     STATE_FIELDS,
     read_helm_options,
 )
-from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC
-from foretell.kubernetes.helmfile.release_values import merge_release_values
+from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, SECRET
 from foretell.kubernetes.helmfile.releases import HelmfileRelease, ReleaseSet, UnevaluatedStep
 from foretell.kubernetes.helmfile.values_files import UNREADABLE_KEY, State, UnreadableValues
 from foretell.kubernetes.inputs import encode
@@ -37,6 +37,7 @@ from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.set_values import escape_value, set_values
 from foretell.kubernetes.sources.specs import (
     PLACEHOLDER_PREFIX,
     DeploySpec,
@@ -199,7 +200,7 @@ class _Translator:
         else:
             try:
                 # If the merge fails, `values` remains the list of layers.
-                settings["values"] = merge_release_values(with_defaults, self._read_file)
+                settings["values"] = _merge_release_values(with_defaults, self._read_file)
                 spec = self._make_spec(with_defaults, release.deployer.namespace, settings)
             except (AgentRejected, InvalidRequest) as error:
                 spec = self._describe_failure(error, with_defaults, settings, unreadable=None)
@@ -322,6 +323,59 @@ class _Translator:
                 is_oci = repository.get_bool("oci") and "://" not in url
                 return RemoteChart(f"oci://{url}" if is_oci else url, name, version)
         raise NotRenderable("its chart isn't in this repository or in one of `repositories`")
+
+
+def _merge_release_values(release: Fields, read_file: Callable[[str], bytes]) -> dict[str, Any]:
+    """Merge `values`, `secrets`, `set` and `setString`. Later ones win.
+
+    Mirrors `generateValuesFiles` and `setFlags` in pkg/state (helmfile 1.5.2), except that a `set`
+    entry with a `file` keeps its position. Helm applies `--set-file` after the other options.
+
+    Args:
+        release: The release, with the content of each values file in place of its name.
+        read_file: Reads the `file` of a `set` entry.
+    """
+    values: dict[str, Any] = {}
+    for layer in release.get_maps("values"):
+        values = merge_values(values, dict(layer.value))
+
+    # SOPS encrypts only the values, so the keys can be used with placeholders.
+    for layer in release.get_maps("secrets"):
+        secrets = {key: value for key, value in layer.value.items() if key != "sops"}
+        values = merge_values(values, _replace_scalars(secrets))
+
+    for key in ("set", "setString"):
+        for entry in release.get_maps(key):
+            _set_value(values, entry, read_file, force_string=key == "setString")
+    return values
+
+
+def _set_value(
+    values: dict[str, Any], entry: Fields, read_file: Callable[[str], bytes], *, force_string: bool
+) -> None:
+    if value := entry.get_str("value"):
+        text = _escape(value)
+    elif file := entry.get_str("file"):
+        text = escape_value(read_file(file).decode(errors="replace"))
+        force_string = True
+    elif items := entry.get_strs("values"):
+        text = "{" + ",".join(map(_escape, items)) + "}"
+    else:
+        return
+
+    assignment = f"{_escape(entry.get_str('name'))}={text}"
+    set_values(values, assignment, entry.prefix.rstrip("."), force_string=force_string)
+
+
+def _escape(text: str) -> str:
+    """Escape as helmfile does for `--set`. It leaves backslashes as they are."""
+    return re.sub(r"[{},]", r"\\\g<0>", text)
+
+
+def _replace_scalars(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _replace_scalars(item) for key, item in value.items()}
+    return list(map(_replace_scalars, value)) if isinstance(value, list) else SECRET
 
 
 def _list_steps_of_files(build: Build, directory: str) -> Iterator[UnevaluatedStep]:
