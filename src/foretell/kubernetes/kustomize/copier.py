@@ -6,7 +6,9 @@ and each of its references is rewritten to point to a copy:
 
     resources: [../base, service.yaml]   becomes   resources: [../k1, file-3fa9…]
 
-This is a security boundary. To support a new field, add it to `field_types.py`.
+This is a security boundary. To support a new field, add it to `_KUSTOMIZATION_FIELDS` or
+`_FIELD_TYPES`, in lowercase, because kustomize ignores the case of names. Kustomize gets a `PLAIN`
+field unchecked, so it must not be able to hold a path or a URL.
 """
 
 import os
@@ -14,6 +16,7 @@ import posixpath
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from enum import Enum, auto
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
@@ -22,11 +25,6 @@ from typing import Any
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.kustomize import ksops
 from foretell.kubernetes.kustomize.build import BuildChart, KustomizeBuild
-from foretell.kubernetes.kustomize.field_types import (
-    FIELD_TYPES,
-    KUSTOMIZATION_FIELDS,
-    KustomizeFieldType,
-)
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_charts
 from foretell.kubernetes.kustomize.kustomization import (
     MAX_DEPTH,
@@ -60,6 +58,72 @@ _EDITED_FIELDS = (
 
 FetchedRemotes = Mapping[Remote, Path | bytes | RenderProblem]
 """The checkout of each remote base and the content of each remote file, or why it's missing."""
+
+
+class _FieldType(Enum):
+    """The content of a field, which decides how it's rewritten."""
+
+    PLAIN = auto()
+    MAP = auto()
+    MAPS = auto()
+    FILE = auto()
+    FILES = auto()
+    DIRECTORIES = auto()
+    RESOURCES = auto()  # files or directories
+    PATCHES = auto()  # files or inline text
+    ENV_FILE = auto()
+    ENV_FILES = auto()
+    KEYED_FILES = auto()  # `[KEY=]PATH`
+    GENERATORS = auto()
+    PLUGINS = auto()
+
+
+_KUSTOMIZATION_FIELDS = {
+    "apiversion": _FieldType.PLAIN,
+    "kind": _FieldType.PLAIN,
+    "metadata": _FieldType.PLAIN,
+    "namespace": _FieldType.PLAIN,
+    "nameprefix": _FieldType.PLAIN,
+    "namesuffix": _FieldType.PLAIN,
+    "labels": _FieldType.PLAIN,
+    "commonlabels": _FieldType.PLAIN,
+    "commonannotations": _FieldType.PLAIN,
+    "images": _FieldType.PLAIN,
+    "imagetags": _FieldType.PLAIN,
+    "replicas": _FieldType.PLAIN,
+    "vars": _FieldType.PLAIN,
+    "sortoptions": _FieldType.PLAIN,
+    "generatoroptions": _FieldType.PLAIN,
+    "buildmetadata": _FieldType.PLAIN,
+    "resources": _FieldType.RESOURCES,
+    "bases": _FieldType.RESOURCES,
+    "components": _FieldType.DIRECTORIES,
+    "crds": _FieldType.FILES,
+    "configurations": _FieldType.FILES,
+    "openapi": _FieldType.MAP,
+    "patchesstrategicmerge": _FieldType.PATCHES,
+    "patches": _FieldType.MAPS,
+    "patchesjson6902": _FieldType.MAPS,
+    "replacements": _FieldType.MAPS,
+    "configmapgenerator": _FieldType.MAPS,
+    "secretgenerator": _FieldType.MAPS,
+    "generators": _FieldType.GENERATORS,
+    "transformers": _FieldType.PLUGINS,
+    "validators": _FieldType.PLUGINS,
+}
+"""The fields in types/kustomization.go (Kustomize 5.8.1), except those for Helm.
+
+Others are rejected: a newer kustomize may use them to open files that aren't checked.
+"""
+
+_FIELD_TYPES = _KUSTOMIZATION_FIELDS | {
+    "path": _FieldType.FILE,
+    "paths": _FieldType.PATCHES,  # in PatchStrategicMergeTransformer
+    "env": _FieldType.ENV_FILE,
+    "envs": _FieldType.ENV_FILES,
+    "files": _FieldType.KEYED_FILES,
+}
+"""Adds the fields with paths in nested maps and built-in plug-ins. Their other fields are plain."""
 
 
 class NeedsFetch(Exception):
@@ -123,7 +187,7 @@ class KustomizationCopier:
                 content.setdefault("resources", []).append(file)
 
         for key in content:
-            if key.lower() not in KUSTOMIZATION_FIELDS:
+            if key.lower() not in _KUSTOMIZATION_FIELDS:
                 self._reject_unknown_field(key)
 
         path = self._directory.path
@@ -173,7 +237,7 @@ class KustomizationCopier:
             if value is None:
                 continue
             # Kustomize ignores the case of keys, and treats some Unicode letters as ASCII letters.
-            # Such a key could name a file without matching an entry of `FIELD_TYPES`.
+            # Such a key could name a file without matching an entry of `_FIELD_TYPES`.
             if not (key.isascii() and key.isalnum()):
                 raise AgentRejected(f"{fields.prefix}{key}: unknown field")
 
@@ -192,34 +256,34 @@ class KustomizationCopier:
     def _rewrite_field(self, fields: Fields, key: str) -> object:
         """Copy the files that a field refers to, and return its value with the new paths."""
         value = fields.value[key]
-        match FIELD_TYPES.get(key.lower(), KustomizeFieldType.PLAIN):
-            case KustomizeFieldType.PLAIN:
+        match _FIELD_TYPES.get(key.lower(), _FieldType.PLAIN):
+            case _FieldType.PLAIN:
                 return value
-            case KustomizeFieldType.MAP:
+            case _FieldType.MAP:
                 return self._rewrite(fields.get_map(key))
-            case KustomizeFieldType.MAPS:
+            case _FieldType.MAPS:
                 if isinstance(value, str):  # the inline `patches` of PatchStrategicMergeTransformer
                     return value
                 return [self._rewrite(entry) for entry in fields.get_maps(key)]
-            case KustomizeFieldType.FILE:
+            case _FieldType.FILE:
                 return self._copy_file(value) if fields.get_str(key) else value
-            case KustomizeFieldType.ENV_FILE:
+            case _FieldType.ENV_FILE:
                 return self._copy_generator_input(value) if fields.get_str(key) else value
-            case KustomizeFieldType.FILES:
+            case _FieldType.FILES:
                 return _copy_each(fields.get_strs(key), self._copy_file)
-            case KustomizeFieldType.DIRECTORIES:
+            case _FieldType.DIRECTORIES:
                 return _copy_each(fields.get_strs(key), self._copy_directory)
-            case KustomizeFieldType.RESOURCES:
+            case _FieldType.RESOURCES:
                 return _copy_each(fields.get_strs(key), self._copy_resource)
-            case KustomizeFieldType.PATCHES:
+            case _FieldType.PATCHES:
                 return _copy_each(fields.get_strs(key), self._copy_patch)
-            case KustomizeFieldType.ENV_FILES:
+            case _FieldType.ENV_FILES:
                 return _copy_each(fields.get_strs(key), self._copy_generator_input)
-            case KustomizeFieldType.KEYED_FILES:
+            case _FieldType.KEYED_FILES:
                 return _copy_each(fields.get_strs(key), self._copy_keyed_file)
-            case KustomizeFieldType.GENERATORS:
+            case _FieldType.GENERATORS:
                 return _copy_each(fields.get_strs(key), self._copy_generator_plugin)
-            case KustomizeFieldType.PLUGINS:
+            case _FieldType.PLUGINS:
                 return _copy_each(fields.get_strs(key), self._copy_plugin)
 
     def _copy_resource(self, reference: str) -> str | None:
