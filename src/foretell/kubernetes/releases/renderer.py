@@ -28,10 +28,9 @@ from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.prepare import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
 from foretell.kubernetes.releases.ci_commands import find_set_keys
-from foretell.kubernetes.releases.flux_charts import build_chart, read_artifact
+from foretell.kubernetes.releases.helm_inputs import build_chart, read_artifact, read_inputs
 from foretell.kubernetes.releases.objects import read_release_output
 from foretell.kubernetes.releases.placeholders import render_with_placeholders
-from foretell.kubernetes.releases.values import read_inputs
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
