@@ -12,13 +12,13 @@ The syntax resembles a shell's, but `${A:+b}` and `${A:?b}` set a default, and `
 """
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.sources.specs import Placeholder, Variables
-from foretell.kubernetes.sources.variable_operators import LENGTH, apply_operator, estimate_cost
 from foretell.model.digest import digest
+from foretell.text.patterns import matches_glob
 
 _MAX_DEPTH = 20
 _MAX_ADDED_BYTES = 2 * 1024**2
@@ -42,6 +42,17 @@ _OPERATOR = re.compile(
     re.VERBOSE,
 )
 _DEFAULT_OPERATORS = ("=", ":=", ":-", ":?", ":+")
+
+_LENGTH = "length"
+"""The operator of `${#NAME}`. It needs a name, because `#` is that of `${NAME#prefix}`."""
+_INTEGER = re.compile(r"[-+]?[0-9]{1,18}")
+_CONVERSIONS: Mapping[str, Callable[[str], str]] = {
+    _LENGTH: lambda value: str(len(value.encode())),
+    ",": lambda value: value[:1].lower() + value[1:],
+    "^": lambda value: value[:1].upper() + value[1:],
+    ",,": str.lower,
+    "^^": str.upper,
+}
 
 
 def _compile_argument(*, ends_at: str, has_escapes: bool = False) -> re.Pattern[str]:
@@ -179,8 +190,8 @@ class Substitution:
             return Expansion(value, frozenset(placeholders), unset)
 
         arguments = [argument.text for argument in expression.arguments]
-        self._consume(steps=estimate_cost(value, expression.operator, arguments))
-        return Expansion(apply_operator(expression.operator, value, arguments), unset=unset)
+        self._consume(steps=_estimate_cost(value, expression.operator, arguments))
+        return Expansion(_apply_operator(expression.operator, value, arguments), unset=unset)
 
     def _find_placeholders(self, expression: _Expression) -> tuple[Placeholder, ...]:
         """Return the placeholders in a variable's value, or those of objects that may define it."""
@@ -244,7 +255,7 @@ class _Parser:
 
         if name.startswith("#"):
             name = name.removeprefix("#")
-            operator = LENGTH
+            operator = _LENGTH
         text = self._text[start : self.position]
         return self._expand(_Expression(text, name, operator, arguments))
 
@@ -291,3 +302,66 @@ def _join(pieces: Sequence[Expansion]) -> Expansion:
         frozenset(placeholder for piece in pieces for placeholder in piece.placeholders),
         frozenset(name for piece in pieces for name in piece.unset),
     )
+
+
+def _apply_operator(operator: str, value: str, arguments: Sequence[str]) -> str:
+    """Return the result of an operator. `Substitution` handles defaults, such as `:-`, itself.
+
+    Mirrors `lookupFunc` in template.go, and the functions in funcs.go (fluxcd/pkg/envsubst 1.7.1).
+
+    >>> _apply_operator("%", "web.tar.gz", [".*"])  # ${FILE%.*}
+    'web.tar'
+    >>> _apply_operator("//", "eu-west-1", ["-", "_"])  # ${ZONE//-/_}
+    'eu_west_1'
+    """
+    if operator.startswith("#"):
+        return _trim_start(value, arguments[0], longest=operator == "##")
+    if operator.startswith("%"):
+        # Like Flux, trim a suffix by reversing both the value and the pattern.
+        return _trim_start(value[::-1], arguments[0][::-1], longest=operator == "%%")[::-1]
+    if operator.startswith("/"):
+        return _replace(operator, value, *arguments)
+    if operator == ":":
+        return _substring(value, arguments)
+    return _CONVERSIONS.get(operator, str)(value)
+
+
+def _estimate_cost(value: str, operator: str, arguments: Sequence[str]) -> int:
+    """Return how many characters an operator reads or writes at most."""
+    if operator == "//" and len(arguments) == 2:
+        old, new = arguments
+        return len(value) + value.count(old) * len(new)
+    if operator.startswith(("#", "%")):
+        cost_per_prefix = len(value) + len(arguments[0])
+        return len(value) * cost_per_prefix
+    return len(value)
+
+
+def _trim_start(value: str, glob: str, *, longest: bool) -> str:
+    lengths = range(len(value), 0, -1) if longest else range(1, len(value) + 1)
+    for length in lengths:
+        if matches_glob(value[:length], glob):
+            return value[length:]
+    return value
+
+
+def _replace(operator: str, value: str, old: str, new: str | None = None) -> str:
+    """Replace the first match (`/`), all matches (`//`), a prefix (`/#`) or a suffix (`/%`)."""
+    if operator in ("/", "//"):
+        return value.replace(old, new or "", 1 if operator == "/" else -1)
+    if new is None:  # in Flux, `${NAME/#prefix/}` removes nothing
+        return value
+    if operator == "/#" and value.startswith(old):
+        return new + value.removeprefix(old)
+    if operator == "/%" and value.endswith(old):
+        return value.removesuffix(old) + new
+    return value
+
+
+def _substring(value: str, arguments: Sequence[str]) -> str:
+    """Return the bytes at an offset, optionally with a length. Negative ones count from the end."""
+    if not all(map(_INTEGER.fullmatch, arguments)):
+        return value
+    offset = int(arguments[0])
+    length = int(arguments[1]) if len(arguments) > 1 else None
+    return value.encode()[offset:][:length].decode(errors="replace")
