@@ -1,7 +1,7 @@
 """Find out, without rendering a source, which files it reads and which objects it may define.
 
-A *source* is a directory, chart or file that renders to objects. Most commits affect one of
-hundreds, and rendering all would take minutes. Two cheap tests let a plan skip the rest (ADR 23):
+Most commits affect one of hundreds of sources, and rendering all would take minutes. Two cheap
+tests let a plan skip the rest (ADR 23):
 
 - `InputFinder.run` prepares a render without helm, kustomize or a network, and records the paths
   that it reads. `overlays/prod` reads `base/deployment.yaml`, so an edit of that file affects it.

@@ -1,8 +1,7 @@
-"""The base classes of the agents (plug-ins) that plan Kubernetes objects.
+"""The base classes of the agents that plan Kubernetes objects.
 
-An agent plans one target, such as `web` on `prod-eu`, by comparing two *sides*: the current one
-(the base revision, or the deployed version) and the proposed one. Choose a base class by how much
-control the agent needs:
+An agent plans one target, such as `web` on `prod-eu`, by comparing its current and its proposed
+side. Choose a base class by how much control the agent needs:
 
 - `ManifestAgent` does everything except rendering. See docs/guides/write-an-agent.md.
 - `KubernetesAgent` leaves rendering and comparing to its subclass. `gitops/` extends it to follow

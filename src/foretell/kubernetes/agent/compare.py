@@ -3,7 +3,7 @@
 The comparison itself is pure, and lives in `kubernetes/diff/`. This module runs it safely:
 
     compare_target              adds notes about a missing side
-    └── compare_manifests       caches the result, and adds findings (predicted failures)
+    └── compare_manifests       caches the result, and adds findings
         └── compare_renders     runs in the sandbox, because the YAML comes from a pull request
 """
 

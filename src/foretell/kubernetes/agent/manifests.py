@@ -1,7 +1,7 @@
 """The input and the output of `compare_manifests`. Plug-ins use them through `foretell.agents`.
 
-A *target* is one application on one cluster. Its current and its proposed side each render to
-`Manifests`. A simple agent needs only `Manifests(text)`: the other fields refine the comparison.
+A target's current and proposed sides each render to `Manifests`. A simple agent needs only
+`Manifests(text)`: the other fields refine the comparison.
 
 Results are cached by `make_cache_key`, which must cover each field that affects them.
 """

@@ -1,4 +1,4 @@
-"""Read the sync policy of a deployer: the Application or ApplicationSet that deploys objects.
+"""Read the sync policy of an Application or ApplicationSet.
 
 The policy decides whether a change in git reaches the cluster. For example, without
 `automated.prune`, an object stays after its manifest is deleted. In `DeployerRules`, `delay` and

@@ -5,7 +5,7 @@ query the cluster or gets more values. For example, an edit inside `{{ if lookup
 object in a plan, where `lookup` returns nothing.
 
 So this module compares digests of the templates and values. If they change and the objects don't,
-it looks for such a cause, and reports a *diagnostic*: something that the plan couldn't determine.
+it looks for such a cause, and reports a diagnostic.
 """
 
 import re

@@ -1,9 +1,9 @@
 """Find the deployers that render each compared object.
 
-A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. A
-comparison reads the objects of all deployers as one YAML stream, so this module restores the link,
-which is called a *claim*. An object has several claims if, say, two Kustomizations include it.
-`Claim` is in effects.py, as gitops/changed_objects.py also creates claims, without a comparison.
+A comparison reads the objects of all deployers as one YAML stream, so this module restores the link
+from each object to its deployer, which is called a *claim*. An object has several claims if, say,
+two Kustomizations include it. `Claim` is in effects.py, as gitops/changed_objects.py also creates
+claims, without a comparison.
 """
 
 from collections import defaultdict

@@ -1,8 +1,7 @@
 """Pair the deployers of two revisions, and detect suspensions, deletions and reinstalls.
 
-A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. Its
-own change can affect objects whose manifests stay the same. For example, if a HelmRelease gets
-another `storageNamespace`, Flux uninstalls the release and installs it again.
+A deployer's own change can affect objects whose manifests stay the same. For example, if a
+HelmRelease gets another `storageNamespace`, Flux uninstalls the release and installs it again.
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,7 @@
 """Warn about consequences of a change that no single object's diff shows.
 
-A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. If
-one is resumed, for example, it also applies every commit that was merged while it was suspended.
+If a deployer is resumed, for example, it also applies every commit that was merged while it was
+suspended.
 """
 
 from collections import defaultdict

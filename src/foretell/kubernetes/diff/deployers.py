@@ -1,7 +1,6 @@
 """Adjust the diffs of a comparison to the way that Flux, Argo CD or Helm applies them.
 
-A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. If
-a PVC is removed from a Kustomization with `prune: false`, its diff is a deletion, but the PVC
+If a PVC is removed from a Kustomization with `prune: false`, its diff is a deletion, but the PVC
 stays. `Deployers.predict` marks that change as kept, and adds the reason.
 
 The rules are in effects.py, which handles one object at a time. This module supplies their input,

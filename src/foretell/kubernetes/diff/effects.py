@@ -1,8 +1,7 @@
 """Decide whether an object is created, updated, deleted, recreated or left alone in the cluster.
 
-A diff doesn't settle that. It also depends on the object's *deployers*: the Flux Kustomizations,
-HelmReleases or Argo CD Applications that deploy it. A removed object stays if pruning is off, and
-an unchanged one is deleted with its Namespace.
+A diff doesn't settle that. It also depends on the object's deployers. A removed object stays if
+pruning is off, and an unchanged one is deleted with its Namespace.
 
 `decide_effect` first lets the old deployers remove the object, and then lets the new ones apply it.
 Real controllers run in any order, so this is the worst case (ADR 27). For example, a PVC that moves

@@ -1,9 +1,8 @@
 """Read the annotations and labels that control how a single object is applied and deleted.
 
-An object's *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys
-it. The meaning of an annotation depends on the deployer's tool: `helm.sh/resource-policy: keep`
-stops Helm from pruning an object, but not Flux's kustomize-controller. `read_object_rules`
-translates each tool's annotations to the same `ObjectRules`, which effects.py evaluates.
+The meaning of an annotation depends on the deployer's tool: `helm.sh/resource-policy: keep` stops
+Helm from pruning an object, but not Flux's kustomize-controller. `read_object_rules` translates
+each tool's annotations to the same `ObjectRules`, which effects.py evaluates.
 """
 
 from collections.abc import Sequence

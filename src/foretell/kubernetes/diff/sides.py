@@ -1,7 +1,7 @@
 """Turn the rendered YAML of two revisions into objects that can be compared directly.
 
-The *base* is the revision before the change (`current` in the options), and the *head* is the one
-after it (`proposed`). Each may come with a second render, which reveals its random values.
+In the options, the base is `current` and the head is `proposed`. Each may come with a second
+render, which reveals its random values.
 
 `read_sides` removes the differences that aren't changes: random names and values, equivalent
 notations, and fields that a cluster added. That could hide a real change, so it also returns the

@@ -4,8 +4,7 @@ A plan passes a `ClusterInput`. `transition.py` wraps each manifest in a `Cluste
 indexes them in a `ClusterState` before the change and one after it. A check compares the two, and
 yields a `RawFinding` for each predicted failure or risk.
 
-A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. A
-*release* (`ReleaseObjects`) is any deployer together with its objects, even without Helm.
+A *release* (`ReleaseObjects`) is any deployer together with its objects, even without Helm.
 
 These types hold unmasked secrets. Never show or store them.
 """

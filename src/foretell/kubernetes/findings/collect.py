@@ -1,4 +1,4 @@
-"""Collect the findings (predicted failures and risks) for the change of one cluster.
+"""Collect the findings for the change of one cluster.
 
 The built-in checks of `table.py` always run. If a private kube-apiserver could refuse a part of
 the change, it first tries the change in a *dry run* (see `validation/`).

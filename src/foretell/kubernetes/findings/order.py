@@ -1,7 +1,7 @@
 """Checks for objects that are applied before their prerequisites, so the deployment gets stuck.
 
-A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. An
-object's `release` describes its deployer, and is shared by the objects that are deployed together.
+An object's `release` describes its deployer, and is shared by the objects that are deployed
+together.
 
 The order is that of pkg/action/install.go and hooks.go (Helm 4.2.0), and of sync-waves.md and
 sync-options.md in docs/user-guide (Argo CD 3.5.13).

@@ -1,6 +1,5 @@
 """Checks for objects that are recreated, shared between deployers, or moved between releases.
 
-A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects.
 `ReleaseObjects` describes any deployer in one revision:
 
     deployer    `HelmRelease/shop/web`; empty for the path at which the plan starts

@@ -3,8 +3,8 @@
 Objects affect each other within a namespace, through a reference, or by claiming something that
 only one can have, such as a host name. These are an object's *surroundings*.
 
-A *source* is a directory, chart or file that renders to objects. Rendering is slow, so a plan first
-searches the text of unchanged sources with *lookup keys*. An Ingress in `shop` has keys such as:
+Rendering is slow, so a plan first searches the text of unchanged sources with *lookup keys*. An
+Ingress in `shop` has keys such as:
 
     LookupKey(namespace="shop")            any source that deploys into its namespace
     LookupKey(("Service", "web"), "shop")  the definition of its backend

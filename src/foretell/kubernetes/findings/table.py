@@ -1,6 +1,6 @@
 """The table of built-in checks, which need no API server, and `run_checks`, which runs them.
 
-A check yields *findings*: the failures and risks that a change introduces. To add one:
+To add a check:
 
 1. Write a `check_*` function that takes a `Transition`, the cluster before and after the change.
    Or write a `find_*` function that takes one `ClusterState`, and wrap it in `_only_new`.

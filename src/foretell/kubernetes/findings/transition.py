@@ -1,9 +1,8 @@
 """The input of every check: one cluster before and after a change is deployed.
 
-The state afterwards can differ from the proposed manifests, because it depends on the *deployer*:
-the Flux Kustomization, HelmRelease or Argo CD Application that deploys an object. For example, a
-ConfigMap that is removed from a Kustomization with `prune: false` stays in the cluster. It's
-still in `Transition.head`, so no check reports the pods that mount it.
+The state afterwards can differ from the proposed manifests, because it depends on each object's
+deployer. For example, a ConfigMap that is removed from a Kustomization with `prune: false` stays in
+the cluster. It's still in `Transition.head`, so no check reports the pods that mount it.
 """
 
 from collections.abc import Iterable, Iterator

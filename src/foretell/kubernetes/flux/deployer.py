@@ -1,9 +1,8 @@
 """Read the options that decide how Flux applies and deletes objects, such as `prune`.
 
-A *deployer* is a Kustomization, HelmRelease or ResourceSet. Most of its rules hold the reason that
-a report shows, such as "its Kustomization is suspended", or "" if the rule doesn't apply. The
-readers return a `ReleaseObjects` without objects yet. A field of the wrong type counts as unset
-here, because translating the spec reports it.
+Most of a deployer's rules hold the reason that a report shows, such as "its Kustomization is
+suspended", or "" if the rule doesn't apply. The readers return a `ReleaseObjects` without objects
+yet. A field of the wrong type counts as unset here, because translating the spec reports it.
 """
 
 from collections.abc import Mapping, Sequence

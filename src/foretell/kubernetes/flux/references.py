@@ -1,9 +1,9 @@
 """List the objects and paths that a Flux object depends on, without validating it.
 
-A plan uses these lists to find the deployers (Kustomizations, HelmReleases and ResourceSets) that a
-pull request may affect. For example, editing a ConfigMap affects each HelmRelease that names it in
-`valuesFrom`. That must also work for an invalid or unsupported spec, so these functions accept any
-YAML. Rendering uses the strict `resolver.py` instead.
+A plan uses these lists to find the deployers that a pull request may affect. For example, editing a
+ConfigMap affects each HelmRelease that names it in `valuesFrom`. That must also work for an invalid
+or unsupported spec, so these functions accept any YAML. Rendering uses the strict `resolver.py`
+instead.
 """
 
 import re

@@ -1,7 +1,7 @@
 """Detect a change whose full effect is missing from the input of the policy rules (ADR 30).
 
-A chart can render a *deployer*, such as an Argo CD Application or a Flux HelmRelease, which deploys
-further objects. Unless the plan renders those too, the caller marks the rules' input as incomplete.
+A chart can render a deployer, which deploys further objects. Unless the plan renders those too, the
+caller marks the rules' input as incomplete.
 """
 
 import re

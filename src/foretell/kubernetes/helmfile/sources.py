@@ -1,4 +1,4 @@
-"""Turn the releases of a helmfile into *sources*, the units that `gitops/` renders and compares.
+"""Turn the releases of a helmfile into sources, which `gitops/` renders and compares.
 
 A step that a plan can't evaluate, such as a hook, becomes a source that renders only a problem.
 Like any source, it's reported only if its settings or its files change.

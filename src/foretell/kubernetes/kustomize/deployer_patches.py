@@ -1,8 +1,8 @@
 """Avoid running kustomize again for patches that select no object.
 
-Teams give all their deployers (Flux Kustomizations or Argo CD Applications) the same patch, such as
-one with `target: {kind: HelmRelease}`. If a directory has no HelmRelease, the build without that
-patch has the same output, and may already be cached.
+Teams give all their deployers the same patch, such as one with `target: {kind: HelmRelease}`. If a
+directory has no HelmRelease, the build without that patch has the same output, and may already be
+cached.
 
 Reusing it must not hide an error. So only simple patches qualify, which kustomize is sure to
 accept. Refusing a patch here is always safe: it only costs a run of kustomize.

@@ -5,7 +5,7 @@ renderer fetches that and calls it again, until it has a *build*: all the input 
 then renders the build's charts with helm, and runs kustomize unless the output is cached.
 
 If one input is unavailable, such as a private remote base, the rest is still rendered. The result
-then has a *render problem*: a reason why it's incomplete.
+then has a render problem.
 """
 
 from collections.abc import Mapping, Sequence

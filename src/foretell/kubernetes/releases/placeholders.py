@@ -7,8 +7,8 @@ the value that the failing template lacks, adds a placeholder, and tries again:
     {{ .Values.key | b64enc }}             CI has `--set key=$KEY`: an assumption
     {{ required "a host" .Values.host }}   nothing sets it: an error, if the change adds the line
 
-Each placeholder is reported as a *render problem*: a reason why this revision's render is
-incomplete. `gitops/diagnostics/` compares those of the base and the head.
+Each placeholder is reported as a render problem. `gitops/diagnostics/` compares those of the base
+and the head.
 """
 
 from collections.abc import Iterable, Sequence

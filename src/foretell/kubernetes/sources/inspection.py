@@ -1,4 +1,4 @@
-"""Find the inputs of a source (a directory, chart or file) without rendering it.
+"""Find the inputs of a source without rendering it.
 
 The *inputs* are the paths of the planned checkout that a render would read. A plan can skip a
 source whose inputs are unchanged (ADR 23). An extra input only costs a render, but a missing one

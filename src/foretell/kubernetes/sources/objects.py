@@ -1,4 +1,4 @@
-"""The output of rendering a source: a directory, chart or file.
+"""The output of rendering a source.
 
 A renderer returns a `RenderResult` with `YamlDocument`s. `reading.py` then turns these into one
 `RenderedObject` for each Kubernetes object.

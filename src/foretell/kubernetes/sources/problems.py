@@ -1,4 +1,4 @@
-"""Describe why the render of a source (a directory, chart or file) is incomplete.
+"""Describe why the render of a source is incomplete.
 
 A renderer sees only one revision, so it can't decide whether a problem matters. For example, an
 encrypted manifest hides nothing if the pull request doesn't touch it. The renderer therefore only

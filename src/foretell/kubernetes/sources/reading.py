@@ -1,7 +1,6 @@
 """Parse rendered YAML into objects, and apply the edits that their deployer makes afterwards.
 
-A *deployer* is a Flux Kustomization, a HelmRelease or an Argo CD Application. It can substitute
-variables, set a default namespace, and add labels and annotations.
+A deployer can substitute variables, set a default namespace, and add labels and annotations.
 
 Flux also refuses some objects, such as a Deployment without a namespace. Each refusal is recorded,
 and the object is kept as if Flux had accepted it, so that the plan can still show its diff.

@@ -1,4 +1,4 @@
-"""The interface of a renderer, which turns a source (a directory, chart or file) into objects.
+"""The interface of a renderer, which turns a source into objects.
 
 A plan first calls the cheap `find_inputs`, so that it can skip `render` for most of the sources
 that a pull request doesn't touch. See "Add a renderer" in CONTRIBUTING.md.

@@ -1,4 +1,4 @@
-"""Render a source (a directory, chart or file) with the right renderer, and cache the result.
+"""Render a source with the right renderer, and cache the result.
 
 A plan has one `RenderContext` for each of the two revisions that it compares. Renderers get that
 context to fetch files, to run Helm, and to render nested sources. For example, the renderer of a

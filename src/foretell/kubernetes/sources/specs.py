@@ -1,8 +1,7 @@
 """Describe what to render, with the same classes for Flux, Argo CD, Kustomize and helmfile.
 
-A *source* is a directory, chart or file that renders to objects. A *deployer* is the Flux
-Kustomization, HelmRelease or Argo CD Application that deploys them. Each deployer is translated
-to a `DeploySpec` with its sources. For example, a HelmRelease becomes roughly:
+A *source* is a directory, chart or file that renders to objects. Each deployer is translated to a
+`DeploySpec` with its sources. For example, a HelmRelease becomes roughly:
 
     chart = RemoteChart("https://charts.example.com", "web", "1.2.3")
     DeploySpec(sources=(Release(chart, name="web", namespace="shop"),), namespace="shop")

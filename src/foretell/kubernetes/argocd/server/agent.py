@@ -1,7 +1,7 @@
 """The `argo-cd` agent: the interface between Foretell's engine and an Argo CD server.
 
-The engine starts one *invocation* for each *target* (one Application on one cluster), and calls
-`plan` until it gets a result. Meanwhile, `ApplicationPlanner` does the work in a background task.
+The engine starts one invocation for each target, and calls `plan` until it gets a result.
+Meanwhile, `ApplicationPlanner` does the work in a background task.
 
 A render normally deletes its own temporary Application. `abandon` covers canceled invocations,
 `close` covers a shutdown, and the periodic `sweep` covers crashes.

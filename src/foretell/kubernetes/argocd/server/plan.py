@@ -1,9 +1,8 @@
 """Plan one Argo CD Application, by having the Argo CD server render it with and without a change.
 
-A *target* is one application on one cluster, such as `web` on `prod-eu`. Its *current* side is the
-live Application on the server, and its *proposed* side is the desired Application from the agent's
-config. A new Application has no current side, and a removed one has no proposed side: their query
-and render are None.
+A target's current side is the live Application on the server, and its proposed side is the desired
+Application from the agent's config. A new Application has no current side, and a removed one has no
+proposed side: their query and render are None.
 
 A plan has two results. For example, a new Helm parameter `replicas=3` shows in the diff of the
 rendered manifests (the Deployment), and in the diff of the Application object (`spec.source.helm`).

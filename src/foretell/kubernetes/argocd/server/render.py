@@ -1,8 +1,8 @@
 """Fetch the manifests of an Application from Argo CD.
 
 A `ManifestQuery` names either a live Application, or a temporary copy that is created for the
-render and deleted afterward. Each *invocation* (one run of the agent for one Application) makes its
-own queries, but equal queries share one render through a cache.
+render and deleted afterward. Each invocation makes its own queries, but equal queries share one
+render through a cache.
 
 The cache runs a render in a separate task, which outlives a canceled caller. `ServerRenderer`
 tracks these tasks, so that it can stop them without leaving temporary Applications behind.

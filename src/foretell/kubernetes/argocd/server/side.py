@@ -1,7 +1,6 @@
 """Resolve the agent's config into the Application for one side of a plan.
 
-A *side* is either the current or the proposed state: a version, and the variables that go with it.
-The config's template refers to these, as in `targetRevision: "{{ version.tag }}"`.
+The template can use the side's variables and version, as in `targetRevision: "{{ version.tag }}"`.
 
 On a Foretell server, the template must also pass the checks in `untrusted.py`.
 """

@@ -1,7 +1,7 @@
 """Look up the live Application that a plan compares with the desired one.
 
-A *target* is one application on one cluster, such as `web` on `prod-eu`. Its *desired* Application
-comes from the template in the agent's config, and its *live* Application from the Argo CD server.
+A target's *desired* Application comes from the template in the agent's config, and its *live*
+Application from the Argo CD server.
 """
 
 from dataclasses import dataclass

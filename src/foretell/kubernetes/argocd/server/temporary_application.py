@@ -2,7 +2,7 @@
 
 Argo CD renders only Applications that exist. To preview a change to `web`, a plan creates a copy
 such as `web-plan-1a2b3c4d`, fetches its manifests and deletes it. The copy belongs to one
-*invocation*, which is one run of the agent for one Application.
+invocation.
 
 The copy has only the project, destination, sources and the harmless `ignoreDifferences`. Other
 fields are dangerous: a finalizer would delete the original's objects along with the copy, an owner

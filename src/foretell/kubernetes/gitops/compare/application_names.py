@@ -1,7 +1,7 @@
 """Choose the applications that get a diff of their own, and their names in the report.
 
-An *application* is an Argo CD Application or a Flux Kustomization. It's identified by its kind,
-namespace and name, so namesakes in several clusters count as one application.
+An application is identified by its kind, namespace and name, so namesakes in several clusters count
+as one application.
 """
 
 from collections import Counter

@@ -1,7 +1,7 @@
 """Group the objects, sources and diagnostics of a cluster by application.
 
-An *application* is an Argo CD Application or a Flux Kustomization. It contains its own manifest and
-all objects below it, except for those of nested applications that have a diff of their own:
+An application contains its own manifest and all objects below it, except for those of nested
+applications that have a diff of their own:
 
     clusters/prod                            Group
     ├── Namespace/shop                       NO_APPLICATION
@@ -11,8 +11,7 @@ all objects below it, except for those of nested applications that have a diff o
         └── Kustomization/flux-system/web    web
             └── Deployment/shop/web          web
 
-The labels in this tree are the objects' *titles*. An object with children is their *deployer*, and
-the directory or chart that it renders is its *source*.
+The labels in this tree are the objects' *titles*. An object with children is their deployer.
 """
 
 from collections import defaultdict

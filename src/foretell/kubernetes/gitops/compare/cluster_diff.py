@@ -1,8 +1,8 @@
 """Compare the objects that one application has in one cluster.
 
-An application (an Argo CD Application or Flux Kustomization) can span clusters: its manifest may be
-in a management cluster, and its workloads in `prod-eu`. Objects in different clusters can have the
-same name, so each cluster is compared separately. `comparer.py` combines the results.
+An application can span clusters: its manifest may be in a management cluster, and its workloads in
+`prod-eu`. Objects in different clusters can have the same name, so each cluster is compared
+separately. `comparer.py` combines the results.
 """
 
 import posixpath

@@ -1,9 +1,8 @@
 """Compare the base and the head of a target, with a separate outcome for each application.
 
-A target here is often a whole cluster, and an *application* is one of its Argo CD Applications or
-Flux Kustomizations. If a pull request edits `apps/web`, then `web` gets a diff, and the others are
-marked as unaffected without being compared. Objects outside of any application, such as all those
-of a plain Helm chart, form the group `NO_APPLICATION`.
+A target here is often a whole cluster. If a pull request edits `apps/web`, then `web` gets a diff,
+and the other applications are marked as unaffected without being compared. Objects outside of any
+application, such as all those of a plain Helm chart, form the group `NO_APPLICATION`.
 """
 
 from collections import defaultdict

@@ -1,4 +1,4 @@
-"""Select the inputs to show and to mask if a source (a directory, chart or file) can't be rendered.
+"""Select the inputs to show and to mask if a source can't be rendered.
 
 If a chart fails, the report shows the diff of its inputs instead: its values files, its HelmRelease
 and the ConfigMaps in `valuesFrom`. Normally, a value there is masked because it ends up in a

@@ -1,9 +1,8 @@
 """Find the secrets that an application must mask, although they come from another one.
 
-Each application (an Argo CD Application or Flux Kustomization) is compared and masked separately.
-But a password from a Secret of `infra` may be substituted into a ConfigMap of `web`, where nothing
-marks it as secret. Such a value can come from any Secret, or from a Flux or Argo CD object above
-the application.
+Each application is compared and masked separately. But a password from a Secret of `infra` may be
+substituted into a ConfigMap of `web`, where nothing marks it as secret. Such a value can come from
+any Secret, or from a Flux or Argo CD object above the application.
 
 These secrets are collected once. Doing so for each application would take quadratic time.
 """

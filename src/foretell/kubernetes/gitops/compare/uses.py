@@ -1,4 +1,4 @@
-"""Record how deployers (Flux and Argo CD objects) use the changed files.
+"""Record how deployers use the changed files.
 
 Some deployers can't be *followed* to their objects. For example, an ApplicationSet may generate an
 Application with `path: apps/web` for each cluster, while the clusters aren't in git. With the path

@@ -1,8 +1,8 @@
-"""Collect the diagnostics of one source (a directory, chart or file that renders to objects).
+"""Collect the diagnostics of one source.
 
-A *diagnostic* is something that the plan couldn't determine. To add a kind, write a function that
-takes the source's renders in the base and the head, and call it in `find_diagnostics`. The checks
-are independent: their order only decides the order in the report.
+To add a kind of diagnostic, write a function that takes the source's renders in the base and the
+head, and call it in `find_diagnostics`. The checks are independent: their order only decides the
+order in the report.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,6 @@
-"""Turn the render problems of a source (a directory, chart or file) into diagnostics.
+"""Turn the render problems of a source into diagnostics.
 
-A *render problem* is a reason why one revision's render is incomplete. Its meaning depends on which
-revisions have it:
+A problem's meaning depends on which revisions have it:
 
     Revision    Example                                   Diagnostic
     head only   a template gets a syntax error            a new error
