@@ -217,7 +217,7 @@ class Reason(StrEnum):
     """A chart, a kustomization or another source exceeds one of Foretell's limits on size or
     complexity.
 
-    `it has more than 50 remote bases and files`
+    `it has more than 50 remote repositories and files`
 
     Split it into smaller parts."""
     OLD_ERROR = "old-error"

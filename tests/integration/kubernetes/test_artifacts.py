@@ -8,6 +8,7 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.kustomize.prepare import prepare_directory
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.specs import Artifact, Directory, GitPath
+from foretell.kubernetes.sources.steps import StepContext
 from foretell.system.reads import Reads
 from tests.support.git import Files, write_files
 from tests.support.kubernetes.gitops import manifest
@@ -18,7 +19,8 @@ FILES = {f"apps/{name}": manifest("Service", "web") for name in NAMES}
 
 def list_files(root: Path, files: Files, artifact: Artifact | None) -> str:
     write_files(root, {**FILES, **files})
-    result = prepare_directory(root, Directory(GitPath("apps", artifact=artifact)), {})
+    source = Directory(GitPath("apps", artifact=artifact))
+    result = prepare_directory(StepContext(Reads(root), ()), source, root=root)
     assert isinstance(result, RenderResult)
     return " ".join(document.file.removeprefix("apps/") for document in result.documents)
 
@@ -101,5 +103,6 @@ def test_what_flux_cannot_build_is_an_error(
 def test_the_files_with_rules_are_inputs(tmp_path: Path) -> None:
     write_files(tmp_path, FILES | {"docs/.sourceignore": "x"})
     reads = Reads(tmp_path.resolve())
-    prepare_directory(tmp_path, Directory(GitPath("apps", artifact=Artifact())), {}, reads)
+    source = Directory(GitPath("apps", artifact=Artifact()))
+    prepare_directory(StepContext(reads, ()), source, root=tmp_path, reads=reads)
     assert {".sourceignore", "apps/old/.sourceignore", "docs/.sourceignore"} <= reads.paths

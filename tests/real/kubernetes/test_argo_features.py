@@ -9,9 +9,8 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.argocd import go_templates
-from foretell.kubernetes.argocd.go_template_rewriter import MissingKey
-from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
+from foretell.kubernetes.sources.steps import GoTemplateJob, MissingKey
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.reasons import Reason
 from foretell.system.isolation.sandbox import FunctionSandbox

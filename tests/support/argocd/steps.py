@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
-from foretell.kubernetes.argocd.steps import (
+from foretell.kubernetes.sources.steps import (
     OpenRequests,
     PlannedCheckout,
     StepAnswers,

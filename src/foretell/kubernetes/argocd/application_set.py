@@ -5,7 +5,7 @@ Each generator produces sets of parameters, such as `{"env": "prod"}`. Each set 
 `pullRequest` does, a `RenderProblem` marks the result as incomplete, and the others still run.
 
 This module runs in the sandbox. `map_together` is a `map` that batches the downloads and helm runs
-of all its items: see `steps.py`.
+of all its items: see `sources/steps.py`.
 
 Mirrors `GenerateApplications` in applicationset/controllers/template/template.go (Argo CD 3.5.13).
 The other Go functions that are named below are from the same version.
@@ -22,11 +22,11 @@ from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER
 from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER, has_cluster_generator
 from foretell.kubernetes.argocd.generators import GeneratorRunner, list_kinds
 from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates
-from foretell.kubernetes.argocd.steps import StepContext, map_together
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ApplicationSet
+from foretell.kubernetes.sources.steps import StepContext, map_together
 from foretell.model.config_merge import merge_config
 from foretell.model.diagnostic import make_suggestion
 from foretell.reasons import Reason

@@ -4,7 +4,7 @@
 generators. The remaining kinds, such as `pullRequest`, need systems that Foretell can't query.
 
 This module runs in the sandbox. `map_together` is a `map` that batches the downloads and helm runs
-of all its items: see `steps.py`.
+of all its items: see `sources/steps.py`.
 
 Mirrors `Transform` in applicationset/generators/generator_spec_processor.go, and `GenerateParams`
 in list.go, matrix.go and merge.go next to it (Argo CD 3.5.13).
@@ -25,10 +25,10 @@ from foretell.kubernetes.argocd.parameters import (
     flatten,
     matches_selector,
 )
-from foretell.kubernetes.argocd.steps import map_together
 from foretell.kubernetes.helm.values import merge_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import ArgoCluster
+from foretell.kubernetes.sources.steps import map_together
 from foretell.reasons import Reason
 from foretell.text.yaml import load_plain_values
 

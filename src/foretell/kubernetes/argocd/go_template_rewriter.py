@@ -18,13 +18,11 @@ from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any, Literal
+from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.kubernetes.sources.steps import MissingKey
 from foretell.text.nested import get_map
-
-MissingKey = Literal["default", "invalid", "zero", "error"]
-"""The values of Go's `missingkey` option. "invalid" is the same as "default"."""
 
 _END = "<end of action>"
 _KEYWORDS = frozenset({"if", "else", "range", "with", "template"})

@@ -14,30 +14,17 @@ import json
 import re
 from base64 import b64decode
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import cast, get_args
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.argocd.go_template_rewriter import MissingKey, rewrite_template
+from foretell.kubernetes.argocd.go_template_rewriter import rewrite_template
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.steps import GoTemplateJob, MissingKey
 
 GO_TEMPLATE_CHART = Path(__file__).with_name("go_template")
 _ERROR_PREFIX = re.compile(r"(?:>|:\d{1,9}\)?):\s")
 """The end of a position in helm's error, such as `at <.name>: ` or `(run.yaml:1:10): `."""
-
-
-@dataclass(frozen=True, slots=True)
-class GoTemplateJob:
-    """Templates to render with the same parameters.
-
-    Attributes:
-        parameters: A JSON object. It's text because a job must be hashable.
-    """
-
-    templates: tuple[str, ...] = field(repr=False)
-    parameters: str = field(repr=False)
-    missing_key: MissingKey
 
 
 def read_missing_key_option(options: Sequence[str]) -> MissingKey:

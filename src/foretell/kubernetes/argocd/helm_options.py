@@ -23,7 +23,6 @@ from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.patterns import WILDCARD, list_candidates, matches_path
 from foretell.kubernetes.argocd.repository import is_pinned
 from foretell.kubernetes.argocd.spec import HELM_SECRETS
-from foretell.kubernetes.argocd.steps import StepContext
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.remotes import parse_source_url
 from foretell.kubernetes.sources.set_values import escape_value
@@ -36,6 +35,7 @@ from foretell.kubernetes.sources.specs import (
     RemoteChart,
     RemoteFile,
 )
+from foretell.kubernetes.sources.steps import StepContext
 from foretell.text.urls import HTTP_SCHEMES
 
 _UNESCAPED_COMMA = re.compile(r"(?<!\\),")

@@ -18,9 +18,9 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.go_template_rewriter import uses_missing_key
-from foretell.kubernetes.argocd.go_templates import GoTemplateJob, read_missing_key_option
-from foretell.kubernetes.argocd.steps import StepContext
+from foretell.kubernetes.argocd.go_templates import read_missing_key_option
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.steps import GoTemplateJob, StepContext
 from foretell.text.nested import map_strings
 
 Parameters = Mapping[str, Any]

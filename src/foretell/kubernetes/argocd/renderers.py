@@ -1,25 +1,32 @@
 """Render an ApplicationSet, or one source of an Application.
 
 A plan calls `find_inputs` to list the files that a source depends on, and can skip `render` if none
-of them changed. Both methods run the same logic in the sandbox, through `step_runner.py`.
+of them changed. Both methods run the same logic in the sandbox, through `sources/step_runner.py`.
 """
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from foretell.engine.agent.errors import RendererError
+from foretell.errors import NotRenderable
+from foretell.kubernetes.argocd import go_templates
 from foretell.kubernetes.argocd.application_set import (
     generate_applications,
     record_generator_inputs,
 )
 from foretell.kubernetes.argocd.named_paths import list_named_paths
 from foretell.kubernetes.argocd.source import resolve_source, resolve_without_documents
-from foretell.kubernetes.argocd.step_runner import record_step, run_step
+from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.renderer import Renderer
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoSource, RemoteChart
+from foretell.kubernetes.sources.step_runner import record_step, run_step
+from foretell.kubernetes.sources.steps import GoTemplateJob
+from foretell.reasons import Reason
 
 
 class ApplicationSetRenderer(Renderer[ApplicationSet]):
@@ -30,11 +37,13 @@ class ApplicationSetRenderer(Renderer[ApplicationSet]):
     async def find_inputs(self, inspector: SourceInspector, source: ApplicationSet) -> Inputs:
         # An ApplicationSet is always rendered, so its repositories are fetched anyway. If a
         # generator fails, `render` reports that, and the caller adds every path that it may read.
-        inputs, _ = await record_step(inspector, record_generator_inputs, source, may_fetch=True)
-        return inputs
+        recorded = await record_step(
+            inspector, record_generator_inputs, source, _render_templates, may_fetch=True
+        )
+        return recorded.inputs
 
     async def render(self, context: RenderContext, source: ApplicationSet) -> RenderResult:
-        return await run_step(context, generate_applications, source)
+        return await run_step(context, generate_applications, source, _render_templates)
 
 
 class ApplicationRenderer(Renderer[ArgoSource]):
@@ -48,9 +57,11 @@ class ApplicationRenderer(Renderer[ArgoSource]):
             inputs = Inputs(has_remote_charts=True)
         elif inspector.is_local(source.location):
             with_plugins = _add_plugins(inspector.context, source)
-            inputs, resolved = await record_step(
+            recorded = await record_step(
                 inspector, resolve_without_documents, with_plugins, may_fetch=False
             )
+            inputs = recorded.inputs
+            resolved = recorded.result
         else:
             inputs = Inputs(has_remote_files=True)
 
@@ -96,3 +107,30 @@ def _add_plugins(context: RenderContext, source: ArgoSource) -> ArgoSource:
         "KUBE_API_VERSIONS": ",".join(config.api_versions),
     }
     return replace(source, plugins=plugins, plugin_variables=variables)
+
+
+async def _render_templates(
+    context: RenderContext, jobs: Sequence[GoTemplateJob]
+) -> Sequence[Sequence[str]]:
+    """Render the Go templates of all jobs as one Helm release."""
+    chart = await context.open_chart("goTemplate", go_templates.GO_TEMPLATE_CHART)
+    values = await context.tools.isolation.run(go_templates.make_chart_values, jobs)
+    inputs = HelmInputs(
+        chart,
+        release_name="set",
+        namespace="default",
+        kube_version=None,
+        api_versions=(),
+        values=values,
+        timeout=context.config.timeout,
+    )
+
+    try:
+        rendered = await context.run_helm(inputs)
+    except RendererError as error:
+        raise RendererError(go_templates.describe_template_error(error.message)) from None
+
+    # `second_render` is the output of running helm again on the same input, if there is one.
+    if rendered.second_render not in (None, rendered.text):
+        raise NotRenderable("its template uses the time or a random value", Reason.RANDOM)
+    return await context.tools.isolation.run(go_templates.read_chart_output, rendered.text)

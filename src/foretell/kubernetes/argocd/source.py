@@ -7,7 +7,7 @@ The Application alone doesn't determine that. For `path: apps/web`:
 3. Otherwise, it's Kustomize for a kustomization, Helm for a chart, or else plain manifests.
 
 Mirrors `GetAppSourceType` in reposerver/repository/repository.go (Argo CD 3.5.13), without its
-automatic discovery of plug-ins. This module runs in the sandbox: see `steps.py`.
+automatic discovery of plug-ins. This module runs in the sandbox: see `sources/steps.py`.
 """
 
 import posixpath
@@ -26,7 +26,6 @@ from foretell.kubernetes.argocd.plugins import (
     check_plugin_inputs,
     find_equivalent,
 )
-from foretell.kubernetes.argocd.steps import StepContext
 from foretell.kubernetes.helm.archives import read_chart_files
 from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.allow_lists import AllowList
@@ -35,6 +34,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource, GitPath, RemoteChart, SourceSpec
+from foretell.kubernetes.sources.steps import StepContext
 from foretell.model.config_merge import merge_config
 from foretell.reasons import Reason
 

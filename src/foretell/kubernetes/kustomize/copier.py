@@ -14,7 +14,7 @@ field unchecked, so it must not be able to hold a path or a URL.
 import os
 import posixpath
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from enum import Enum, auto
 from functools import partial
@@ -42,8 +42,9 @@ from foretell.kubernetes.sources.problems import (
     SkippedGenerator,
     make_placeholder_problem,
 )
-from foretell.kubernetes.sources.remotes import Remote, parse_remote
+from foretell.kubernetes.sources.remotes import parse_remote
 from foretell.kubernetes.sources.specs import GitPath, RemoteFile
+from foretell.kubernetes.sources.steps import StepContext
 from foretell.system.reads import Reads
 from foretell.text.yaml import check_key_case, dump
 
@@ -55,9 +56,6 @@ _EDITED_FIELDS = (
     "labels", "commonLabels", "commonAnnotations", "resources", "buildMetadata",
 )  # fmt: skip
 """Foretell reads or edits these by their exact name, so they must be spelled in this case."""
-
-FetchedRemotes = Mapping[Remote, Path | bytes | RenderProblem]
-"""The checkout of each remote base and the content of each remote file, or why it's missing."""
 
 
 class _FieldType(Enum):
@@ -126,13 +124,6 @@ _FIELD_TYPES = _KUSTOMIZATION_FIELDS | {
 """Adds the fields with paths in nested maps and built-in plug-ins. Their other fields are plain."""
 
 
-class NeedsFetch(Exception):
-    """Copying has reached a remote base or file that hasn't been fetched yet."""
-
-    def __init__(self, remote: Remote) -> None:
-        self.remote = remote
-
-
 class KustomizationCopier:
     """Copies one kustomization into a build. Each of its bases gets a copier of its own.
 
@@ -147,7 +138,7 @@ class KustomizationCopier:
     def __init__(
         self,
         build: KustomizeBuild,
-        fetched: FetchedRemotes,
+        step: StepContext,
         directory: KustomizationDirectory,
         kustomization: Fields,
         *,
@@ -155,7 +146,7 @@ class KustomizationCopier:
         inherited_namespace: str = "",
     ) -> None:
         self._build = build
-        self._fetched = fetched
+        self._step = step
         self._directory = directory
         self._reader = directory.reader
         self._kustomization = kustomization
@@ -301,7 +292,7 @@ class KustomizationCopier:
         if not is_http and self._reader.find(f"{self._directory.name}/{reference}").is_file():
             return self._copy_file(f"./{reference}")
 
-        fetched = self._fetched.get(remote)
+        fetched = self._step.answers.get(remote)
         if isinstance(fetched, RenderProblem):
             self._build.problems.append(fetched)
             return None
@@ -311,9 +302,7 @@ class KustomizationCopier:
     def _copy_directory(self, reference: str) -> str:
         remote = parse_remote(reference)
         if isinstance(remote, GitPath):
-            root = self._get_fetched_remote(remote)
-            assert isinstance(root, Path)
-            reader = replace(self._reader, root=root.resolve(), artifact=None)
+            reader = replace(self._reader, root=self._step.find_root(remote), artifact=None)
             return self._include_base(reader, remote, reader.resolve(reader.root, remote.path))
 
         if _SSH_USER.match(reference):
@@ -324,7 +313,7 @@ class KustomizationCopier:
 
         path = self._directory.resolve(reference)
         repository = self._directory.repository
-        if self._reader.reads and not self._fetched:
+        if self._reader.reads and not self._step.answers:
             # This build only records which files are read, and is never run. So a base that many
             # overlays share needs to be read just once, and the reference needs no rewriting.
             key = "base", path, repository.artifact
@@ -346,7 +335,7 @@ class KustomizationCopier:
     def _include_base(self, reader: RepositoryReader, repository: GitPath, path: Path) -> str:
         return KustomizationCopier(
             self._build,
-            self._fetched,
+            self._step,
             KustomizationDirectory(reader, repository, path),
             read_kustomization(reader, path),
             parents=(*self._parents, self._directory.path),
@@ -355,10 +344,11 @@ class KustomizationCopier:
 
     def _copy_file(self, reference: str) -> str:
         if isinstance(remote := parse_remote(reference), RemoteFile):
-            content = self._get_fetched_remote(remote)
-            assert isinstance(content, bytes)
+            content = self._step.require(remote)
             self._reader.consume_quota(len(content))
-            return self._add_file(f"download-{list(self._fetched).index(remote)}.yaml", content)
+            return self._add_file(
+                f"download-{list(self._step.answers).index(remote)}.yaml", content
+            )
 
         path = self._directory.resolve(reference)
         original = self._reader.relative_path(path)
@@ -410,13 +400,6 @@ class KustomizationCopier:
         configs = read_builtin_plugins(self._directory, entry)
         texts = [dump(self._rewrite(config)) for config in configs]
         return self._add_inline_file("---\n".join(texts))
-
-    def _get_fetched_remote(self, remote: Remote) -> Path | bytes:
-        if remote not in self._fetched:
-            raise NeedsFetch(remote)
-        if isinstance(content := self._fetched[remote], RenderProblem):
-            raise NotRenderable(content.message, content.reason)
-        return content
 
     def _add_inline_file(self, text: str) -> str:
         return self._add_file(f"inline-{len(self._build.files)}.yaml", text.encode())

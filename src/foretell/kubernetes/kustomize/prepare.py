@@ -14,7 +14,7 @@ from foretell.kubernetes.kustomize.build import (
     BuildChart,
     KustomizeBuild,
 )
-from foretell.kubernetes.kustomize.copier import FetchedRemotes, KustomizationCopier, NeedsFetch
+from foretell.kubernetes.kustomize.copier import KustomizationCopier
 from foretell.kubernetes.kustomize.deployer_patches import find_deployer_patches
 from foretell.kubernetes.kustomize.kustomization import KustomizationDirectory, read_kustomization
 from foretell.kubernetes.sources.artifacts import ArtifactFiles
@@ -22,31 +22,31 @@ from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.remotes import Remote
 from foretell.kubernetes.sources.scanning import ManifestScan, scan_manifests
 from foretell.kubernetes.sources.specs import Directory, Release
+from foretell.kubernetes.sources.steps import StepContext
 from foretell.system.reads import Reads
 from foretell.text.yaml import dump
 
 
 def prepare_directory(
-    root: Path,
+    step: StepContext,
     source: Directory,
-    fetched: FetchedRemotes,
-    reads: Reads | None = None,
     *,
+    root: Path,
+    reads: Reads | None = None,
     tracks_origins: bool = False,
-) -> KustomizeBuild | RenderResult | Remote:
+) -> KustomizeBuild | RenderResult:
     """Read a directory, and everything that its kustomization refers to.
 
     Args:
+        root: The checkout that has the directory.
         reads: If given, it records the paths that the render depends on. The build must then not
             be run, because it lacks the bases that an earlier call has recorded.
         tracks_origins: Have kustomize report the file of each object. This slows down patches.
 
     Returns:
-        The build to run, or the finished result if the manifests don't need kustomize, or the
-        first remote base or file that `fetched` lacks. Fetch that one, and call again.
+        The build to run, or the finished result if the manifests don't need kustomize.
     """
     reader = RepositoryReader(root.resolve(), reads=reads)
     if source.location.artifact:
@@ -73,11 +73,7 @@ def prepare_directory(
 
     outermost = KustomizationDirectory(reader, source.location, path)
     kustomization = _apply_overrides(kustomization, source, outermost)
-    try:
-        build = _copy_outermost(outermost, kustomization, fetched, tracks_origins=tracks_origins)
-    except NeedsFetch as error:
-        return error.remote
-
+    build = _copy_outermost(outermost, kustomization, step, tracks_origins=tracks_origins)
     build.override_capabilities(source.capabilities)
 
     # A build can reuse the output of one that lacks only patches which select nothing. That is
@@ -155,7 +151,7 @@ def _merge_images(kustomization: Fields, overrides: Fields) -> list[dict[str, An
 def _copy_outermost(
     directory: KustomizationDirectory,
     kustomization: Fields,
-    fetched: FetchedRemotes,
+    step: StepContext,
     *,
     tracks_origins: bool,
 ) -> KustomizeBuild:
@@ -167,7 +163,7 @@ def _copy_outermost(
     edited = replace(kustomization, value={**kustomization.value, "buildMetadata": sorted(options)})
 
     build = KustomizeBuild(problems=directory.reader.problems)
-    KustomizationCopier(build, fetched, directory, edited).copy()
+    KustomizationCopier(build, step, directory, edited).copy()
 
     # These annotations contain file paths, which can be restored only for copies of local files.
     annotation_options = [option for option in user_options if option.endswith("Annotations")]

@@ -1,8 +1,8 @@
 """Render a directory: with kustomize if it needs that, or else as plain manifests.
 
-`prepare_directory` reads the files in the sandbox, and stops at each remote base or file. The
-renderer fetches that and calls it again, until it has a *build*: all the input of kustomize. It
-then renders the build's charts with helm, and runs kustomize unless the output is cached.
+`prepare_directory` is a step (`sources/steps.py`) that reads the files and remote bases in the
+sandbox, and returns a *build*: all the input of kustomize. The renderer then renders the build's
+charts with helm, and runs kustomize unless the output is cached.
 
 If one input is unavailable, such as a private remote base, the rest is still rendered. The result
 then has a render problem.
@@ -10,37 +10,28 @@ then has a render problem.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
-from typing import NamedTuple
+from functools import partial
 
 from foretell.engine.agent.errors import RendererError
-from foretell.errors import ForetellError, NotRenderable
+from foretell.errors import NotRenderable
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.build import ROOT_FILE, KustomizeBuild
 from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize
 from foretell.kubernetes.kustomize.deployer_patches import without_inline_patches
 from foretell.kubernetes.kustomize.prepare import prepare_directory
-from foretell.kubernetes.sources.fetching import MAX_REMOTES
 from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
-from foretell.kubernetes.sources.remotes import Remote, is_sibling_repository
+from foretell.kubernetes.sources.remotes import is_sibling_repository
 from foretell.kubernetes.sources.renderer import Renderer
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import Directory, Release
+from foretell.kubernetes.sources.step_runner import record_step, run_step
+from foretell.kubernetes.sources.steps import StepContext
 from foretell.model.digest import digest
-from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.reads import Reads
-
-_NOT_DOWNLOADED = RenderProblem("")
-"""Stands for another repository while inputs are recorded. It's never shown."""
-
-
-class _SeenRemote(NamedTuple):
-    remote: Remote
-    is_local: bool  # its URL refers to this checkout
 
 
 class DirectoryRenderer(Renderer[Directory]):
@@ -55,63 +46,35 @@ class DirectoryRenderer(Renderer[Directory]):
             return add_ignore_files(inputs) if source.location.artifact else inputs
 
         source = without_inline_patches(source)
-        remotes: list[_SeenRemote] = []
-        # As in `render`, start again after each remote. Here, none is downloaded.
-        inputs, result = await inspector.record(_record_directory, source, remotes)
-        while isinstance(result, Remote):  # at most `MAX_REMOTES` times
-            remotes.append(_SeenRemote(result, inspector.is_local(result)))
-            inputs, result = await inspector.record(_record_directory, source, remotes)
-
-        external = [remote for remote, is_local in remotes if not is_local]
-        inputs |= Inputs(has_remote_files=bool(external))
+        recorded = await record_step(inspector, _record_directory, source, may_fetch=False)
+        inputs = recorded.inputs | Inputs(has_remote_files=bool(recorded.unfetched))
         config = inspector.context.config
         inputs |= await inspector.find_possible_inputs(
-            remote for remote in external if not is_sibling_repository(remote, config)
+            remote for remote in recorded.unfetched if not is_sibling_repository(remote, config)
         )
-        if result is not None:  # `record` returns None if the step fails
-            for release in result:
-                inputs |= await inspector.find_inputs(release)
+
+        if recorded.result is None:  # the render reports the error
+            possible, _ = await inspector.record(_record_possible_inputs, source)
+            return inputs | possible
+        for release in recorded.result:
+            inputs |= await inspector.find_inputs(release)
         return inputs
 
     async def render(self, context: RenderContext, source: Directory) -> RenderResult:
         root = await context.check_out(source.location)
-        fetched: dict[Remote, Path | bytes | RenderProblem] = {}
-        while len(fetched) <= MAX_REMOTES:
-            match await context.tools.isolation.run(
-                prepare_directory, root, source, fetched, tracks_origins=context.tracks_origins
-            ):
-                case RenderResult() as output:
-                    return output
-                case KustomizeBuild() as build:
-                    return await run_build(context, build)
-                case remote:  # a base or file that must be fetched first
-                    fetched[remote] = await context.fetch_checkout(remote)
-        raise NotRenderable(f"it has more than {MAX_REMOTES} remote bases and files", Reason.LIMIT)
+        prepare = partial(prepare_directory, root=root, tracks_origins=context.tracks_origins)
+        prepared = await run_step(context, prepare, source)
+        if isinstance(prepared, RenderResult):  # plain manifests
+            return prepared
+        return await run_build(context, prepared)
 
 
-def _record_directory(
-    reads: Reads, directory: Directory, remotes: Sequence[_SeenRemote]
-) -> list[Release] | Remote:
-    """Record the files that a directory's render reads.
-
-    Returns:
-        The releases of its `helmCharts`, or the first remote that `remotes` lacks.
-    """
-    fetched = {remote: reads.root if is_local else _NOT_DOWNLOADED for remote, is_local in remotes}
-    try:
-        result = prepare_directory(reads.root, directory, fetched, reads)
-    except (ForetellError, OSError):  # the render reports it
-        _record_possible_inputs(reads, directory)
+def _record_directory(step: StepContext, directory: Directory) -> list[Release]:
+    """Record the files that a directory's render reads, and return its `helmCharts`."""
+    prepared = prepare_directory(step, directory, root=step.reads.root, reads=step.reads)
+    if isinstance(prepared, RenderResult):
         return []
-
-    if isinstance(result, RenderResult):  # plain manifests have no charts
-        return []
-    if isinstance(result, KustomizeBuild):
-        return [chart.release for chart in result.charts.values()]
-    if len(remotes) >= MAX_REMOTES:
-        _record_possible_inputs(reads, directory)
-        return []
-    return result
+    return [chart.release for chart in prepared.charts.values()]
 
 
 def _record_possible_inputs(reads: Reads, directory: Directory) -> None:

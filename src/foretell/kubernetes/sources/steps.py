@@ -11,12 +11,11 @@ So a step must be safe to repeat, and must not catch `Exception`, which would sw
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar, overload
+from typing import Literal, TypeVar, overload
 
 from foretell.errors import NotRenderable
-from foretell.kubernetes.argocd.go_templates import GoTemplateJob
 from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
@@ -24,6 +23,21 @@ from foretell.system.reads import Reads
 
 T = TypeVar("T")
 U = TypeVar("U")
+MissingKey = Literal["default", "invalid", "zero", "error"]
+"""The values of Go's `missingkey` option. "invalid" is the same as "default"."""
+
+
+@dataclass(frozen=True, slots=True)
+class GoTemplateJob:
+    """Templates to render with the same parameters.
+
+    Attributes:
+        parameters: A JSON object. It's text because a job must be hashable.
+    """
+
+    templates: tuple[str, ...] = field(repr=False)
+    parameters: str = field(repr=False)
+    missing_key: MissingKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +67,8 @@ class StepContext:
     """A step's access to its inputs. `reads` records the paths it uses in the planned checkout."""
 
     def __init__(self, reads: Reads, answers: StepAnswers) -> None:
-        self._answers = dict(answers)
+        self.reads = reads
+        self.answers = dict(answers)
         self._planned = RepositoryReader(reads.root, reads=reads)
 
     @overload
@@ -66,13 +81,18 @@ class StepContext:
     def require(self, request: GoTemplateJob) -> Sequence[str]: ...
     def require(self, request: StepRequest) -> StepAnswer:
         """Return the answer, or abort the step. Raises NotRenderable if the request failed."""
-        if request not in self._answers:
+        if request not in self.answers:
             raise _Unanswered([request])
 
-        answer = self._answers[request]
+        answer = self.answers[request]
         if isinstance(answer, RenderProblem):
             raise NotRenderable(answer.message, answer.reason)
         return answer
+
+    def find_root(self, location: GitPath) -> Path:
+        """Return the checkout that has `location`."""
+        root = self.require(location)
+        return self.reads.root if isinstance(root, PlannedCheckout) else root.resolve()
 
     def open_repository(self, location: GitPath) -> RepositoryReader:
         """Return a reader for the whole repository of `location`."""
