@@ -25,7 +25,7 @@ from foretell.model.context import DispatchContext
 from foretell.model.inventory import AgentSpec
 from foretell.model.invocation import Invocation, Leftovers, Status
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus
-from foretell.model.result import Done, Pending, Unsupported, find_kind_problem
+from foretell.model.result import Done, Outcome, Pending, Unsupported, find_kind_problem
 from foretell.model.rule_input import RESERVED_INPUT_KEYS
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log
@@ -68,10 +68,14 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
         await abandon_invocation(agents, invocation)
         return failure
 
+    context = _make_attempt_context(invocation)
+    identifier = str(context.side.resource.get("identifier"))
     timeout = asyncio.timeout(_compute_time_left(invocation, clock).total_seconds())
     try:
         async with timeout:
-            return await _call_agent(agent, clock, invocation)
+            with explain_tools(f"target {identifier}"), report_activity(identifier):
+                outcome = await agent.plan_masked(context, invocation.state)
+            return await _make_response(outcome, agent, clock, invocation)
     except AgentUnavailable as error:
         return _requeue_with_backoff(invocation, clock, error)
     except (AgentRejected, MachineFailure) as error:
@@ -131,12 +135,9 @@ def _make_timeout_status(invocation: Invocation, now: datetime) -> FinalStatus:
     return FinalStatus(Status.ERRORED, "timeout", f"timed out {when} ({attempts}){last_error}")
 
 
-async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> AgentResponse:
-    context = _make_attempt_context(invocation)
-    identifier = str(context.side.resource.get("identifier"))
-    with explain_tools(f"target {identifier}"), report_activity(identifier):
-        outcome = await agent.plan_masked(context, invocation.state)
-
+async def _make_response(
+    outcome: Outcome, agent: Agent, clock: Clock, invocation: Invocation
+) -> AgentResponse:
     match outcome:
         case Pending():
             delay = min(outcome.after, _compute_time_left(invocation, clock))
@@ -147,7 +148,7 @@ async def _call_agent(agent: Agent, clock: Clock, invocation: Invocation) -> Age
             for done in (outcome, *outcome.applications.values()):
                 if problem := find_kind_problem(done.results, RESERVED_INPUT_KEYS):
                     return FinalStatus(Status.ERRORED, AgentRejected.reason, problem)
-            return add_baseline(await add_missing_diffs(outcome), context, agent)
+            return add_baseline(await add_missing_diffs(outcome), invocation.context, agent)
 
 
 def _requeue_with_backoff(invocation: Invocation, clock: Clock, error: AgentUnavailable) -> Requeue:

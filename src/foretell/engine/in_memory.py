@@ -189,7 +189,7 @@ class PlanRunner:
         policies: Sequence[Policy],
         on_progress: ProgressCallback | None = None,
     ) -> FinishedPlan:
-        """Run the agents and the rules of a prepared plan."""
+        """Run the agents and the rules of a prepared plan, for all invocations concurrently."""
         plan = prepared.plan
         deployment = prepared.inputs.deployment
         slug_and_name = (deployment.slug, deployment.name)
@@ -204,8 +204,16 @@ class PlanRunner:
 
         saved = InMemoryResults()
         run = _PlanRun(self, plan, policies, progress=progress, saved=saved)
-        target_states = await run.run_targets(targets)
+        tasks = {}
+        async with asyncio.TaskGroup() as group:
+            for target in targets:
+                calls = (run.invoke(target.id, planned) for planned in target.invocations)
+                tasks[target.id] = [group.create_task(call) for call in calls]
 
+        target_states: list[TargetState] = []
+        for target in targets:
+            finished = [task.result() for task in tasks[target.id]]
+            target_states += make_target_states(target, finished)
         plan = plan.complete(self.clock.now())
         rollups = aggregate_targets(target_states)
         report = make_report(plan, prepared.workspace_slug, slug_and_name, rollups)
@@ -259,23 +267,7 @@ class _PlanRun:
         # unmasked results would stay in memory until then.
         self._rule_slots = asyncio.Semaphore(_MAX_CONCURRENT_EVALUATIONS)
 
-    async def run_targets(self, targets: Sequence[PlannedTarget]) -> list[TargetState]:
-        """Run all invocations concurrently, and return the final states in the targets' order."""
-        tasks_by_target = []
-        async with asyncio.TaskGroup() as group:
-            for target in targets:
-                tasks = [
-                    group.create_task(self._invoke(target.id, planned))
-                    for planned in target.invocations
-                ]
-                tasks_by_target.append((target, tasks))
-
-        states: list[TargetState] = []
-        for target, tasks in tasks_by_target:
-            states += make_target_states(target, [task.result() for task in tasks])
-        return states
-
-    async def _invoke(self, target_id: TargetId, planned: PlannedInvocation) -> FinishedInvocation:
+    async def invoke(self, target_id: TargetId, planned: PlannedInvocation) -> FinishedInvocation:
         """Run the agent, and then the policy rules on its response."""
         if planned.context is None:  # nothing to run, for example because no agent matches
             self._progress.advance()

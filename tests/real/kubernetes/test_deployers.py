@@ -12,7 +12,7 @@ from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.chart_info import read_chart
 from foretell.kubernetes.helm.client import inspect_helm
-from foretell.kubernetes.helm.render import HelmRenderer
+from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.model.result import Done
 from foretell.reasons import Reason
@@ -299,6 +299,6 @@ async def test_a_dependency_of_a_packed_chart_gets_the_revision(
     chart = Chart("web", packed, None, read_chart(packed))
     inputs = HelmInputs(chart, "web", "shop", None, (), {}, is_upgrade=True)
     async with agent_tools() as tools:
-        output = await HelmRenderer().render(tools, await inspect_helm(real_tool(helm)), inputs)
+        output = await HelmRunner().template(tools, await inspect_helm(real_tool(helm)), inputs)
     assert '"r2"' in output.text
     assert '"r1001"' in str(output.second_render)

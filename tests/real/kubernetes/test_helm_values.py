@@ -10,7 +10,7 @@ import pytest
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.chart_info import read_chart
 from foretell.kubernetes.helm.client import inspect_helm
-from foretell.kubernetes.helm.render import HelmRenderer
+from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.testing.agents import agent_tools
 
@@ -23,7 +23,7 @@ async def assert_value_arrives(text: str, helm: Path, directory: Path) -> None:
     inputs = HelmInputs(chart, "web", "app", None, (), {"text": text})
 
     async with agent_tools() as tools:
-        output = await HelmRenderer().render(tools, await inspect_helm(helm), inputs)
+        output = await HelmRunner().template(tools, await inspect_helm(helm), inputs)
 
     assert b64encode(text.encode()).decode() in output.text
 

@@ -13,7 +13,6 @@ import structlog
 from foretell.cli.app import run
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import parse_inventory
-from foretell.kubernetes.gitops import render
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import Release
 from foretell.server.store.inventory import Workspace
@@ -127,14 +126,14 @@ async def test_the_comment_is_that_of_a_pipeline(
     upstream = {"apps/app4/web.yaml": DEPLOYMENT.replace("web:1", "web:9")}
     branches = Branches(tmp_path / "shop", files, changes, upstream)
     rendered: list[str] = []
-    run_renderer = render._run_renderer
+    run_renderer = RenderContext.render
 
-    def count_render(context: RenderContext, part: Any, cluster: str) -> Any:
+    def count_render(context: RenderContext, part: Any) -> Any:
         if not isinstance(part, Release):
             rendered.append(part.location.path)
-        return run_renderer(context, part, cluster)
+        return run_renderer(context, part)
 
-    monkeypatch.setattr(render, "_run_renderer", count_render)
+    monkeypatch.setattr(RenderContext, "render", count_render)
     comment, conclusion = await server.plan(branches)
     assert sorted(rendered) == ["apps/app3", "apps/app3", "clusters/eu"]
     assert conclusion == "neutral"

@@ -102,28 +102,28 @@ class KubernetesAgent(Agent, Generic[C]):
             with mask_errors():
                 context = await fetch_revisions(context, self.checkouts, self.tools)
             if context.current is None or context.mode is ComparisonMode.REVISIONS:
-                return await self._plan(context)
+                return await self._configure_and_diff(context)
             if not context.current.is_merge_base:
                 return await self._plan_against_record(context, context.current.version)
 
             branch = context.target_branch
             if branch is None or branch.plans_merge:
-                return await self._plan(context)
+                return await self._configure_and_diff(context)
             return await self._plan_against_merge_base(context, branch.merge_base)
 
     async def _plan_against_record(self, context: DispatchContext, recorded: Version) -> Done:
         """Plan against the deployed version. If only that one fails, the changes are unknown."""
         if context.proposed is None or self.tools.settings.is_local:
-            return await self._plan(context)
+            return await self._configure_and_diff(context)
 
         try:
             with limit_attempts(context.attempt, is_local=False):  # an old URL may be gone for good
-                return await self._plan(context)
+                return await self._configure_and_diff(context)
         except AgentRejected as error:
             cause = error.message.removeprefix(CURRENT_ERROR_PREFIX).rstrip(".")
 
         # This raises again if the proposed side has an error, and else gives the rules its objects.
-        done = await self._plan(replace(context, current=None))
+        done = await self._configure_and_diff(replace(context, current=None))
         detail = (
             f"the recorded version {abbreviate_hashes(recorded.tag)} can't be rendered. "
             f"{REPLACE_RECORD_HINT}. The error is: {cause}"
@@ -137,10 +137,10 @@ class KubernetesAgent(Agent, Generic[C]):
         may be a secret. The merge base also fails if the pull request adds the chart.
         """
         with suppress(AgentRejected):  # an error of the proposed side occurs again below
-            done = await self._plan(context)
+            done = await self._configure_and_diff(context)
             if done.compared.current_commit == merge_base:
                 return done
-        return await self._plan(replace(context, current=None))
+        return await self._configure_and_diff(replace(context, current=None))
 
     async def _configure_sides(self, context: DispatchContext) -> ConfiguredSides[C]:
         phases = PhaseTimer(self.tools.clock)
@@ -158,7 +158,7 @@ class KubernetesAgent(Agent, Generic[C]):
                 current = self._read_config(resolved, context.current, context)
         return ConfiguredSides(current, proposed, context, phases)
 
-    async def _plan(self, context: DispatchContext) -> Done:
+    async def _configure_and_diff(self, context: DispatchContext) -> Done:
         sides = await self._configure_sides(context)
 
         sides.phases.begin("render")

@@ -189,7 +189,7 @@ class SourceAgent(KubernetesAgent[C]):
             # With `revisions`, the plan can skip the sources that the change doesn't affect.
             revisions = Revisions(Checkout(str(base.root), ""), Checkout(str(head.root), ""))
             context = replace(context, revisions=revisions)
-        compared = await self._plan(context)
+        compared = await self._configure_and_diff(context)
 
         # A submodule is checked out as an empty directory, so equal renders prove nothing about it.
         for outcome in (compared, *compared.applications.values()):

@@ -44,13 +44,47 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
     spec = source.spec
     if isinstance(spec, RenderProblem):
         return Render(source, problems=(spec,))
+
+    render = Render(
+        source,
+        problems=spec.problems,
+        notes=(*source.notes, *(Diagnostic(Reason.NOTE, text) for text in spec.notes)),
+        values=(spec.variables.values,) if spec.variables else (),
+    )
     try:
-        return await _render_spec(context, source, spec)
+        if len(source.deployers) > _MAX_DEPTH:
+            raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
+        for source_spec in spec.sources:
+            apis = _get_cluster_apis(context, source_spec, source.cluster)
+            try:
+                output = await replace(context, cluster_apis=apis).render(source_spec)
+            except NotRenderable as error:  # the spec's other directories and charts still count
+                output = RenderResult(problems=(RenderProblem.from_error(error),))
+            render = await add_output(context, render, spec, output)
+            check_render_size(render.measure_bytes())
     except (AgentUnavailable, MachineFailure):
         raise
     except ForetellError as error:
         problem = make_problem(source.deployer, error, may_be_spurious=spec.may_fail)
         return Render(source, problems=(problem,))
+    return _note_placeholders(render, spec) if render.charts else render
+
+
+def _get_cluster_apis(
+    context: RenderContext, source_spec: SourceSpec, cluster: str
+) -> tuple[str, ...] | None:
+    # A chart in a kustomization gets the cluster's APIs only under Argo CD, whose sources aren't
+    # a `Directory`: `parseKustomizeBuildOptions` in util/kustomize/kustomize.go (Argo CD 3.5.13).
+    return None if isinstance(source_spec, Directory) else context.crd_apis.get(cluster, ())
+
+
+def _note_placeholders(render: Render, spec: DeploySpec) -> Render:
+    titles = {placeholder.source for placeholder in spec.placeholders if placeholder.text}
+    notes = [
+        Diagnostic(Reason.NOTE, f"a chart gets a placeholder for a value from {title}")
+        for title in sorted(titles)
+    ]
+    return replace(render, notes=(*render.notes, *notes))
 
 
 async def run_batches(
@@ -61,42 +95,6 @@ async def run_batches(
         batch = items[start : start + _BATCH_SIZE]
         for item, result in zip(batch, await asyncio.gather(*map(render, batch)), strict=True):
             yield item, result
-
-
-async def _render_spec(context: RenderContext, source: ObjectSource, spec: DeploySpec) -> Render:
-    if len(source.deployers) > _MAX_DEPTH:
-        raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
-
-    render = Render(
-        source,
-        problems=spec.problems,
-        notes=(*source.notes, *(Diagnostic(Reason.NOTE, text) for text in spec.notes)),
-        values=(spec.variables.values,) if spec.variables else (),
-    )
-    for source_spec in spec.sources:
-        output = await _run_renderer(context, source_spec, source.cluster)
-        render = await add_output(context, render, spec, output)
-        check_render_size(render.measure_bytes())
-
-    if render.charts:
-        titles = {placeholder.source for placeholder in spec.placeholders if placeholder.text}
-        for title in sorted(titles):
-            note = Diagnostic(Reason.NOTE, f"a chart gets a placeholder for a value from {title}")
-            render = replace(render, notes=(*render.notes, note))
-    return render
-
-
-async def _run_renderer(
-    context: RenderContext, source_spec: SourceSpec, cluster: str
-) -> RenderResult:
-    # A chart in a kustomization gets the cluster's APIs only under Argo CD, whose sources aren't
-    # a `Directory`: `parseKustomizeBuildOptions` in util/kustomize/kustomize.go (Argo CD 3.5.13).
-    gets_cluster_apis = not isinstance(source_spec, Directory)
-    apis = context.crd_apis.get(cluster, ()) if gets_cluster_apis else None
-    try:
-        return await replace(context, cluster_apis=apis).render(source_spec)
-    except NotRenderable as error:
-        return RenderResult(problems=(RenderProblem.from_error(error),))
 
 
 async def add_output(

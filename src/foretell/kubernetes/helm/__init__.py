@@ -6,7 +6,7 @@ Start reading at `chart.py`, then follow a chart through these steps:
    missing dependencies (`dependencies.py`).
 2. `chart_info.py` inspects its files without running helm.
 3. `render_inputs.py` combines it with the values and settings of a release.
-4. `HelmRenderer` in `render.py` runs `helm template`, through `client.py`.
+4. `HelmRunner` in `render.py` runs `helm template`, through `client.py`.
 
 `live_release.py` reads an installed release from a cluster instead. Most other modules analyze one
 aspect of a chart, such as which values it reads. The `helm` agent is in `gitops/helm_agent.py`.

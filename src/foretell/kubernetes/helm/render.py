@@ -28,7 +28,6 @@ from foretell.kubernetes.helm.client import (
     HelmBinary,
     HelmClient,
     format_helm_error,
-    get_helm,
 )
 from foretell.kubernetes.helm.failures import TemplateFailure, read_failure
 from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
@@ -91,26 +90,16 @@ class _Run:
     revision: int
 
 
-class HelmRenderer:
+class HelmRunner:
     """Runs `helm template`, with at most one process per core. `run_count` counts all runs."""
 
     def __init__(self) -> None:
         self._semaphore = asyncio.Semaphore(os.cpu_count() or 1)
         self.run_count = 0
 
-    async def render_cached(
-        self, tools: AgentTools, inputs: HelmInputs, compare: CompareSettings
+    async def template(
+        self, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs
     ) -> HelmOutput:
-        """Render a chart, cached by its inputs. Raises ChartError, with secrets masked."""
-        binary = await get_helm(tools)
-        try:
-            return await tools.cache.get_or_create(
-                inputs.digest(binary), lambda: self.render(tools, binary, inputs)
-            )
-        except AgentRejected as error:
-            raise await _make_chart_error(tools, error, inputs, compare) from None
-
-    async def render(self, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs) -> HelmOutput:
         """Render a chart, repeatedly if it may vary. Raises AgentRejected, without masking."""
         info = inputs.chart.info
         values_text = values_to_search_text(inputs.values)
@@ -121,12 +110,17 @@ class HelmRenderer:
         varies_revision = inputs.is_upgrade and uses(TemplateFeature.RELEASE_REVISION)
         first_revision = _EARLY_UPGRADE_REVISION if varies_revision else _DEFAULT_REVISION
         second_revision = _LATE_UPGRADE_REVISION if varies_revision else _DEFAULT_REVISION
+        run = _Run(binary, inputs, first_revision)
         try:
-            text = await self._render_with_crds(_Run(binary, inputs, first_revision))
+            text = await self._run_once(run, "--include-crds")
+            # helm's `# Source:` comments show which objects come from `crds/`. If those files have
+            # such comments themselves, only a render without them shows where they end.
+            without_crds = await self._run_once(run) if info.has_source_comment_in_crds else None
+            text = correct_source_comments(text, templates=without_crds)
         except AgentRejected:
             if not _may_need_cluster(inputs):
                 raise
-            output = await self.render(tools, binary, replace(inputs, is_upgrade=False))
+            output = await self.template(tools, binary, replace(inputs, is_upgrade=False))
             return replace(output, notes=(_RENDERED_AS_INSTALL_NOTE,))
 
         may_vary = (
@@ -142,16 +136,6 @@ class HelmRenderer:
         with explain_tools("again, because the chart may render random values"):
             candidates = await self._render_again(tools, _Run(binary, validated, second_revision))
         return HelmOutput(text, second_render=_choose_second_render(text, candidates))
-
-    async def _render_with_crds(self, run: _Run) -> str:
-        text = await self._run_helm(run, "--include-crds")
-
-        # helm's `# Source:` comments show which objects come from `crds/`. If those files contain
-        # such comments themselves, only a render without them shows where they end.
-        without_crds = None
-        if run.inputs.chart.info.has_source_comment_in_crds:
-            without_crds = await self._run_helm(run)
-        return correct_source_comments(text, templates=without_crds)
 
     async def _render_again(self, tools: AgentTools, run: _Run) -> list[str]:
         """Return enough renders to see the values that vary. They omit `crds/`, which is static."""
@@ -169,7 +153,7 @@ class HelmRenderer:
 
         # A function such as `randInt` can repeat a result by chance, so it needs more renders.
         count = _LOW_ENTROPY_EXTRA_RENDERS if chart_may_repeat or values_may_repeat else 1
-        return await asyncio.gather(*(self._run_helm(run) for _ in range(count)))
+        return await asyncio.gather(*(self._run_once(run) for _ in range(count)))
 
     async def _render_key_orders(self, tools: AgentTools, run: _Run) -> list[str]:
         """Render with map keys in ascending and descending order. Return [] if not applicable."""
@@ -184,10 +168,10 @@ class HelmRenderer:
                 path = Path(directory, "chart.tgz")
                 path.write_bytes(archive)
                 copy = replace(run.inputs, chart=replace(chart, path=path))
-                renders.append(await self._run_helm(replace(run, inputs=copy)))
+                renders.append(await self._run_once(replace(run, inputs=copy)))
         return renders
 
-    async def _run_helm(self, run: _Run, *options: str) -> str:
+    async def _run_once(self, run: _Run, *options: str) -> str:
         inputs = run.inputs
         async with self._semaphore:
             with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as directory:
@@ -285,9 +269,10 @@ def _choose_second_render(first_render: str, candidates: Sequence[str]) -> str:
     return crds + correct_source_comments(most_different, templates=most_different)
 
 
-async def _make_chart_error(
+async def make_chart_error(
     tools: AgentTools, error: AgentRejected, inputs: HelmInputs, compare: CompareSettings
 ) -> ChartError:
+    """Return an error of `HelmRunner.template` with its secrets masked, and its likely cause."""
     message = await tools.isolation.run(
         mask_quoted_secrets,
         error.message,

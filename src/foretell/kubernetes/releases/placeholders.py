@@ -52,22 +52,12 @@ class ChartRender:
     problems: tuple[RenderProblem, ...]
 
 
-async def render_with_placeholders(
-    context: RenderContext, release: Release, inputs: HelmInputs, ci_keys: Sequence[ValuePath]
-) -> ChartRender:
-    """Render a chart, with as few placeholders as possible.
+class PlaceholderSearch:
+    """Adds placeholders until the chart renders, and then removes those that were needless.
 
     Args:
         ci_keys: The values that CI passes with `--set`, and that the inventory doesn't set.
-
-    Raises:
-        ChartError: The chart fails, and no placeholder has caused that.
     """
-    return await _PlaceholderSearch(context, release, inputs, ci_keys).run()
-
-
-class _PlaceholderSearch:
-    """Adds placeholders until the chart renders, and then removes those that were needless."""
 
     def __init__(
         self,
@@ -84,6 +74,7 @@ class _PlaceholderSearch:
         self._possibly_needless: list[ValuePath] = []
 
     async def run(self) -> ChartRender:
+        """Render the chart. Raises ChartError if it fails, and no placeholder has caused that."""
         # Use the other revision's placeholders too, or they would appear as changes.
         for path in self._context.assumed_values:
             if path in self._ci_keys:

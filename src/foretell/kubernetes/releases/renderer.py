@@ -30,7 +30,7 @@ from foretell.kubernetes.kustomize.renderer import run_build
 from foretell.kubernetes.releases.ci_commands import find_set_keys
 from foretell.kubernetes.releases.helm_inputs import build_chart, read_artifact, read_inputs
 from foretell.kubernetes.releases.objects import read_release_output
-from foretell.kubernetes.releases.placeholders import render_with_placeholders
+from foretell.kubernetes.releases.placeholders import PlaceholderSearch
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
@@ -88,32 +88,35 @@ class ReleaseRenderer(Renderer[Release]):
             )
         if source.post_renderers:
             return await run_build(context, await run_isolated(prepare_post_renderer, source))
-        return await _render_chart(context, source)
 
+        inputs = await _load_chart_and_values(context, source)
+        chart = inputs.chart
+        ci_keys = await _find_ci_keys(context, source, chart)
+        attempt = await PlaceholderSearch(context, source, inputs, ci_keys).run()
+        if attempt.output is None:
+            return RenderResult(problems=attempt.problems)
 
-async def _render_chart(context: RenderContext, release: Release) -> RenderResult:
-    inputs = await _load_chart_and_values(context, release)
-    chart = inputs.chart
-    ci_keys = await _find_ci_keys(context, release, chart)
-    attempt = await render_with_placeholders(context, release, inputs, ci_keys)
-    if attempt.output is None:
-        return RenderResult(problems=attempt.problems)
+        result = await _parse_output(context, source, chart, attempt.output)
+        if source.has_variants:
+            result = replace(
+                result, variants=await _render_variants(context, source, attempt.inputs)
+            )
 
-    result = await _parse_output(context, release, chart, attempt.output)
-    if release.has_variants:
-        result = replace(result, variants=await _render_variants(context, release, attempt.inputs))
-
-    description = await _describe(context, release, attempt.inputs, result, ci_keys=ci_keys)
-    problems = [*result.problems, *attempt.problems, *await _list_encrypted_files(context, release)]
-    if chart.may_deploy_other_dependencies:
-        problems.append(_OUTDATED_DEPENDENCY)
-    return replace(
-        result,
-        problems=tuple(problems),
-        values=(*attempt.inputs.values_to_mask, *result.values),
-        notes=tuple(_list_notes(release, attempt.inputs, attempt.output)),
-        charts=(description,),
-    )
+        description = await _describe(context, source, attempt.inputs, result, ci_keys=ci_keys)
+        problems = [
+            *result.problems,
+            *attempt.problems,
+            *await _list_encrypted_files(context, source),
+        ]
+        if chart.may_deploy_other_dependencies:
+            problems.append(_OUTDATED_DEPENDENCY)
+        return replace(
+            result,
+            problems=tuple(problems),
+            values=(*attempt.inputs.values_to_mask, *result.values),
+            notes=tuple(_list_notes(source, attempt.inputs, attempt.output)),
+            charts=(description,),
+        )
 
 
 async def _describe(

@@ -10,14 +10,15 @@ If ten clusters deploy a chart with equal settings, a plan renders it once for e
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.chart_info import read_chart
-from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
-from foretell.kubernetes.helm.render import HelmOutput
+from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES, get_helm
+from foretell.kubernetes.helm.render import HelmOutput, make_chart_error
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fetching import SourceFetcher
@@ -82,14 +83,9 @@ class RenderContext(SourceFetcher):
                 "plan a smaller directory"
             )
 
-        async def render_and_record() -> RenderResult:
-            # Store the remotes in the result, so that a cache hit reports them too.
-            context = replace(self, _fetched=set())
-            output = await context._render_uncached(source)
-            return replace(output, remotes=frozenset(context._fetched))
-
-        key = self._make_cache_key(source)
-        output = await self.shared_state.renders.get_or_create(key, render_and_record)
+        output = await self.shared_state.renders.get_or_create(
+            self._make_cache_key(source), lambda: self._fetch_and_dispatch(source)
+        )
         self._fetched.update(output.remotes)  # a nested source's remotes are also its parent's
         return output
 
@@ -111,16 +107,20 @@ class RenderContext(SourceFetcher):
         )
         return digest("source", *inputs)
 
-    async def _render_uncached(self, source: SourceSpec) -> RenderResult:
+    async def _fetch_and_dispatch(self, source: SourceSpec) -> RenderResult:
+        """Fetch a source, and pass it to the renderer of its type."""
+        # The remotes are stored in the result, so that a cache hit reports them too.
+        context = replace(self, _fetched=set())
         if isinstance(source, Directory | Release) and (location := find_includes(source)):
-            output = await self._render_with_includes(source, location)
+            output = await context._render_with_includes(source, location)
         else:
             # Only check that it can be fetched. The renderer gets the files from the cache.
-            fetched = await self.fetch_checkout(source.location)
+            fetched = await context.fetch_checkout(source.location)
             if isinstance(fetched, RenderProblem):
-                return RenderResult(problems=(fetched,))
-            output = await self.shared_state.find_renderer(source).render(self, source)
+                return RenderResult(problems=(fetched,), remotes=frozenset(context._fetched))
+            output = await self.shared_state.find_renderer(source).render(context, source)
 
+        output = replace(output, remotes=frozenset(context._fetched))
         if self.is_in_planned_revision(source.location):
             return output
         return _clear_file_names(output, is_remote=lambda _: True)
@@ -159,9 +159,14 @@ class RenderContext(SourceFetcher):
         return Chart(name, path, None, info)
 
     async def run_helm(self, inputs: HelmInputs) -> HelmOutput:
-        """Run `helm template`. Raises RendererError."""
+        """Run `helm template`, cached by its inputs. Raises ChartError, with secrets masked."""
         inputs = replace(inputs, finds_random_values=self.finds_random_values)
-        return await self.shared_state.helm.render_cached(self.tools, inputs, self.compare)
+        binary = await get_helm(self.tools)
+        template = partial(self.shared_state.helm.template, self.tools, binary, inputs)
+        try:
+            return await self.tools.cache.get_or_create(inputs.digest(binary), template)
+        except AgentRejected as error:
+            raise await make_chart_error(self.tools, error, inputs, self.compare) from None
 
 
 def _clear_file_names(output: RenderResult, *, is_remote: Callable[[str], bool]) -> RenderResult:

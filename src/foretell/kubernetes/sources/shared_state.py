@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from foretell.kubernetes.helm.render import HelmRenderer
+from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.specs import SourceSpec
@@ -45,7 +45,7 @@ class SharedRenderState:
             _MAX_CACHED_RENDERS, _MAX_CACHED_RENDER_BYTES, cancels_unused=True
         )
     )
-    helm: HelmRenderer = field(default_factory=HelmRenderer)
+    helm: HelmRunner = field(default_factory=HelmRunner)
     tool_semaphore: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(os.cpu_count() or 1)
     )

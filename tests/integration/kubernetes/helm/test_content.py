@@ -19,7 +19,7 @@ from foretell.kubernetes.helm.client import HelmBinary
 from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.dependencies import add_dependencies
 from foretell.kubernetes.helm.live_release import read_live_release
-from foretell.kubernetes.helm.render import HelmRenderer
+from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs, read_values_file
 from foretell.kubernetes.helm.template_features import TemplateFeature
 from foretell.kubernetes.helm.value_uses import ChartTemplates, find_value_dependencies
@@ -121,7 +121,7 @@ async def test_a_random_value_that_is_the_same_twice_by_chance_is_still_found(
     helm.chmod(0o755)
     inputs = HelmInputs(Chart("web", chart, None, read_chart(chart)), "web", "shop", None, (), {})
     async with agent_tools() as tools:
-        rendered = await HelmRenderer().render(tools, HelmBinary(helm, "v3"), inputs)
+        rendered = await HelmRunner().template(tools, HelmBinary(helm, "v3"), inputs)
     assert rendered.second_render != rendered.text
 
 
@@ -137,7 +137,7 @@ async def test_values_are_passed_to_helm_without_a_file(tmp_path: Path) -> None:
         Chart("web", chart, None, read_chart(chart)), "web", "shop", None, (), values
     )
     async with agent_tools() as tools:
-        rendered = await HelmRenderer().render(tools, HelmBinary(helm, "v3"), inputs)
+        rendered = await HelmRunner().template(tools, HelmBinary(helm, "v3"), inputs)
     assert json.loads(rendered.text) == values
 
 
