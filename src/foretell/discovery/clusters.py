@@ -25,7 +25,7 @@ from typing import NamedTuple
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.names import PathNames, is_stage, read_names
 from foretell.errors import InvalidRequest
-from foretell.kubernetes.sources.files import BASE, RevisionTree
+from foretell.kubernetes.sources.files import RevisionTree
 from foretell.model.plan import JsonObject
 from foretell.text.nested import get_field, get_map, get_maps
 from foretell.text.stages import rank_stage
@@ -76,16 +76,16 @@ def assign_clusters(
     Args:
         paths: For each manifest, the directory or file that it's planned with.
     """
-    revisions = graph.layout.files.revisions
+    revisions = graph.layout.files.sides
     files = [file for file in paths if file in graph.layout.gitops_objects]
-    base = _read_deployers(revisions[BASE], files)
-    head = _read_deployers(revisions[-1], files)
+    base = _read_deployers(revisions.earliest, files)
+    head = _read_deployers(revisions.latest, files)
     clusters = _assign_deployers(graph, base, paths, known={})
 
     # A file's *home* is its `ManifestCluster.path`. A directory that only the head has, and that a
     # deployer moves into, continues the deployer's old directory.
     origins = _MoveFinder(graph, base, head, paths, clusters).find_origins()
-    old_paths = {path for file, path in paths.items() if file in revisions[BASE].files}
+    old_paths = {path for file, path in paths.items() if file in revisions.earliest.files}
     renamed = {
         paths[new]: paths[old] for new, old in origins.items() if paths[new] not in old_paths
     }

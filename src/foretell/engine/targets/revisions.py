@@ -12,6 +12,7 @@ from foretell.model.context import Checkout
 from foretell.model.inventory import AgentSpec, Deployment, Inventory
 from foretell.model.plan import PlanRequest
 from foretell.model.side_builder import SideBuilder, list_argo_clusters
+from foretell.model.sides import Sides
 from foretell.model.target import SelectorMatcher, Target, select_agents, select_inventory_targets
 
 TargetKey = tuple[str, str]
@@ -44,24 +45,13 @@ class RevisionTarget:
         }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TargetPair:
-    """Both definitions of a target, of which at least one exists.
-
-    Attributes:
-        base: None if the target is new, or if the plan has no base revision.
-        head: None if the target is removed.
-    """
-
-    base: RevisionTarget | None
-    head: RevisionTarget | None
+class TargetPair(Sides[RevisionTarget]):
+    """Both definitions of a target. `base` is also None if the plan has no base revision."""
 
     @property
     def target(self) -> Target:
         """The head's target, or the base's if it's removed."""
-        newest = self.head or self.base
-        assert newest is not None, "the target must exist in the head or the base revision"
-        return newest.target
+        return self.latest.target
 
     def pair_agents(self) -> tuple[AgentPair, ...]:
         """Match the head's agents with the base's. Raises InvalidRequest for a broken selector."""

@@ -12,6 +12,7 @@ from fnmatch import fnmatchcase
 from functools import lru_cache
 from pathlib import Path
 
+from foretell.model.sides import Sides
 from foretell.system.tree import is_inside_any
 from foretell.text.globs import expand_pattern
 from foretell.text.paths import join, list_parents
@@ -68,6 +69,12 @@ class RepositoryFiles:
         self._children: dict[str, list[str]] = defaultdict(list)
         for path in sorted(self.paths - {""}):
             self._children[path.rpartition("/")[0]].append(path)
+
+    @property
+    def sides(self) -> Sides[RevisionTree]:
+        """The revisions by name. A single checkout has no head."""
+        head = self.revisions[HEAD] if len(self.revisions) > HEAD else None
+        return Sides(self.revisions[BASE], head)
 
     def list_children(self, directory: str) -> Sequence[str]:
         """Return the files and directories directly in a directory, sorted."""

@@ -23,6 +23,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId
+from foretell.model.sides import Sides
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.tree import list_entries
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
@@ -36,7 +37,7 @@ from foretell.terraform.local.target_stack import (
     read_interface,
     read_target_stack,
 )
-from foretell.terraform.stack import is_generated, read_module_files
+from foretell.terraform.stack import Stack, is_generated, read_module_files
 from foretell.terraform.stack_search import read_stack
 
 _ROOT_FILES: Final = ("terragrunt.hcl", "terraform.tfstate")
@@ -201,7 +202,7 @@ async def _read_other_stacks(
         return []
 
     checkouts = PlannedCheckouts(tools.settings)
-    trees = [await checkouts.check_out(checkout) for checkout in context.revisions]
+    trees = await Sides(*context.revisions).map_async(checkouts.check_out)
     root_modules = await tools.isolation.run(_find_root_modules, trees)
     directories = root_modules - {stack.directory for stack in targets}
 
@@ -210,7 +211,7 @@ async def _read_other_stacks(
     return await asyncio.gather(*map(read_one, sorted(directories)))
 
 
-def _find_root_modules(trees: Sequence[Path]) -> set[str]:
+def _find_root_modules(trees: Sides[Path]) -> set[str]:
     """Return the directories that have a backend, a state or a Terragrunt unit."""
     directories = set()
     for tree in trees:
@@ -226,36 +227,36 @@ def _find_root_modules(trees: Sequence[Path]) -> set[str]:
 
 
 def _read_other_stack(
-    context: DispatchContext, trees: Sequence[Path], read_addresses: Collection[str], directory: str
+    context: DispatchContext, trees: Sides[Path], read_addresses: Collection[str], directory: str
 ) -> TargetStack:
     """Read a root module that isn't a target.
 
     Args:
-        trees: The checkouts of the base and the head.
         read_addresses: The addresses of the states that the targets read.
     """
-    revisions = []
-    for tree in trees:
+
+    def read(tree: Path) -> Stack | None:
         with suppress(AgentRejected):
-            revisions.append(read_stack(tree, directory or ".", is_standalone=True))
-    if not revisions:
+            return read_stack(tree, directory or ".", is_standalone=True)
+        return None
+
+    base, head = map(read, trees)
+    if base is None and head is None:
         return TargetStack(context, directory, StackInterface(outputs=frozenset()), is_target=False)
 
-    # If only one revision has the stack, it is both the oldest and the newest.
-    oldest = revisions[0]
-    newest = revisions[-1]
-    interfaces = [read_interface(stack, StackInputs(directory)) for stack in revisions]
-    interface = interfaces[-1]
+    stacks: Sides[Stack] = Sides(base, head)
+    interfaces = stacks.map(lambda stack: read_interface(stack, StackInputs(directory)))
+    interface = interfaces.latest
     # No config names the workspace. Assume the default one only if a target reads its state.
     if interface.address not in read_addresses:
-        interface = read_interface(newest, StackInputs(directory, workspace=UNKNOWN))
+        interface = read_interface(stacks.latest, StackInputs(directory, workspace=UNKNOWN))
 
     return TargetStack(
         context,
         directory,
-        add_base_outputs(interface, base=interfaces[0]),
-        is_changed=len(revisions) < len(trees) or oldest.files != newest.files,
-        unit=newest.unit,
+        add_base_outputs(interface, base=interfaces.earliest),
+        is_changed=base is None or head is None or base.files != head.files,
+        unit=stacks.latest.unit,
         is_target=False,
     )
 

@@ -16,7 +16,6 @@ import json
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 from foretell.engine.agent.errors import mask_quoted_secrets
 from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
@@ -70,6 +69,7 @@ from foretell.model.context import DispatchContext, Version
 from foretell.model.plan import CommitRef
 from foretell.model.result import Done, KindResult, Unsupported
 from foretell.model.revision import COMMIT_KEYS, is_commit_id, is_same_commit
+from foretell.model.sides import Sides
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
@@ -90,15 +90,6 @@ _RANDOM_VALUES_WARNING = (
 )
 
 _TARGET_REVISION = re.compile(r"spec\.(?:source|sources\[[^\]]*\])\.targetRevision")
-
-
-class _Renders(NamedTuple):
-    current: RenderedApplication | None
-    proposed: RenderedApplication | None
-
-    @property
-    def existing(self) -> list[RenderedApplication]:
-        return [render for render in self if render is not None]
 
 
 class ApplicationPlanner:
@@ -142,7 +133,7 @@ class ApplicationPlanner:
         renders = _attach_sync_rules(target, current, proposed)
         diff_config = _configure_manifest_diff(target)
         manifest_diff = await compare_manifests(
-            self._tools, renders.current, renders.proposed, diff_config
+            self._tools, renders.base, renders.head, diff_config
         )
         manifest_diff = await self._recheck_random_changes(
             target, renders, proposed_query, diff=manifest_diff, diff_config=diff_config
@@ -238,14 +229,15 @@ class ApplicationPlanner:
     async def _recheck_random_changes(
         self,
         target: ApplicationTarget,
-        renders: _Renders,
+        renders: Sides[RenderedApplication],
         proposed_query: ManifestQuery | None,
         *,
         diff: ManifestDiff,
         diff_config: DiffConfig,
     ) -> ManifestDiff:
         """If a change in `diff` looks random, render again on the server and compare again."""
-        current, proposed = renders
+        current = renders.base
+        proposed = renders.head
         if proposed is None or proposed_query is None:
             return diff
 
@@ -265,10 +257,13 @@ class ApplicationPlanner:
         return await compare_manifests(self._tools, current, proposed, diff_config)
 
     async def _compare_application(
-        self, target: ApplicationTarget, renders: _Renders, manifest_diff: ManifestDiff
+        self,
+        target: ApplicationTarget,
+        renders: Sides[RenderedApplication],
+        manifest_diff: ManifestDiff,
     ) -> ManifestDiff:
         """Compare the Application object itself, and mask the secrets in its parameters."""
-        manifests = tuple(render.text for render in renders.existing)
+        manifests = tuple(render.text for render in renders)
         diff_config = await _configure_application_diff(
             self._tools, target, manifests, manifest_diff
         )
@@ -344,7 +339,7 @@ def _attach_sync_rules(
     target: ApplicationTarget,
     current: RenderedApplication | None,
     proposed: RenderedApplication | None,
-) -> _Renders:
+) -> Sides[RenderedApplication]:
     """Add each side's sync policy and finalizers, which decide whether objects are pruned."""
     new = proposed
     if proposed:
@@ -358,7 +353,7 @@ def _attach_sync_rules(
     # If both sides had the same query, they must remain one object. `compare_manifests` can then
     # report "no changes" even though Argo CD has redacted the values of Secrets.
     if current is proposed:
-        return _Renders(new, new)
+        return Sides(new, new)
 
     old = current
     live_app = target.live_app
@@ -366,18 +361,19 @@ def _attach_sync_rules(
         rules = make_application_rules(live_app.spec.fields, live_app.metadata.finalizers)
         release = ReleaseObjects(rules, deployer=ObjectKey("Application", "", live_app.name))
         old = replace(current, releases=(release,))
-    return _Renders(old, new)
+    return Sides(old, new)
 
 
 def _make_outcome(
     target: ApplicationTarget,
-    renders: _Renders,
+    renders: Sides[RenderedApplication],
     proposed_query: ManifestQuery | None,
     *,
     manifest_diff: ManifestDiff,
     application_diff: ManifestDiff,
 ) -> Done:
-    current, proposed = renders
+    current = renders.base
+    proposed = renders.head
     manifest_result = manifest_diff.result
     if current is not None and current.error and not manifest_result.has_changes:
         # Without the current manifests, an empty diff proves nothing. None means unknown.
@@ -396,7 +392,7 @@ def _make_outcome(
             *list_current_notes(target),
             *list_proposed_notes(target, proposed_query),
             *manifest_diff.warnings,
-            *list_temporary_name_notes(renders.existing),
+            *list_temporary_name_notes(list(renders)),
             *application_diff.warnings,
             *describe_side_effects(target, current),
         ),
