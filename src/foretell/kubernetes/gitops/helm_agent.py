@@ -21,17 +21,28 @@ from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
 from foretell.kubernetes.gitops.compare.shared_secrets import guess_transformed_secrets
-from foretell.kubernetes.gitops.helm_live import pair_with_live_release
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.readers import SPEC_READERS
+from foretell.kubernetes.gitops.render import add_output, render_source
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig, make_chart_reference
-from foretell.kubernetes.helm.live_release import read_live_release
+from foretell.kubernetes.helm.live_release import LiveRelease, read_live_release
+from foretell.kubernetes.helm.live_secrets import (
+    has_same_secrets,
+    mask_live_secrets,
+    restore_placeholders,
+    swap_placeholders,
+)
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
 from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_values
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.config import DirectoryConfig
-from foretell.kubernetes.sources.objects import join_documents
+from foretell.kubernetes.sources.objects import (
+    RenderedObject,
+    RenderResult,
+    YamlDocument,
+    join_documents,
+)
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, RemoteChart
 from foretell.model.context import ComparisonMode
@@ -189,7 +200,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         if live is None:
             return pairs
 
-        live_pair = await pair_with_live_release(pair.head, live, side, context)
+        live_pair = await _pair_with_live_release(pair.head, live, side, context)
         return replace(pairs, pairs=[live_pair], has_base=True)
 
     async def add_results(
@@ -256,3 +267,64 @@ def _describe_config(config: HelmConfig, reference: ChartReference | None) -> Js
 
 def _choose_release_name(side: ConfiguredSide[HelmConfig]) -> str:
     return side.config.release_name or str(side.raw.deployment.get("slug", "release"))
+
+
+async def _pair_with_live_release(
+    proposed: Render, live: LiveRelease, side: ConfiguredSide[HelmConfig], context: RenderContext
+) -> SourcePair:
+    """Return a pair of the live release, with its secrets masked, and the proposed render.
+
+    The two differ even if nothing changes. A live release never lists the objects of `crds/`: see
+    `renderResources` in pkg/action/action.go (Helm 3.19.0). And it was rendered with the real
+    secrets, whereas a plan gives the chart placeholders in their place.
+    """
+    # A field derived from a secret differs from the live one only because of the placeholder:
+    #     live            checksum: sha256(password)
+    #     first render    checksum: sha256(placeholder)
+    #     second render   checksum: sha256(another placeholder)
+    # The diff treats a field that differs between the two renders as random, which hides the false
+    # change. But if the secrets have changed, the checksum really changes, and must be shown.
+    second_render = proposed.second_render
+    if has_same_secrets(live.values, side.config.values, side.placeholders):
+        second_render = await _render_with_other_placeholders(proposed.source, side, context)
+
+    crds = {manifest.key for manifest in proposed.objects if manifest.is_in_crds}
+    proposed = replace(
+        proposed,
+        objects=[manifest for manifest in proposed.objects if manifest.key not in crds],
+        second_render=[manifest for manifest in second_render if manifest.key not in crds],
+    )
+    if live.note:
+        proposed = replace(proposed, notes=(*proposed.notes, Diagnostic(Reason.NOTE, live.note)))
+
+    masked_text = await context.tools.isolation.run(
+        mask_live_secrets, live.text, join_documents(proposed.objects), side.placeholders
+    )
+    live_source = ObjectSource(
+        deployer=None, spec=DeploySpec((), side.config.namespace), rules=proposed.source.rules
+    )
+    current = await _parse_render(context, live_source, masked_text)
+    return SourcePair(base=replace(current, values=(live.values,)), head=proposed)
+
+
+async def _render_with_other_placeholders(
+    source: ObjectSource, side: ConfiguredSide[HelmConfig], context: RenderContext
+) -> Sequence[RenderedObject]:
+    release = source.helm_release
+    assert release
+    *values_files, _inline_values = release.values
+    layers = (*values_files, swap_placeholders(side.config.values, side.placeholders))
+    spec = DeploySpec((replace(release, values=layers),), side.config.namespace)
+    render = await render_source(context, replace(source, spec=spec))
+
+    # Swap the plain copies back, so that only the derived fields differ from the first render.
+    text = await context.tools.isolation.run(
+        restore_placeholders, join_documents(render.second_render), side.placeholders
+    )
+    return (await _parse_render(context, source, text)).objects
+
+
+async def _parse_render(context: RenderContext, source: ObjectSource, text: str) -> Render:
+    assert isinstance(source.spec, DeploySpec)
+    output = RenderResult((YamlDocument(text),))
+    return await add_output(context, Render(source), source.spec, output)

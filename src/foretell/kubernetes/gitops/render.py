@@ -19,15 +19,22 @@ from foretell.errors import (
     NotRenderable,
 )
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
-from foretell.kubernetes.gitops.parsing import parse_documents
 from foretell.kubernetes.gitops.readers import make_problem
+from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.reading import SourceObjects
+from foretell.kubernetes.sources.reading import SourceObjects, read_objects
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import DeploySpec, Directory, Release, SourceSpec
+from foretell.kubernetes.sources.specs import (
+    DeploySpec,
+    Directory,
+    Release,
+    SourceSpec,
+    find_placeholders,
+)
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
+from foretell.system.isolation.sandbox import Isolation
 
 _BATCH_SIZE = 8
 """How many sources are rendered at the same time."""
@@ -109,7 +116,7 @@ async def add_output(
     default_file = source.deployer.file if source.deployer and has_origins else ""
 
     async def read(documents: Sequence[YamlDocument]) -> SourceObjects:
-        result = await parse_documents(context.tools.isolation, documents, spec)
+        result = await _parse_documents(context.tools.isolation, documents, spec)
         attributed = [
             replace(
                 manifest,
@@ -154,3 +161,43 @@ async def add_output(
         variable_sources={**render.variable_sources, **first.variable_sources},
         has_origins=has_origins,
     )
+
+
+async def _parse_documents(
+    isolation: Isolation, documents: Sequence[YamlDocument], spec: DeploySpec
+) -> SourceObjects:
+    """Parse documents in the sandbox, and apply the spec's variables and metadata to them.
+
+    CRD schemas are most of the bytes of a large render, and slow to copy to the sandbox. So a CRD
+    that the spec doesn't edit is sent as a stub without its schema, and restored afterwards.
+    """
+    if not (documents or spec.variables):
+        return SourceObjects()
+
+    sent = []
+    originals_by_stub = {}
+    for document in documents:
+        stub = document if _may_edit(spec, document.text) else make_crd_stub(document)
+        sent.append(stub)
+        if stub is not document:
+            originals_by_stub[stub.text] = document
+    result = await isolation.run(read_objects, sent, spec)
+
+    # Each stub must come back exactly once. If one was edited after all, or another object imitates
+    # one, start over with the full documents.
+    returned = [manifest.text for manifest in result.objects if manifest.text in originals_by_stub]
+    if sorted(returned) != sorted(originals_by_stub):
+        return await isolation.run(read_objects, documents, spec)
+
+    objects = []
+    for manifest in result.objects:
+        original = originals_by_stub.get(manifest.text)
+        if original and original.value:
+            manifest = replace(manifest, text=original.text, value=dict(original.value))
+        objects.append(manifest)
+    return replace(result, objects=objects)
+
+
+def _may_edit(spec: DeploySpec, text: str) -> bool:
+    has_variables = spec.variables and ("${" in text or "$$" in text)
+    return bool(has_variables or spec.metadata or find_placeholders(spec.placeholders, text))

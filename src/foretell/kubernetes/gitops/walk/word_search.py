@@ -15,8 +15,8 @@ from collections.abc import Iterable
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
-from foretell.kubernetes.gitops.walk.field_search import find_kinds, find_namespaces, may_include
 from foretell.kubernetes.inputs import TokenIndex
+from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.model.inventory import CLUSTER_LABEL
 
@@ -39,6 +39,28 @@ _ADMISSION_POLICY = re.compile(
 )
 _SECRET_GENERATOR = re.compile(b"secretGenerator")
 _REFERRING_WORDS = ("fluxcd", "sourceRef", "chartRef", "valuesFrom", "substituteFrom")
+
+# Namespaces and kinds are found by regular expression, because a file may be a template.
+_COMPUTED = ""
+"""The capture of the patterns below if a template, variable or patch gives a field its value."""
+_VALUE = (
+    rb"""["']?: *+["']?(?:"""
+    rb"([\w-]++)(?![{$(]|\.\w)"  # a literal, which is captured: `shop`
+    rb"|(?=[\w-]*+(?:\{\{|[$*&!>|(<]|\.\w))"  # computed: `{{ .Values.team }}`, `a-${B}`, `&a b`
+    rb")"
+)
+_NAMESPACE_FIELD = re.compile(rb"amespace(?:Override)?" + _VALUE + rb"|metadata[./]namespace")
+"""Without its first letter, the key matches both `namespace` and `targetNamespace`."""
+_KIND_FIELD = re.compile(rb"\bkind" + _VALUE)
+_RELEASE_NAMESPACE = re.compile(
+    rb"""amespace: *+["']?\{\{-? *+\$?\.Release\.Namespace[^{}\n]*+\}\}"""
+)
+_REFERENCE_KEY = rb"(?:\w{1,40}Refs?|dependsOn|subjects)"
+_REFERENCE = re.compile(
+    rb'"%b": (?:\{[^{}]*+\}|\[[^\[\]]*+\])' % _REFERENCE_KEY  # a JSON object or array
+    + rb"|(?m:^( *+)%b:\n(?>\1(?: |- ).*+\n)*+)" % _REFERENCE_KEY  # an indented block of YAML
+)
+"""A field such as `sourceRef`, whose `kind` and `namespace` belong to another object."""
 
 
 def may_deploy_files(chart_names: Iterable[str], source: TokenIndex) -> bool:
@@ -104,9 +126,9 @@ def has_any_lookup_key(lookup_keys: Iterable[LookupKey], source: TokenIndex) -> 
         is_in_namespace = (
             not namespace
             or source.inputs.has_remote_files
-            or may_include(source.extract(find_namespaces), namespace)
+            or _may_include(source.extract(_find_namespaces), namespace)
         )
-        if is_in_namespace and (not kind or may_include(source.extract(find_kinds), kind)):
+        if is_in_namespace and (not kind or _may_include(source.extract(_find_kinds), kind)):
             return True
     return False
 
@@ -146,3 +168,40 @@ def may_refer_to_any(references: Iterable[FluxReference], source: TokenIndex) ->
         if inputs.has_remote_files and source.mentions(reference.namespace):
             return True
     return False
+
+
+def _may_include(field_values: frozenset[str], name: str) -> bool:
+    """Return whether a result of the functions below has this name, or a computed one."""
+    return name in field_values or _COMPUTED in field_values
+
+
+def _find_namespaces(text: bytes) -> frozenset[str]:
+    """Return the namespaces that a file may put objects into.
+
+    >>> _find_namespaces(b"targetNamespace: shop")
+    frozenset({'shop'})
+    >>> _find_namespaces(b"namespace: team-${NAME}") == {_COMPUTED}
+    True
+    """
+    if b"amespace" not in text:
+        return frozenset()
+    code_patterns = (renderer.code_pattern for renderer in list_file_renderers())
+    if any(pattern.search(text) for pattern in code_patterns if pattern):
+        return frozenset([_COMPUTED])  # code, such as Jsonnet, can compute any namespace
+
+    # `{{ .Release.Namespace }}` doesn't count as computed: the source's settings have its value.
+    text = _RELEASE_NAMESPACE.sub(b"", _REFERENCE.sub(b"", text))
+    return frozenset(name.decode() for name in _NAMESPACE_FIELD.findall(text))
+
+
+def _find_kinds(text: bytes) -> frozenset[str]:
+    r"""Return the kinds of the objects that a file may define, but not of those it refers to.
+
+    >>> _find_kinds(b"kind: RoleBinding\nroleRef:\n  kind: Role\n")
+    frozenset({'RoleBinding'})
+    >>> _find_kinds(b'{"kind": "RoleBinding", "subjects": [{"kind": "User"}]}')
+    frozenset({'RoleBinding'})
+    """
+    if b"kind" not in text:
+        return frozenset()
+    return frozenset(name.decode() for name in _KIND_FIELD.findall(_REFERENCE.sub(b"", text)))
