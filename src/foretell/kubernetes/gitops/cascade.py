@@ -1,7 +1,6 @@
 """Predict the effects of a change that spread from one deployer to others.
 
-A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that deploys objects. It
-is itself an object, its *manifest*, which another deployer applies. So effects cascade:
+A deployer is itself an object, its *manifest*, which another deployer applies. So effects cascade:
 
     Kustomization/infra prunes Namespace/shop
     └── HelmRelease/shop/db is deleted with its Namespace, although none of its files changed

@@ -1,7 +1,4 @@
-"""Find the files that a config's `repoURL`, `revision` and `path` name.
-
-A *side* is the current or the proposed version of a deployment. Each has its own config.
-"""
+"""Find the files that a config's `repoURL`, `revision` and `path` name."""
 
 from dataclasses import replace
 from functools import partial

@@ -6,8 +6,6 @@ shown. If no single definition covers the change, a diagnostic makes the result 
 
 The diff also lacks the removal of `web`'s copy, because `api` keeps the object. But the two may run
 in different clusters, or `web` may prune it. So a note reports each change that merging drops.
-
-A *deployer* is the Flux or Argo CD object that deploys a definition, here one of the Applications.
 """
 
 from collections import Counter, defaultdict

@@ -1,9 +1,8 @@
 """The `helm` agent, which plans one release of a chart. See docs/guides/helm.md.
 
-It compares the current and the proposed *side*: two revisions of a repository, or two versions of a
-deployment. If the current side is unknown and the config has a kubeconfig, the live release takes
-its place. Unlike the other agents, it also shows a diff of the merged values, and doesn't follow
-Flux or Argo CD objects.
+If the current side is unknown and the config has a kubeconfig, the live release takes its place.
+Unlike the other agents, it also shows a diff of the merged values, and doesn't follow Flux or Argo
+CD objects.
 
 The chart never gets a secret from the inventory, only a *placeholder* string in its place.
 """

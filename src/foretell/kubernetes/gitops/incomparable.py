@@ -3,8 +3,6 @@
 Suppose that a pull request bumps the chart of `HelmRelease/shop/web` to a version that can't be
 downloaded. The head then has none of the chart's objects, and a plain diff would show them all as
 deleted. So they're left out, and a diagnostic makes the result Unknown.
-
-A *deployer* is the Flux or Argo CD object that deploys other objects, here the HelmRelease.
 """
 
 from collections import Counter

@@ -1,7 +1,7 @@
 """The `manifests` and `kustomize` agents. See docs/guides/kustomize.md.
 
-Both render the `path` in their config, for each *side* of a plan (current and proposed).
-`SourceAgent` follows the Flux and Argo CD objects in the output, and compares the sides.
+Both render the `path` in their config. `SourceAgent` follows the Flux and Argo CD objects in the
+output, and compares the sides.
 """
 
 from collections.abc import Sequence

@@ -2,8 +2,8 @@
 
 Recording each object's file (its *origin*) can make kustomize several times slower, so the walk
 does it only for the directories that the change affects. That isn't always enough. A Deployment
-from a remote chart is attributed to the file of its HelmRelease (its *deployer*), which may be in
-an unaffected directory. This module builds such a directory again, with origins.
+from a remote chart is attributed to the file of its HelmRelease, which may be in an unaffected
+directory. This module builds such a directory again, with origins.
 """
 
 from collections.abc import Mapping

@@ -1,8 +1,4 @@
-"""Find the render problems that a change adds or removes.
-
-A *render problem* is a reason why one revision's render of a source (a directory, chart or file) is
-incomplete, such as an encrypted manifest or a chart that fails.
-"""
+"""Find the render problems that a change adds or removes."""
 
 from collections import Counter
 

@@ -1,8 +1,7 @@
 """Dispatch each deployer to the Flux or Argo CD code that reads its manifest.
 
-A *deployer* is an object that deploys others, such as a HelmRelease or an Application. Its *spec*
-lists the directories or charts to render, and its *rules* describe how their objects are applied
-and pruned. To support another kind, add it to `_SUPPORTED`.
+A deployer's *spec* lists the directories or charts to render, and its *rules* describe how their
+objects are applied and pruned. To support another kind, add it to `_SUPPORTED`.
 
 A deployer that can't be read gets a `RenderProblem` as its spec, so the others are still planned.
 """

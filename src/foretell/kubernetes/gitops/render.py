@@ -1,7 +1,6 @@
 """Render one source in one revision.
 
-A source is everything that one Flux or Argo CD object (its *deployer*), or the target's config,
-deploys. Its spec usually lists one directory or chart, but an Argo CD Application can list several.
+A source's spec usually lists one directory or chart, but an Argo CD Application can list several.
 Each goes through its renderer, such as kustomize or helm, and `add_output` parses and merges the
 resulting YAML. Errors are recorded in `Render.problems`, so that other sources are still planned.
 """

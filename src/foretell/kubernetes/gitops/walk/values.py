@@ -1,4 +1,4 @@
-"""Read the values of a source (a directory or chart) without rendering it.
+"""Read the values of a source without rendering it.
 
 A secret of a skipped or failed source must still be masked in the diffs of other sources.
 """

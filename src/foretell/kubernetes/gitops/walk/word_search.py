@@ -1,7 +1,7 @@
 """Predict which objects a source may have from the words in its inputs, without rendering it.
 
-The objects of a source (one app's files or charts) are made of the words in its files and values.
-A directory without the word `repoURL`, for example, has no Argo CD Application to follow.
+The objects of a source are made of the words in its files and values. A directory without the word
+`repoURL`, for example, has no Argo CD Application to follow.
 
 A false match only costs a render, while a missed one can hide a change. So the `may_` functions err
 towards True. docs/adr/0023-render-only-what-a-commit-can-affect.md lists the cases that they miss.
