@@ -1,8 +1,8 @@
 """The selectors for the unchanged sources that the checks need as context.
 
 To check an edited Service, for example, the plan needs the Ingress that routes to it. Each check
-declares such needs in `kubernetes/findings/lookups.py`. They become *lookup keys*: a name, kind or
-namespace that another source must mention.
+declares such needs in `kubernetes/findings/lookups.py`, often as the `surroundings.py` of an
+object. They become *lookup keys*: a name, kind or namespace that another source must mention.
 
 Remote charts are slow, and a shared namespace can have dozens, so each cluster has a budget for
 them. The report counts those that exceed it. See ADR 46.

@@ -79,7 +79,7 @@ def _list_selectors(state: WalkState) -> Iterator[_Selector]:
         return
     yield _select_changed_specs
     if not state.affected or state.affected == state.nodes:
-        return
+        return  # nothing changes, or nothing is left to select
     yield _select_cascade
     yield _select_referring_deployers
     yield _select_projects

@@ -36,7 +36,17 @@ WordFilter = Callable[[TokenIndex], bool]
 
 
 class RenderReason(StrEnum):
-    """Why a source is rendered. The debug log shows this for each run of helm or kustomize."""
+    """Why a source is rendered. The debug log shows this for each run of helm or kustomize.
+
+    Some reasons also change how it's rendered (ADR 55):
+
+        AFFECTED          each side has its own render, with the file of each object
+        UNPAIRED          the render has the file of each object
+        `is_for_checks`   random values aren't detected, and a remote chart uses up the budget
+
+    A source that becomes affected after a shared render keeps it. Its spec and the files that it
+    has read are the same on both sides, so a second render would have the same objects.
+    """
 
     AFFECTED = "the change affects it"
     ALL = "this plan renders all sources"

@@ -75,7 +75,8 @@ class Node:
         has_hidden_inputs: `inputs` includes the files that its unrendered deployers may read.
         deploying_chart: Its remote chart, if that may deploy files of this repository.
         replaced_by: The title of a Kustomization in it that deploys this same directory, or "".
-        discarded_renders: How often a new spec has outdated the render of this deployer.
+        discarded_renders: How often a new spec has outdated this deployer's render, since its
+            parent was rendered.
         is_unsettled: That has happened too often, so it keeps an outdated spec.
     """
 
@@ -183,20 +184,28 @@ async def rebuild(tree: Tree) -> Tree:
     if not tree.context.config.follow:
         return tree
 
-    rendered = [*tree.outdated, *_list_definitions(tree.nodes)]
-    definitions = _keep_last([*map(make_own_source, tree.own_repositories), *rendered])
+    available = [*tree.outdated, *_list_definitions(tree.nodes)]
+    definitions = _keep_last([*map(make_own_source, tree.own_repositories), *available])
     nodes = await _follow_deployers(tree, definitions)
 
-    # Some definitions may have lost their render. Keep those that an unrendered node can restore.
-    current = set(_list_definitions(nodes))
-    lost = [manifest for manifest in rendered if manifest not in current]
-    unrendered = {node.source.deployers for node in nodes if node.render is None}
-    outdated = [manifest for manifest in lost if unrendered & list_ancestors(manifest)]
+    # A new spec discards renders, and with them perhaps definitions that were just used.
+    remaining = set(_list_definitions(nodes))
+    discarded = [manifest for manifest in available if manifest not in remaining]
+    outdated = _keep_restorable(discarded, nodes)
 
     tree = replace(tree, nodes=nodes, definitions=definitions, outdated=outdated)
-    if len(outdated) < len(lost):
-        return await rebuild(tree)  # with fewer definitions, so the recursion ends
+    if outdated != discarded:
+        # The others are gone for good, so read the specs without them. They only get fewer.
+        return await rebuild(tree)
     return await admit(tree, SpecReadiness.COMPLETE)
+
+
+def _keep_restorable(
+    definitions: Iterable[RenderedObject], nodes: Iterable[Node]
+) -> list[RenderedObject]:
+    """Keep the definitions whose source, or a source above it, may still be rendered again."""
+    unrendered = {node.source.deployers for node in nodes if node.render is None}
+    return [manifest for manifest in definitions if unrendered & list_ancestors(manifest)]
 
 
 def list_ancestors(manifest: RenderedObject) -> set[DeployerChain]:
