@@ -104,5 +104,5 @@ def test_the_files_with_rules_are_inputs(tmp_path: Path) -> None:
     write_files(tmp_path, FILES | {"docs/.sourceignore": "x"})
     reads = Reads(tmp_path.resolve())
     source = Directory(GitPath("apps", artifact=Artifact()))
-    prepare_directory(StepContext(reads, ()), source, root=tmp_path, reads=reads)
+    prepare_directory(StepContext(reads, ()), source, root=tmp_path, records_inputs=True)
     assert {".sourceignore", "apps/old/.sourceignore", "docs/.sourceignore"} <= reads.paths

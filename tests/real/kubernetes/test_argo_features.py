@@ -10,7 +10,7 @@ import pytest
 
 from foretell.kubernetes.argocd import go_templates
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
-from foretell.kubernetes.sources.steps import GoTemplateJob, MissingKey
+from foretell.kubernetes.sources.specs import GoTemplateJob, MissingKey
 from foretell.model.inventory import CLUSTER_LABEL
 from foretell.reasons import Reason
 from foretell.system.isolation.sandbox import FunctionSandbox

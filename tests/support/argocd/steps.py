@@ -10,7 +10,7 @@ from foretell.kubernetes.sources.steps import (
     StepAnswers,
     StepContext,
     StepRequest,
-    try_step,
+    try_reading_source,
 )
 from foretell.system.reads import Reads
 
@@ -27,7 +27,7 @@ def run_step(
     """Return the result of a step. Every repository that isn't in `remotes` is `root`."""
     answers: StepAnswers = tuple((remotes or {}).items())
     while True:
-        result = try_step(Reads(root.resolve()), step, source, answers)
+        result = try_reading_source(Reads(root.resolve()), step, source, answers)
         if not isinstance(result, OpenRequests):
             return result
         answers = (*answers, *((request, PlannedCheckout()) for request in result.requests))

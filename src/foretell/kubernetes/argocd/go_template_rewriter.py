@@ -21,7 +21,7 @@ from itertools import islice
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.kubernetes.sources.steps import MissingKey
+from foretell.kubernetes.sources.specs import MissingKey
 from foretell.text.nested import get_map
 
 _END = "<end of action>"

@@ -20,7 +20,7 @@ from typing import cast, get_args
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.go_template_rewriter import rewrite_template
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.steps import GoTemplateJob, MissingKey
+from foretell.kubernetes.sources.specs import GoTemplateJob, MissingKey
 
 GO_TEMPLATE_CHART = Path(__file__).with_name("go_template")
 _ERROR_PREFIX = re.compile(r"(?:>|:\d{1,9}\)?):\s")

@@ -20,7 +20,8 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.go_template_rewriter import uses_missing_key
 from foretell.kubernetes.argocd.go_templates import read_missing_key_option
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.steps import GoTemplateJob, StepContext
+from foretell.kubernetes.sources.specs import GoTemplateJob
+from foretell.kubernetes.sources.steps import StepContext
 from foretell.text.nested import map_strings
 
 Parameters = Mapping[str, Any]

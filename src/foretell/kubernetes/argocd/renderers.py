@@ -23,9 +23,8 @@ from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.renderer import Renderer
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.kubernetes.sources.specs import ApplicationSet, ArgoSource, RemoteChart
+from foretell.kubernetes.sources.specs import ApplicationSet, ArgoSource, GoTemplateJob, RemoteChart
 from foretell.kubernetes.sources.step_runner import record_step, run_step
-from foretell.kubernetes.sources.steps import GoTemplateJob
 from foretell.reasons import Reason
 
 

@@ -48,7 +48,7 @@ def find_deployer_patches(directory: Directory, kustomization: bytes) -> Deploye
     if any(key.lower() == "patchesjson6902" for key in content):
         return None  # these run later, and can change a kind
 
-    # `apply_overrides` has appended the deployer's patches to those of the file.
+    # `prepare.py` has appended the deployer's patches to those of the file.
     file_patches = content.pop("patches")[: -len(patches)]
     if file_patches:
         content["patches"] = file_patches

@@ -34,20 +34,21 @@ def prepare_directory(
     source: Directory,
     *,
     root: Path,
-    reads: Reads | None = None,
+    records_inputs: bool = False,
     tracks_origins: bool = False,
 ) -> KustomizeBuild | RenderResult:
     """Read a directory, and everything that its kustomization refers to.
 
     Args:
         root: The checkout that has the directory.
-        reads: If given, it records the paths that the render depends on. The build must then not
-            be run, because it lacks the bases that an earlier call has recorded.
+        records_inputs: Add the paths that the render depends on to `step.reads`. The build must
+            then not be run, because it lacks the bases that an earlier call has recorded.
         tracks_origins: Have kustomize report the file of each object. This slows down patches.
 
     Returns:
         The build to run, or the finished result if the manifests don't need kustomize.
     """
+    reads = step.reads if records_inputs else None
     reader = RepositoryReader(root.resolve(), reads=reads)
     if source.location.artifact:
         reader.artifact = ArtifactFiles(source.location.artifact, reads or Reads(reader.root))

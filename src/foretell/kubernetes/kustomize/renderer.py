@@ -71,7 +71,7 @@ class DirectoryRenderer(Renderer[Directory]):
 
 def _record_directory(step: StepContext, directory: Directory) -> list[Release]:
     """Record the files that a directory's render reads, and return its `helmCharts`."""
-    prepared = prepare_directory(step, directory, root=step.reads.root, reads=step.reads)
+    prepared = prepare_directory(step, directory, root=step.reads.root, records_inputs=True)
     if isinstance(prepared, RenderResult):
         return []
     return [chart.release for chart in prepared.charts.values()]

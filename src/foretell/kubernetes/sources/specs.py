@@ -12,7 +12,7 @@ secret values have `repr=False`.
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Protocol, Self
+from typing import Any, Literal, Protocol, Self
 
 from foretell.kubernetes.diff.releases import APPLY, DeployerRules
 from foretell.kubernetes.helm.config import ChartReference, OciChoice
@@ -23,6 +23,8 @@ PLACEHOLDER_PREFIX = "placeholder-"
 PLANNED_REPOSITORY = ""
 """The `url` of a path in the repository being planned."""
 _EVERY_PATH = ("",)
+MissingKey = Literal["default", "invalid", "zero", "error"]
+"""The values of Go's `missingkey` option. "invalid" is the same as "default"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -336,3 +338,16 @@ class DeploySpec:
     is_applied_by_flux: bool = False
     decrypts: bool = False
     may_fail: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class GoTemplateJob:
+    """Templates to render with the same parameters.
+
+    Attributes:
+        parameters: A JSON object. It's text because a job must be hashable.
+    """
+
+    templates: tuple[str, ...] = field(repr=False)
+    parameters: str = field(repr=False)
+    missing_key: MissingKey

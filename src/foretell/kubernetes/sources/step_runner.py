@@ -18,18 +18,18 @@ from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import (
     ArgoSource,
     GitPath,
+    GoTemplateJob,
     RemoteChart,
     SourceSpec,
 )
 from foretell.kubernetes.sources.steps import (
-    GoTemplateJob,
     OpenRequests,
     PlannedCheckout,
     StepAnswer,
     StepAnswers,
     StepContext,
     StepRequest,
-    try_step,
+    try_reading_source,
 )
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
@@ -66,7 +66,7 @@ async def run_step(
 
     async def attempt(answers: StepAnswers) -> ResultT | OpenRequests:
         reads = Reads(context.root.resolve())
-        return await context.tools.isolation.run(try_step, reads, step, source, answers)
+        return await context.tools.isolation.run(try_reading_source, reads, step, source, answers)
 
     return await _repeat(context, attempt, source, render_templates, may_fetch=True)
 
@@ -90,17 +90,14 @@ async def record_step(
         # Every attempt starts over, so only the inputs of the last one matter.
         nonlocal inputs, failed
         failed = [request for request, answer in answers if isinstance(answer, RenderProblem)]
-        inputs, outcome = await inspector.record(try_step, step, source, answers)
+        inputs, outcome = await inspector.record(try_reading_source, step, source, answers)
         return outcome  # None if the step failed, which ends `_repeat`
 
     try:
         result = await _repeat(
             inspector.context, attempt, source, render_templates, may_fetch=may_fetch
         )
-    except AgentRejected as error:
-        # A fetch or a helm run may fail. Without those, it's the sandbox that has lost the inputs.
-        if not (may_fetch or isinstance(error, NotRenderable)):
-            raise
+    except AgentRejected:  # from the work between two attempts, such as a helm run
         result = None
     unfetched = [request for request in failed if isinstance(request, Remote)]
     return RecordedStep(inputs, result, unfetched)

@@ -4,40 +4,25 @@ A *step* is a function `step(context, source)` that parses untrusted files in th
 discover halfway that it needs something from outside:
 
 1. The step calls `context.require(RemoteFile("https://example.com/values.yaml"))`.
-2. That request has no answer yet, so the step is aborted, and `try_step` returns `OpenRequests`.
+2. That request has no answer yet, so the step is aborted, and the worker gets `OpenRequests`.
 3. `step_runner.py` downloads the file, and runs the step again from the start with that answer.
 
 So a step must be safe to repeat, and must not catch `Exception`, which would swallow the abort.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal, TypeVar, overload
+from typing import TypeVar, overload
 
 from foretell.errors import NotRenderable
 from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
+from foretell.kubernetes.sources.specs import GitPath, GoTemplateJob, RemoteChart, RemoteFile
 from foretell.system.reads import Reads
 
 T = TypeVar("T")
 U = TypeVar("U")
-MissingKey = Literal["default", "invalid", "zero", "error"]
-"""The values of Go's `missingkey` option. "invalid" is the same as "default"."""
-
-
-@dataclass(frozen=True, slots=True)
-class GoTemplateJob:
-    """Templates to render with the same parameters.
-
-    Attributes:
-        parameters: A JSON object. It's text because a job must be hashable.
-    """
-
-    templates: tuple[str, ...] = field(repr=False)
-    parameters: str = field(repr=False)
-    missing_key: MissingKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,10 +105,13 @@ def map_together(function: Callable[[T], U], items: Iterable[T]) -> list[U]:
     return results
 
 
-def try_step(
+def try_reading_source(
     reads: Reads, step: Callable[[StepContext, T], U], argument: T, answers: StepAnswers
 ) -> U | OpenRequests:
-    """Run a step once, and return its result or its unanswered requests."""
+    """Run a step once, and return its result or its unanswered requests.
+
+    Users see this function's name if the step exceeds a limit of the sandbox.
+    """
     try:
         return step(StepContext(reads, answers), argument)
     except _Unanswered as error:
