@@ -28,7 +28,6 @@ from foretell.discovery.references import (
 )
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
-from foretell.kubernetes.sources.files import BASE
 from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
 from foretell.text.paths import join, list_parents
 from foretell.text.urls import Url
@@ -184,7 +183,7 @@ def _find_candidates(
 
 def _have_local_manifests(layout: RepositoryLayout, objects: Sequence[_ObjectInFile]) -> bool:
     """Return whether enough of the objects point to manifests that the base revision has."""
-    base = layout.files.revisions[BASE]
+    base = layout.files.sides.earliest
     local_count = 0
     for file, obj in objects:
         paths = layout.find_deployed_paths(file, obj) - {""}  # every repository has a root
@@ -216,7 +215,7 @@ def _list_source_urls(obj: GitOpsObject, urls_by_source: Mapping[str, list[str]]
 
 
 def _read_base(layout: RepositoryLayout, file: str) -> str:
-    return (layout.files.revisions[BASE].read(file) or b"").decode(errors="replace")
+    return (layout.files.sides.earliest.read(file) or b"").decode(errors="replace")
 
 
 def _matches(url: Url, others: Iterable[str]) -> bool:

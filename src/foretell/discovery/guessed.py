@@ -22,7 +22,7 @@ from foretell.discovery.roots import Roots
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import GuessedTargets, PathTargetBuilder, make_target
 from foretell.kubernetes.renderers import find_file_renderer
-from foretell.kubernetes.sources.files import BASE, is_within
+from foretell.kubernetes.sources.files import is_within
 from foretell.text.paths import list_parents
 
 
@@ -130,7 +130,7 @@ def _list_new_clusters(
         files = [
             file for file in group if any(obj.paths for obj in layout.gitops_objects.get(file, ()))
         ]
-        if cluster.label and files and layout.files.revisions[BASE].files.isdisjoint(files):
+        if cluster.label and files and layout.files.sides.earliest.files.isdisjoint(files):
             text = (
                 f"Is {files[0]} for a cluster of its own? The guess is yes, because another file "
                 "has an object of the same name. In one cluster, they would overwrite each other."

@@ -34,7 +34,7 @@ from foretell.discovery.targets import build_graph, build_targets_at
 from foretell.engine.outcomes.source_notes import describe_revisions
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.data_files import is_data_file
-from foretell.kubernetes.sources.files import HEAD, RepositoryFiles
+from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.model.diagnostic import make_suggestion
 from foretell.model.evidence import SourceUse
 from foretell.model.names import is_collection
@@ -96,7 +96,7 @@ def find_standalone_sources(
 def _is_stray(graph: SourceGraph, file: str) -> bool:
     """Return whether a file is a deleted manifest that was unused, and contained no deployer."""
     layout = graph.layout
-    if file in layout.files.revisions[HEAD].files or file in layout.gitops_objects:
+    if file in layout.files.sides.latest.files or file in layout.gitops_objects:
         return False
 
     is_manifest = file.endswith((".yaml", ".yml")) and file not in layout.data_files

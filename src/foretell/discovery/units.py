@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache
 
-from foretell.kubernetes.sources.files import BASE, RepositoryFiles, RevisionTree
+from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILE, UNIT_FILES, Unit, read_unit
 from foretell.text.paths import join
@@ -94,7 +94,7 @@ def _read_units(
     """
     tree = _CachingTree(files, revision)
     for directory in directories:
-        cache = _get_unit_cache(base=files.revisions[BASE])
+        cache = _get_unit_cache(base=files.sides.earliest)
         cached = cache.get(directory)
         if cached is None or not cached.reads.are_same_in(tree):
             reads = _RecordingTree(tree)

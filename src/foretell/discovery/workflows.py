@@ -21,7 +21,7 @@ from foretell.discovery.target import DiscoveredTarget
 from foretell.errors import ForetellError
 from foretell.kubernetes.releases.ci_commands import list_helm_commands
 from foretell.kubernetes.releases.command_parser import HelmCommand
-from foretell.kubernetes.sources.files import BASE, RepositoryFiles
+from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.kubernetes.sources.set_values import set_values
 from foretell.text.paths import join, list_parents
 from foretell.text.yaml import load_documents
@@ -128,7 +128,7 @@ def _resolve_values_option(pattern: str, chart: str, files: RepositoryFiles) -> 
 def _is_preprocessed(path: str, files: RepositoryFiles) -> bool:
     """Return whether helm can't read the base's file, so that CI must fill it in or decrypt it."""
     try:
-        documents = load_documents(files.revisions[BASE].read(path) or b"", source=path)
+        documents = load_documents(files.sides.earliest.read(path) or b"", source=path)
     except ForetellError:
         return True
     return not all(isinstance(document.value, dict | None) for document in documents)

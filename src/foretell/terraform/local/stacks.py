@@ -240,7 +240,8 @@ def _read_other_stack(
             return read_stack(tree, directory or ".", is_standalone=True)
         return None
 
-    base, head = map(read, trees)
+    base = read(trees.earliest)
+    head = read(trees.latest)
     if base is None and head is None:
         return TargetStack(context, directory, StackInterface(outputs=frozenset()), is_target=False)
 

@@ -10,11 +10,11 @@ from foretell.kubernetes.argocd.application import read_application
 from foretell.kubernetes.argocd.server import expansion
 from foretell.kubernetes.argocd.server.config import ProposedCommit
 from foretell.kubernetes.argocd.server.expansion import (
+    ApplicationSetChange,
     ExpansionFailure,
     ParentExpander,
 )
 from foretell.model.plan import JsonObject
-from foretell.model.sides import Sides
 
 OLD_PASSWORD = "canary-7f3a-old"
 COMMIT = ProposedCommit(repository="shop/platform", commit="a" * 40)
@@ -56,4 +56,4 @@ async def test_the_old_secrets_of_an_application_set_are_masked() -> None:
     new = {"metadata": METADATA, "spec": {"template": {"spec": make_spec("rotated-91c2")}}}
     expander = ParentExpander(Mock(generate_applications=generate_applications), [], {}, COMMIT)
 
-    assert await expander.expand_set(("argocd", "parent"), Sides(old, new)) == MASKED
+    assert await expander.expand_set(("argocd", "parent"), ApplicationSetChange(old, new)) == MASKED

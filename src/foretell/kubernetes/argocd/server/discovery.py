@@ -40,13 +40,13 @@ from foretell.kubernetes.argocd.generator_revisions import pin_git_generators
 from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.config import ProposedCommit
 from foretell.kubernetes.argocd.server.expansion import (
+    ApplicationSetChange,
     ExpansionFailure,
     ParentChildren,
     ParentExpander,
 )
 from foretell.kubernetes.argocd.server.models import Application
 from foretell.model.plan import JsonObject
-from foretell.model.sides import Sides
 
 MAX_DEPTH = 10
 """The number of levels of apps of apps that are rendered."""
@@ -117,7 +117,7 @@ class _ApplicationFinder:
         # The input of each parent's last expansion. A parent is expanded again if its own parent
         # changes that input.
         self._expanded_apps: dict[NamespacedName, ApplicationSummary] = {}
-        self._expanded_sets: dict[NamespacedName, Sides[JsonObject]] = {}
+        self._expanded_sets: dict[NamespacedName, ApplicationSetChange] = {}
         # The result of that expansion:
         self._children: dict[_Parent, ParentChildren] = {}
         self._errors: dict[_Parent, str] = {}
@@ -207,7 +207,7 @@ class _ApplicationFinder:
 
     def _find_pending_sets(
         self, live_sets: Documents
-    ) -> Iterator[tuple[NamespacedName, Sides[JsonObject]]]:
+    ) -> Iterator[tuple[NamespacedName, ApplicationSetChange]]:
         """Yield the changed ApplicationSets that weren't expanded with their latest definition."""
         old_sets, new_sets = self._collect_set_manifests(live_sets)
         commit = self._commit
@@ -219,7 +219,7 @@ class _ApplicationFinder:
                 # commit may add a directory that it matches.
                 new = pin_git_generators(new, commit.repository, commit.commit, commit.branch)
 
-            set_change = Sides(old, new)
+            set_change = ApplicationSetChange(old, new)
             if key in self._expanded_sets:
                 is_pending = set_change != self._expanded_sets[key]
             else:
@@ -240,7 +240,7 @@ class _ApplicationFinder:
         standalone = {key: live_sets[key] for key in live_sets.keys() - old_from_parents.keys()}
         return old_from_parents | standalone, standalone | new_from_parents
 
-    async def _expand_set(self, key: NamespacedName, set_change: Sides[JsonObject]) -> None:
+    async def _expand_set(self, key: NamespacedName, set_change: ApplicationSetChange) -> None:
         self._expanded_sets[key] = set_change
         result = await self._expander.expand_set(key, set_change)
         self._replace_result(_Parent(APPLICATION_SET, key), result)

@@ -30,7 +30,6 @@ from foretell.kubernetes.argocd.server.config import ProposedCommit
 from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.server.parents import generate_applications, render_parent
 from foretell.model.plan import JsonObject
-from foretell.model.sides import Sides
 from foretell.secrets.names import DEFAULT_NAMES
 
 _MAX_PARALLEL_RENDERS = 16
@@ -51,6 +50,19 @@ class ExpansionFailure(NamedTuple):
     """Why a parent's children are unknown. Secrets are masked."""
 
     message: str
+
+
+class ApplicationSetChange(NamedTuple):
+    """An ApplicationSet's manifest without and with the commit.
+
+    Attributes:
+        old: None if the commit adds the ApplicationSet. `_UNKNOWN_MANIFEST` if it exists, but the
+            old version of the app of apps that defines it wasn't rendered.
+        new: None if the commit removes the ApplicationSet.
+    """
+
+    old: JsonObject | None
+    new: JsonObject | None
 
 
 class ParentExpander:
@@ -107,21 +119,16 @@ class ParentExpander:
         )
 
     async def expand_set(
-        self, key: NamespacedName, change: Sides[JsonObject]
+        self, key: NamespacedName, change: ApplicationSetChange
     ) -> ParentChildren | ExpansionFailure:
-        """Return the children of an ApplicationSet.
-
-        Args:
-            change: Its manifests. The base is `_UNKNOWN_MANIFEST` if it exists, but the old version
-                of the app of apps that defines it wasn't rendered.
-        """
+        """Return the children of an ApplicationSet."""
         new: Documents = {}
         try:
-            if change.head is not None:
-                new = await generate_applications(self._client, change.head)
-            old = await self._find_old_set_children(key, change.base, has_new_children=bool(new))
+            if change.new is not None:
+                new = await generate_applications(self._client, change.new)
+            old = await self._find_old_set_children(key, change.old, has_new_children=bool(new))
         except ForetellError as error:
-            return _mask_error(error, change.base, change.head)
+            return _mask_error(error, change.old, change.new)
 
         _namespace, name = key
         return ParentChildren(
