@@ -6,7 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.server.store.postgres import PostgresRateLimiter, open_store
+from foretell.server.store.postgres import open_store
+from foretell.server.store.rate_limiter import PostgresRateLimiter
 from foretell.system.rate_limit import InMemoryRateLimiter, RateLimiter
 
 INTERVAL = 1_000

@@ -31,8 +31,9 @@ from foretell.server.store.migrate import migrate_async
 from foretell.server.store.pages import Pages
 from foretell.server.store.plans import Plans
 from foretell.server.store.pull_requests import PullRequests
+from foretell.server.store.rate_limiter import PostgresRateLimiter
 from foretell.server.store.reports import Reports
-from foretell.server.store.session import Connection, Pool, Session, translate_errors
+from foretell.server.store.session import Connection, Pool, translate_errors
 from foretell.server.store.tokens import Tokens
 from foretell.system.settings import Settings
 
@@ -224,38 +225,6 @@ class _Listener:
         for plan_id in plan_ids:
             for event in self._events_by_plan.get(plan_id, ()):
                 event.set()
-
-
-class PostgresRateLimiter:
-    """A rate limiter that all workers share. It has a row per key and uses the database's clock.
-
-    The statements are in `sql/rate_limit.sql`.
-    """
-
-    def __init__(
-        self, pool: Pool, *, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
-    ) -> None:
-        self._pool = pool
-        self._sleep = sleep
-
-    async def acquire(self, key: str, *, per_second: float, burst: int = 1) -> None:
-        """Wait until the rate limit allows one call, without holding a connection."""
-        interval = timedelta(seconds=1 / per_second)
-        params = {"name": key, "interval": interval, "burst_window": (burst - 1) * interval}
-        async with translate_errors(), self._pool.connection() as connection:
-            session = Session(connection)
-            delay: timedelta = await session.fetch_value("reserve_call", params)
-            await session.commit()
-
-        if delay > timedelta():
-            await self._sleep(delay.total_seconds())
-
-    async def pause(self, key: str, delay: timedelta) -> None:
-        """Block all calls with this key for `delay`."""
-        async with translate_errors(), self._pool.connection() as connection:
-            session = Session(connection)
-            await session.execute("block_calls", {"name": key, "delay": delay})
-            await session.commit()
 
 
 class _ShieldedPool(AsyncConnectionPool[Connection]):
