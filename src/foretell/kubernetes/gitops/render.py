@@ -50,6 +50,9 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
     spec = source.spec
     if isinstance(spec, RenderProblem):
         return Render(source, problems=(spec,))
+    if len(source.deployers) > _MAX_DEPTH:
+        cycle = AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
+        return _make_failure(source, spec, cycle)
 
     render = Render(
         source,
@@ -58,8 +61,6 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
         values=(spec.variables.values,) if spec.variables else (),
     )
     try:
-        if len(source.deployers) > _MAX_DEPTH:
-            raise AgentRejected(f"it's nested more than {_MAX_DEPTH} levels deep: remove the cycle")
         for source_spec in spec.sources:
             apis = _get_cluster_apis(context, source_spec, source.cluster)
             try:
@@ -71,9 +72,13 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
     except (AgentUnavailable, MachineFailure):
         raise
     except ForetellError as error:
-        problem = make_problem(source.deployer, error, may_be_spurious=spec.may_fail)
-        return Render(source, problems=(problem,))
+        return _make_failure(source, spec, error)
     return _note_placeholders(render, spec) if render.charts else render
+
+
+def _make_failure(source: ObjectSource, spec: DeploySpec, error: ForetellError) -> Render:
+    problem = make_problem(source.deployer, error, may_be_spurious=spec.may_fail)
+    return Render(source, problems=(problem,))
 
 
 def _get_cluster_apis(
@@ -91,16 +96,6 @@ def _note_placeholders(render: Render, spec: DeploySpec) -> Render:
         for title in sorted(titles)
     ]
     return replace(render, notes=(*render.notes, *notes))
-
-
-async def run_batches(
-    render: Callable[[T], Awaitable[Render]], items: Sequence[T]
-) -> AsyncIterator[tuple[T, Render]]:
-    """Render a few items at a time, and yield each with its render."""
-    for start in range(0, len(items), _BATCH_SIZE):
-        batch = items[start : start + _BATCH_SIZE]
-        for item, result in zip(batch, await asyncio.gather(*map(render, batch)), strict=True):
-            yield item, result
 
 
 async def add_output(
@@ -200,3 +195,13 @@ async def _parse_documents(
 def _may_edit(spec: DeploySpec, text: str) -> bool:
     has_variables = spec.variables and ("${" in text or "$$" in text)
     return bool(has_variables or spec.metadata or find_placeholders(spec.placeholders, text))
+
+
+async def run_batches(
+    render: Callable[[T], Awaitable[Render]], items: Sequence[T]
+) -> AsyncIterator[tuple[T, Render]]:
+    """Render a few items at a time, and yield each with its render."""
+    for start in range(0, len(items), _BATCH_SIZE):
+        batch = items[start : start + _BATCH_SIZE]
+        for item, result in zip(batch, await asyncio.gather(*map(render, batch)), strict=True):
+            yield item, result
