@@ -113,8 +113,8 @@ class CheckoutProvider:
     ) -> CheckoutTree:
         """Like `find`, for the `repoURL` and the `revision` in the config of one side of a plan.
 
-        A *side* is the current or the proposed version of a deployment. If the revision is that
-        version's tag, checks out the commit that the version means: see `git/versions.py`.
+        If the revision is the tag of the side's version, checks out the commit that the version
+        means: see `git/versions.py`.
         """
         checkouts, repository = self._open_repo_url(repo_url, side.checkout)
         if asks_for_version(side.agent_config.get("revision"), revision, side):

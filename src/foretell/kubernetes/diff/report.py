@@ -13,8 +13,8 @@ from foretell.report.comparison import TargetReport
 def make_target_report(comparison: Comparison, findings: tuple[Finding, ...] = ()) -> TargetReport:
     """Return a report on the comparison and its `findings`, the predicted failures and risks.
 
-    Reports describe a *target*, one application on one cluster. `foretell diff` has neither a
-    target nor a stored result, so the target's name and the result's id are left empty.
+    `foretell diff` has neither a target nor a stored result, so the target's name and the result's
+    id are left empty.
     """
     result = ResultState(
         id=ResultId(""),

@@ -1,8 +1,7 @@
 """Write the "Next:" advice of a report, such as how to unblock a pull request.
 
-Each step is a paragraph of Markdown. A *verdict* is the result of one policy rule or built-in check
-on one cluster or stack. If it blocks the pull request, people with the role that its policy names
-can *override* it. Errors can't be overridden.
+Each step is a paragraph of Markdown. If a verdict blocks the pull request, people with the role
+that its policy names can *override* it. Errors can't be overridden.
 """
 
 import shlex

@@ -1,8 +1,7 @@
 """Override the denials of a policy rule in a completed plan.
 
-A rule gives a *verdict* on each target. A `TargetRollup` holds a target's results and verdicts. A
-denial by a mandatory rule fails the pull request's check until enough people with the role that the
-policy requires have overridden it.
+A denial by a mandatory rule fails the pull request's check until enough people with the role that
+the policy requires have overridden it.
 """
 
 import asyncio

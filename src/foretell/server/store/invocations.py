@@ -1,7 +1,7 @@
 """Store a plan's targets, invocations and results.
 
-An invocation has one *result* for each kind of output, and a *verdict* for each policy rule that
-was evaluated.
+An invocation has one *result* for each kind of output, and a verdict for each policy rule that was
+evaluated.
 
 An invocation shares a row of `deployment_plan_target_result` with its first result. Each further
 result has its own row:

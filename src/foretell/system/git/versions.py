@@ -1,8 +1,8 @@
 """Find the commit and the files of a version, for the agents that read a git repository.
 
-A plan compares two *sides*, the current and the proposed one. Each has a *version* from the plan
-request, whose tag may be a git tag or commit, but also something else, such as an image tag. An
-agent with `revision: "{{ version.tag }}"` in its config gets a side's files in three steps:
+Each side has a *version* from the plan request, whose tag may be a git tag or commit, but also
+something else, such as an image tag. An agent with `revision: "{{ version.tag }}"` in its config
+gets a side's files in three steps:
 
 1. `asks_for_version` recognizes that the revision refers to the version.
 2. `find_version_revision` chooses the git revision for that version.

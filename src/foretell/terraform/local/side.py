@@ -1,13 +1,10 @@
 """Resolve the config of one side of a plan: its templates, secrets and environment variables.
 
-A *side* is the base (`context.current`) or the head (`context.proposed`) of a target. Whoever has
-the plan key can approve any plan.
-
 Terraform runs code of the pull request, so this module limits the variables that it gets:
 
 - It gets only those that the config's `env` lists. On a server, FORETELL_TERRAFORM_ENV must list
   them too.
-- It gets none whose value contains the plan key.
+- It gets none whose value contains the plan key, with which anyone can approve any plan.
 - In a job that comments, it gets no token of the forge; see `reject_forge_tokens`.
 """
 

@@ -3,8 +3,7 @@
 The most urgent problem becomes the headline, and the others are only counted:
 "web will fail on staging (and 2 other problems)".
 
-A `TargetRollup` has a target's findings, and *verdicts* on whether a policy rule or a check blocks
-the change.
+A `TargetRollup` has a target's findings and verdicts.
 """
 
 import re
