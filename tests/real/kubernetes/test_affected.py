@@ -678,25 +678,21 @@ async def test_a_file_that_an_invalid_secret_generator_loses_is_masked(
     assert_absent(CANARY, repr(done))
 
 
-@pytest.mark.parametrize(("length", "has_changes"), [(7, True), (12, None)])
-async def test_a_chain_of_variables_is_followed_up_to_a_limit(
-    planner: Planner, length: int, has_changes: bool | None
-) -> None:
+async def test_a_chain_of_variables_that_is_too_long_is_unknown(planner: Planner) -> None:
     """Each Kustomization passes `A` to the next one, so `web` really gets `default0`."""
     files = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "${A:=none}"})}
-    root = flux("web", postBuild=substitute_from(f"vars{length - 1}"))
-    for link in range(length):
+    root = flux("web", postBuild=substitute_from("vars6"))
+    for link in range(7):
         root = flux(f"k{link}", postBuild=substitute_from(f"vars{link - 1}")) + root
         variables = {"A": f"${{A:=default{link}}}"}
         files[f"k{link}/vars.yaml"] = manifest("ConfigMap", f"vars{link}", data=variables)
 
-    edits = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "default2"})}
+    edits = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "default1"})}
     done = await planner.commit(files | {ROOT: root}, edits)
-    assert done.results[0].has_changes is has_changes
-    assert ("-  a: default0" in str(done.results[0].diff)) == bool(has_changes)
+    assert done.results[0].has_changes is None
 
 
-async def test_a_variable_from_a_config_map_that_gets_another_name_is_unset(
+async def test_a_variable_from_a_config_map_that_gets_another_name_is_unknown(
     planner: Planner,
 ) -> None:
     files = {
@@ -708,7 +704,7 @@ async def test_a_variable_from_a_config_map_that_gets_another_name_is_unset(
         "web/web.yaml": manifest("ConfigMap", "web", data={"a": "${A:=none}"}),
     }
     edits = {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "stale"})}
-    assert "-  a: none\n+  a: stale" in str((await planner.commit(files, edits)).results[0].diff)
+    assert (await planner.commit(files, edits)).results[0].has_changes is None
 
 
 async def test_only_the_secrets_among_estimated_inputs_count_as_values(planner: Planner) -> None:
@@ -729,3 +725,41 @@ async def test_only_the_secrets_among_estimated_inputs_count_as_values(planner: 
     assert "add ConfigMap/default/notes" in list_changes(done)
     assert_absent(CANARY, repr(done))
     assert_absent(login, repr(done))
+
+
+def from_source(name: str, path: str, kind: str = "GitRepository") -> str:
+    """Return a Kustomization whose source has the name `fleet`."""
+    spec = IN_DEFAULT | {"sourceRef": {"kind": kind, "name": "fleet"}}
+    return manifest("Kustomization", name, path=path, **spec)
+
+
+async def assert_edit_is_shown(planner: Planner, files: Files, path: str) -> None:
+    old = {**files, path: manifest("ConfigMap", "edited", data={"a": "old"})}
+    done = await planner.commit(old, {path: manifest("ConfigMap", "edited", data={"a": "new"})})
+    assert list_changes(done) == ["modify ConfigMap/default/edited"]
+    assert Reason.UNSUPPORTED not in dict(list_reasons(done))
+
+
+FLEET_REPOSITORY = manifest("GitRepository", "fleet", url=URL)
+LATE_DEFINITIONS = {
+    "a child defines the repository of the bootstrap": {
+        ROOT: from_source("self", "cluster") + flux("web"),
+        "web/git.yaml": FLEET_REPOSITORY,
+    },
+    "a child has a duplicate of the repository": {
+        ROOT: FLEET_REPOSITORY + from_source("web", "web") + flux("config"),
+        "config/git.yaml": manifest("GitRepository", "fleet", url=URL, ref={"tag": "v1"})
+        + flux("other"),
+    },
+    "two parents deploy the definition": {
+        ROOT: flux("api") + from_source("web", "web"),
+        "api/config.yaml": flux("config"),
+        "web/config.yaml": flux("config"),
+        "config/git.yaml": FLEET_REPOSITORY,
+    },
+}
+
+
+@pytest.mark.parametrize("layout", LATE_DEFINITIONS)
+async def test_a_late_definition_hides_no_change(planner: Planner, layout: str) -> None:
+    await assert_edit_is_shown(planner, LATE_DEFINITIONS[layout], "web/edited.yaml")

@@ -92,6 +92,11 @@ def make_own_source(reference: FluxReference) -> RenderedObject:
     )
 
 
+def is_own_source(manifest: RenderedObject) -> bool:
+    """Return whether an object comes from `make_own_source`, and not from a render."""
+    return manifest == make_own_source(FluxReference.to(manifest))
+
+
 def list_references(
     deployer: RenderedObject, objects: Sequence[RenderedObject]
 ) -> list[FluxReference]:

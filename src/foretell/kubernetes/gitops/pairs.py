@@ -70,6 +70,11 @@ class ObjectSource:
         return self.cluster, self.deployed_by
 
     @property
+    def sort_key(self) -> tuple[int, tuple[str, ...]]:
+        """Sorts the outermost sources first, and then by title."""
+        return len(self.deployers), tuple(map(format_title, self.deployers))
+
+    @property
     def has_manifest(self) -> bool:
         """Whether its deployer is a Kubernetes object, which a helmfile release isn't."""
         return bool(self.deployer and self.deployer.text)
@@ -247,12 +252,7 @@ class SourcePairs:
 
 def _sort_renders(renders: Iterable[Render]) -> list[Render]:
     # The last definition of a duplicate object wins, which must not depend on the walk's order.
-    return sorted(renders, key=lambda render: make_sort_key(render.source.deployers))
-
-
-def make_sort_key(deployers: DeployerChain) -> tuple[int, tuple[str, ...]]:
-    """Return a key that sorts the outermost sources first, and then by title."""
-    return len(deployers), tuple(map(format_title, deployers))
+    return sorted(renders, key=lambda render: render.source.sort_key)
 
 
 def list_objects(

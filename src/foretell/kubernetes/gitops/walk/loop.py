@@ -3,8 +3,8 @@
 It terminates because each of its steps is bounded (ADR 66):
 
     select          only adds a source, or upgrades it to affected
-    render          happens once for each node. `tree.py` limits how often a deployer gets a new
-                    node, and `gitops/render.py` limits the depth
+    render          happens once for each node. `tree.py` limits how often a definition changes,
+                    and `gitops/render.py` limits the depth
     stop waiting    admits a node, or defines a missing GitRepository
     start over      happens at most `_MAX_RESTARTS` times
 """
@@ -29,8 +29,9 @@ from foretell.kubernetes.gitops.walk.tree import (
     Node,
     SpecReadiness,
     Tree,
+    add_own_repositories,
+    add_renders,
     admit,
-    rebuild,
     start_trees,
 )
 from foretell.kubernetes.inputs import InputFinder, Inputs
@@ -106,7 +107,7 @@ async def _render_pending(state: WalkState) -> WalkState:
             renders[_make_render_key(node)] = render
             rendered[node] = await _with_render(tree, node, render)
 
-    trees = await state.trees.map_async(lambda tree: rebuild(tree.with_nodes(rendered)))
+    trees = await state.trees.map_async(lambda tree: add_renders(tree, rendered))
     return replace(state, trees=trees)
 
 
@@ -119,11 +120,10 @@ async def _stop_waiting(state: WalkState) -> WalkState:
     if readiness is SpecReadiness.UNREADABLE:
         recognized = recognize_repositories(state)
         state = replace(state, recognized_repositories=recognized)
-        if any(list_own_repositories(state, tree) for tree in state.trees):
-            trees = state.trees.map(
-                lambda tree: tree.with_own_repositories(list_own_repositories(state, tree))
-            )
-            return replace(state, trees=await trees.map_async(rebuild))
+        repositories = state.trees.map(partial(list_own_repositories, state))
+        if any(repositories):
+            trees = await state.trees.combine_async(repositories, add_own_repositories)
+            return replace(state, trees=trees)
 
     # A node that lacks references renders with placeholders, and an unreadable one as a problem.
     return replace(state, trees=await state.trees.map_async(lambda tree: admit(tree, readiness)))

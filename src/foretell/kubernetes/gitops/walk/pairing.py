@@ -12,7 +12,6 @@ from foretell.kubernetes.gitops.pairs import (
     Render,
     SourcePair,
     SourcePairs,
-    make_sort_key,
 )
 from foretell.kubernetes.gitops.walk.tree import Node, Tree
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -42,7 +41,7 @@ def make_pairs(
         pairs.append(pair)
 
     return SourcePairs(
-        sorted(pairs, key=lambda pair: make_sort_key(pair.source.deployers)),
+        sorted(pairs, key=lambda pair: pair.source.sort_key),
         has_base=trees.base is not None,
         has_head=trees.head is not None,
         tracks_files=finder is not None,

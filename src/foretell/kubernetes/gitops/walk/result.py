@@ -49,7 +49,7 @@ async def build_result(state: WalkState, *, has_final_facts: bool) -> SourcePair
     problems = []
     if not has_final_facts:
         problems.append(_UNSETTLED)
-    elif any(node.is_unsettled for node in state.nodes):
+    elif any(tree.has_outdated_renders for tree in state.trees):
         problems.append(_OUTDATED_VARIABLES)
 
     # These go to the root, which is above all other sources. It must be affected to report them.

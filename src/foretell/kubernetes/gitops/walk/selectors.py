@@ -27,7 +27,7 @@ from foretell.kubernetes.gitops.walk.deploying_charts import (
 )
 from foretell.kubernetes.gitops.walk.related import select_crd_charts, select_related
 from foretell.kubernetes.gitops.walk.state import Reasons, RenderReason, WalkState, with_reason
-from foretell.kubernetes.gitops.walk.tree import Node, Tree, list_ancestors
+from foretell.kubernetes.gitops.walk.tree import Node, Tree
 from foretell.kubernetes.gitops.walk.word_search import (
     has_any_lookup_key,
     may_define_clusters,
@@ -35,7 +35,7 @@ from foretell.kubernetes.gitops.walk.word_search import (
     may_provide_any,
     may_refer_to_any,
 )
-from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject
+from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.text.nested import get_map
 
 _Selector = Callable[[WalkState], Awaitable[Reasons]]
@@ -70,7 +70,6 @@ def _list_selectors(state: WalkState) -> Iterator[_Selector]:
     if state.pending:
         return
     yield _select_missing_definitions
-    yield _select_outdated_definitions
     yield _select_cluster_secrets
     yield _select_unpaired
 
@@ -119,10 +118,11 @@ async def _select_parents_of_local_sources(state: WalkState) -> Reasons:
 
 
 async def _select_missing_definitions(state: WalkState) -> Reasons:
-    """The sources that may define an object that a waiting or selected deployer lacks."""
+    """The sources that may define an outdated object, or one that a deployer lacks."""
     missing = set[FluxReference]()
     for tree in state.trees:
         for node in tree.nodes:
+            missing |= node.references & tree.outdated
             references = node.references - tree.defined
             if node.is_waiting:
                 # A Secret is only worth the search once the deployer that uses it is selected.
@@ -133,19 +133,6 @@ async def _select_missing_definitions(state: WalkState) -> Reasons:
     nodes = []
     for cluster, in_cluster in _group_by_cluster(missing).items():
         nodes += await state.search(partial(may_provide_any, in_cluster), cluster)
-    return with_reason(nodes, RenderReason.REFERENCED)
-
-
-async def _select_outdated_definitions(state: WalkState) -> Reasons:
-    """The sources whose discarded render had a definition that a deployer uses."""
-    nodes: list[Node] = []
-    for tree in state.trees:
-        used = {reference for node in tree.nodes for reference in node.references}
-        ancestors = set[DeployerChain]()
-        for manifest in tree.outdated:
-            if used.intersection(list_references_to(manifest)):
-                ancestors |= list_ancestors(manifest)
-        nodes += (node for node in tree.admitted if node.source.deployers in ancestors)
     return with_reason(nodes, RenderReason.REFERENCED)
 
 

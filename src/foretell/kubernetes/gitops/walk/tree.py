@@ -10,11 +10,17 @@ ConfigMaps, Secrets and Flux sources from anywhere in the tree.
 Until `config` is rendered, the spec of `web` is incomplete, so `web` *waits*: it can't be selected
 or rendered. If no source seems to have `vars`, the loop *admits* `web` without it.
 
-If `vars` appears or changes later, `web` gets another spec. It's then a new node without a render,
-and its former descendants are no longer part of the tree.
+If `vars` appears later, `web` gets another spec. It's then a new node without a render, and its
+former descendants are no longer part of the tree.
+
+Definitions are never removed. Otherwise, a Kustomization that deploys its own `substituteFrom`
+ConfigMap would lose it each time that it's found. One whose render has left the tree is *outdated*.
+If it differs when it's rendered again, its users get another spec too. A mere duplicate of a
+definition changes no admitted node.
 """
 
 import posixpath
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from enum import IntEnum, auto
@@ -25,10 +31,10 @@ from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.flux.references import (
     FluxReference,
     can_be_referenced,
-    list_references_to,
+    is_own_source,
     make_own_source,
 )
-from foretell.kubernetes.gitops.pairs import ObjectSource, Render, make_sort_key
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import SPEC_READERS, DeployerReading, read_deployers
 from foretell.kubernetes.gitops.walk.deploying_charts import (
     ChartValues,
@@ -49,7 +55,7 @@ from foretell.model.sides import Sides
 
 MAX_INPUT_BYTES = 512 * 1024**2
 """The limit for the `Inputs` of a tree. They're kept outside the sandbox's memory limit."""
-_MAX_DISCARDED_RENDERS = 10
+_MAX_REDEFINITIONS = 5
 """Ends cycles, such as a ConfigMap with `A: ${A}x` that its own Kustomization substitutes from."""
 
 
@@ -75,9 +81,6 @@ class Node:
         has_hidden_inputs: `inputs` includes the files that its unrendered deployers may read.
         deploying_chart: Its remote chart, if that may deploy files of this repository.
         replaced_by: The title of a Kustomization in it that deploys this same directory, or "".
-        discarded_renders: How often a new spec has outdated this deployer's render, since its
-            parent was rendered.
-        is_unsettled: That has happened too often, so it keeps an outdated spec.
     """
 
     source: ObjectSource
@@ -89,8 +92,6 @@ class Node:
     deploying_chart: DeployingChart | None = None
     render: Render | None = None
     replaced_by: str = ""
-    discarded_renders: int = 0
-    is_unsettled: bool = False
 
     @property
     def readiness(self) -> SpecReadiness:
@@ -125,11 +126,8 @@ class Tree:
         finder: None if the changed files are unknown.
         roots: The sources that the target's config names.
         nodes: Level by level, starting with those of the roots.
-        definitions: The objects with which the specs were read.
-        outdated: The definitions from discarded renders. They stay until their source is rendered
-            again. Otherwise, a Kustomization that deploys its own `substituteFrom` ConfigMap would
-            lose it each time that it's found.
-        own_repositories: The undefined GitRepositories that stand for the planned repository.
+        definitions: The version of each definition that was found last.
+        redefinitions: How often an outdated definition has been replaced by a different one.
     """
 
     context: RenderContext
@@ -137,8 +135,7 @@ class Tree:
     roots: Sequence[ObjectSource]
     nodes: Sequence[Node]
     definitions: Sequence[RenderedObject] = ()
-    outdated: Sequence[RenderedObject] = ()
-    own_repositories: Sequence[FluxReference] = ()
+    redefinitions: Mapping[FluxReference, int] = field(default_factory=dict)
 
     @cached_property
     def admitted(self) -> list[Node]:
@@ -157,9 +154,24 @@ class Tree:
     def by_deployers(self) -> dict[DeployerChain, Node]:
         return {node.source.deployers: node for node in self.nodes}
 
-    def with_own_repositories(self, references: Iterable[FluxReference]) -> "Tree":
-        """Return a copy with more GitRepositories, which `rebuild` then defines."""
-        return replace(self, own_repositories=(*self.own_repositories, *references))
+    @cached_property
+    def outdated(self) -> frozenset[FluxReference]:
+        """The references that lead to a definition which no render of this tree has."""
+        current = set(map(_get_content, _list_definitions(self.nodes)))
+        return frozenset(
+            FluxReference.to(manifest)
+            for manifest in self.definitions
+            if _get_content(manifest) not in current and not is_own_source(manifest)
+        )
+
+    @property
+    def has_outdated_renders(self) -> bool:
+        """Whether a render has used a definition that was lost, or that keeps changing."""
+        used = {reference for node in self.nodes if node.render for reference in node.references}
+        is_unsettled = any(
+            self.redefinitions.get(reference, 0) > _MAX_REDEFINITIONS for reference in used
+        )
+        return is_unsettled or bool(used & self.outdated)
 
     def with_nodes(self, replacements: Mapping[Node, Node]) -> "Tree":
         """Return a copy in which some nodes are replaced."""
@@ -179,39 +191,56 @@ async def start_trees(
     return await roots.combine_async(contexts, start)
 
 
-async def rebuild(tree: Tree) -> Tree:
-    """Return the tree that follows from the renders, with each complete spec admitted."""
+async def add_renders(tree: Tree, rendered: Mapping[Node, Node]) -> Tree:
+    """Replace nodes with their rendered copies, and return the tree that follows from those."""
     if not tree.context.config.follow:
-        return tree
+        return tree.with_nodes(rendered)
 
-    available = [*tree.outdated, *_list_definitions(tree.nodes)]
-    definitions = _keep_last([*map(make_own_source, tree.own_repositories), *available])
-    nodes = await _follow_deployers(tree, definitions)
+    known = set(map(_get_content, tree.definitions))
+    counts = Counter(tree.redefinitions)
+    found: list[RenderedObject] = []
+    changed = set[FluxReference]()
+    for node in tree.nodes:
+        # Ignore a render whose spec is outdated already, because of an earlier one.
+        if node not in rendered or node.references & changed:
+            continue
+        definitions = _list_definitions([rendered[node]])
+        found += definitions
 
-    # A new spec discards renders, and with them perhaps definitions that were just used.
-    remaining = set(_list_definitions(nodes))
-    discarded = [manifest for manifest in available if manifest not in remaining]
-    outdated = _keep_restorable(discarded, nodes)
+        different = {FluxReference.to(obj) for obj in definitions if _get_content(obj) not in known}
+        redefined = different & tree.outdated
+        counts.update(redefined)
+        changed |= different - tree.defined
+        changed |= {reference for reference in redefined if counts[reference] <= _MAX_REDEFINITIONS}
 
-    tree = replace(tree, nodes=nodes, definitions=definitions, outdated=outdated)
-    if outdated != discarded:
-        # The others are gone for good, so read the specs without them. They only get fewer.
-        return await rebuild(tree)
-    return await admit(tree, SpecReadiness.COMPLETE)
-
-
-def _keep_restorable(
-    definitions: Iterable[RenderedObject], nodes: Iterable[Node]
-) -> list[RenderedObject]:
-    """Keep the definitions whose source, or a source above it, may still be rendered again."""
-    unrendered = {node.source.deployers for node in nodes if node.render is None}
-    return [manifest for manifest in definitions if unrendered & list_ancestors(manifest)]
+    return await _rebuild(replace(tree.with_nodes(rendered), redefinitions=counts), found, changed)
 
 
-def list_ancestors(manifest: RenderedObject) -> set[DeployerChain]:
-    """Return the `deployers` of an object's source, and of each source above that."""
-    chain = manifest.deployers
-    return {chain[:length] for length in range(1, len(chain) + 1)}
+async def add_own_repositories(tree: Tree, references: Sequence[FluxReference]) -> Tree:
+    """Return the tree in which these missing GitRepositories are the planned repository."""
+    return await _rebuild(tree, list(map(make_own_source, references)), set(references))
+
+
+async def _rebuild(
+    tree: Tree, found: Sequence[RenderedObject], changed: Set[FluxReference]
+) -> Tree:
+    """Add definitions, follow the deployers from the roots, and admit each complete spec.
+
+    Args:
+        changed: The deployers with one of these references are read again.
+    """
+    definitions = {manifest.key: manifest for manifest in (*tree.definitions, *found)}
+    tree = replace(tree, definitions=list(definitions.values()))
+
+    reusable = {}
+    for node in tree.nodes:
+        # A waiting node may need an object that it doesn't name, such as an ExternalSecret.
+        needs_reading = found if node.is_waiting else node.references & changed
+        if node.source.deployer and not needs_reading:
+            reusable[node.source.deployer] = node
+
+    nodes = await _follow_deployers(tree, reusable)
+    return await admit(replace(tree, nodes=nodes), SpecReadiness.COMPLETE)
 
 
 def _list_definitions(nodes: Iterable[Node]) -> list[RenderedObject]:
@@ -221,28 +250,29 @@ def _list_definitions(nodes: Iterable[Node]) -> list[RenderedObject]:
     ]
 
 
-def _keep_last(definitions: Iterable[RenderedObject]) -> list[RenderedObject]:
-    """Keep one definition of each object: the last by the depth and the name of its source."""
-    ordered = sorted(definitions, key=lambda manifest: make_sort_key(manifest.deployers))
-    return list({manifest.key: manifest for manifest in ordered}.values())
+def _get_content(manifest: RenderedObject) -> tuple[object, ...]:
+    """Return all parts of a definition that can affect a spec."""
+    return manifest.cluster, manifest.text, manifest.placeholders
 
 
-async def _follow_deployers(old: Tree, definitions: Sequence[RenderedObject]) -> list[Node]:
+async def _follow_deployers(tree: Tree, reusable: Mapping[RenderedObject, Node]) -> list[Node]:
     """Return the nodes that can be reached from the roots, level by level."""
     nodes: list[Node] = []
     followed = set[tuple[str, str]]()
-    level = old.nodes[: len(old.roots)]
+    level = tree.nodes[: len(tree.roots)]
     while level:
         parents = {deployer: node for node in level for deployer in _list_deployers(node)}
         # Equal copies of a deployer are followed once, and different ones each.
         copies = {(deployer.cluster, deployer.text): deployer for deployer in parents}
         deployers = [deployer for key, deployer in copies.items() if key not in followed]
-        children = await _reuse_or_read(old, deployers, definitions)
+        unread = [deployer for deployer in deployers if deployer not in reusable]
+        available = {**reusable, **await _read_specs(tree, unread)}
+        children = {deployer: available[deployer] for deployer in deployers}
 
         # A child that replaces its parent becomes the only child.
         successors: dict[Node, Node] = {}
         for deployer, child in children.items():
-            if _replaces_parent(child.source, parents[deployer].source, old.context):
+            if _replaces_parent(child.source, parents[deployer].source, tree.context):
                 successors.setdefault(parents[deployer], child)
         for node in level:
             title = successors[node].source.title if node in successors else ""
@@ -261,56 +291,32 @@ def _list_deployers(node: Node) -> list[RenderedObject]:
     return [manifest for manifest in objects if (manifest.group, manifest.kind) in SPEC_READERS]
 
 
-async def _reuse_or_read(
-    old: Tree, deployers: Sequence[RenderedObject], definitions: Sequence[RenderedObject]
+async def _read_specs(
+    tree: Tree, deployers: Sequence[RenderedObject]
 ) -> dict[RenderedObject, Node]:
-    """Return each deployer's node. Read its spec only if it's new, or a definition has changed."""
-    nodes = {node.source.deployer: node for node in old.nodes}
-    changed = _find_changed_references(old, definitions)
-    unread = [deployer for deployer in deployers if _needs_reading(nodes.get(deployer), changed)]
-    if unread:
-        tools = old.context.tools
-        readings = await tools.cache.get_or_create(
-            digest("specs", _make_cache_key(unread), _make_cache_key(definitions)),
-            lambda: tools.isolation.run(read_deployers, unread, definitions),
-        )
-        settings = old.context.settings_key
-        for deployer, reading in zip(unread, readings, strict=True):
-            source = _make_source(deployer, reading, old.context)
-            node = Node(source, _make_fingerprint(source, settings), reading.references)
-            nodes[deployer] = _choose_node(nodes[deployer], node) if deployer in nodes else node
-    return {deployer: nodes[deployer] for deployer in deployers}
+    """Return a new, waiting node for each deployer."""
+    if not deployers:
+        return {}
+    tools = tree.context.tools
+    readings = await tools.cache.get_or_create(
+        digest("specs", _make_cache_key(deployers), _make_cache_key(tree.definitions)),
+        lambda: tools.isolation.run(read_deployers, deployers, tree.definitions),
+    )
+
+    settings = tree.context.settings_key
+    nodes = {}
+    for deployer, reading in zip(deployers, readings, strict=True):
+        source = _make_source(deployer, reading, tree.context)
+        nodes[deployer] = Node(source, _make_fingerprint(source, settings), reading.references)
+    return nodes
 
 
-def _find_changed_references(
-    old: Tree, definitions: Sequence[RenderedObject]
-) -> set[FluxReference]:
-    """Return the references to the definitions that were added, edited or removed."""
-    changed = set(old.definitions).symmetric_difference(definitions)
-    references = {reference for manifest in changed for reference in list_references_to(manifest)}
-    # A deployer that was followed into this repository stays there, even if that reveals the real
-    # GitRepository. With a mirror's URL, for example, it would lose the render that defines it.
-    return references - old.defined.intersection(old.own_repositories)
-
-
-def _needs_reading(node: Node | None, changed: Set[FluxReference]) -> bool:
-    if node is None:
-        return True
-    # An incomplete spec may need an object that it doesn't name, such as an ArtifactGenerator.
-    return bool(changed if node.is_waiting else changed & node.references)
-
-
-def _choose_node(old: Node, new: Node) -> Node:
-    """Return the node of a deployer that was read again. It keeps its render if that's valid."""
-    is_same = old.fingerprint == new.fingerprint and old.source.rules == new.source.rules
-    # The inputs of an unreadable spec are estimated from the definitions, so they may be outdated.
-    if is_same and new.readiness is not SpecReadiness.UNREADABLE:
-        return replace(old, references=new.references)
-
-    discarded_renders = old.discarded_renders + (old.render is not None)
-    if discarded_renders > _MAX_DISCARDED_RENDERS:
-        return replace(old, is_unsettled=True)
-    return replace(new, discarded_renders=discarded_renders)
+def _make_cache_key(objects: Iterable[RenderedObject]) -> list[tuple[object, ...]]:
+    """Besides the YAML, a spec depends on each object's placeholders and direct deployer."""
+    return [
+        (manifest.cluster, manifest.text, manifest.deployed_by, encode(manifest.placeholders))
+        for manifest in objects
+    ]
 
 
 def _make_source(
@@ -335,14 +341,6 @@ def _make_fingerprint(source: ObjectSource, context_settings: str) -> str:
         deployer_text = source.deployer.text if source.deployer else None
         definition = encode((source.spec.identity, deployer_text))
     return digest("node", context_settings, *source.key, definition, source.inputs.settings)
-
-
-def _make_cache_key(objects: Iterable[RenderedObject]) -> list[tuple[object, ...]]:
-    """Besides the YAML, a spec depends on each object's placeholders and direct deployer."""
-    return [
-        (manifest.cluster, manifest.text, manifest.deployed_by, encode(manifest.placeholders))
-        for manifest in objects
-    ]
 
 
 def _replaces_parent(child: ObjectSource, parent: ObjectSource, context: RenderContext) -> bool:
