@@ -763,3 +763,51 @@ LATE_DEFINITIONS = {
 @pytest.mark.parametrize("layout", LATE_DEFINITIONS)
 async def test_a_late_definition_hides_no_change(planner: Planner, layout: str) -> None:
     await assert_edit_is_shown(planner, LATE_DEFINITIONS[layout], "web/edited.yaml")
+
+
+@pytest.mark.parametrize("directory", ["cluster", "config"])
+@pytest.mark.parametrize("repository", ["flux-system", "elsewhere"])
+async def test_the_generator_of_an_artifact_is_found(
+    planner: Planner, directory: str, repository: str
+) -> None:
+    generator = manifest(
+        "ArtifactGenerator",
+        "generator",
+        sources=[{"alias": "git", "kind": "GitRepository", "name": repository}],
+        artifacts=[{"name": "fleet", "copy": [{"from": "@git/apps/**", "to": "@artifact/"}]}],
+    )
+    files = {
+        ROOT: from_source("web", "web", "ExternalArtifact") + flux("config") + flux("sources"),
+        f"{directory}/generator.yaml": generator,
+        "sources/git.yaml": manifest("GitRepository", "elsewhere", url=URL),
+    }
+    await assert_edit_is_shown(planner, files, "apps/web/edited.yaml")
+
+
+async def test_an_artifact_from_an_undefined_repository_may_have_the_copied_files(
+    planner: Planner,
+) -> None:
+    generator = manifest(
+        "ArtifactGenerator",
+        "generator",
+        sources=[{"alias": "git", "kind": "GitRepository", "name": "undefined"}],
+        artifacts=[{"name": "fleet", "copy": [{"from": "@git/apps/**", "to": "@artifact/"}]}],
+    )
+    files = {ROOT: from_source("web", "web", "ExternalArtifact") + generator}
+    done = await planner.commit(files, {"apps/web/new.yaml": manifest("ConfigMap", "new")})
+    assert done.results[0].has_changes is None
+
+
+async def test_a_late_external_secret_reaches_the_users_of_its_target(planner: Planner) -> None:
+    secret = (
+        "apiVersion: external-secrets.io/v1\nkind: ExternalSecret\nmetadata: {name: fetcher}\n"
+        "spec: {target: {name: vars}, dataFrom: [{extract: {key: old}}]}"
+    )
+    files = {
+        ROOT: flux("web", postBuild={"substituteFrom": [{"kind": "Secret", "name": "vars"}]})
+        + flux("config", postBuild=substitute_from("absent")),
+        "config/secret.yaml": secret,
+        "web/web.yaml": manifest("ConfigMap", "web", data={"a": "${A}"}),
+    }
+    done = await planner.commit(files, {"config/secret.yaml": secret.replace("old", "new")})
+    assert Reason.HIDDEN_VALUE in dict(list_reasons(done))

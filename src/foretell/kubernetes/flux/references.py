@@ -7,10 +7,12 @@ instead.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Self
+from itertools import product
+from pathlib import PurePosixPath
+from typing import Any, Self
 
 from foretell.errors import ForetellError
 from foretell.kubernetes.flux.resolver import (
@@ -25,7 +27,7 @@ from foretell.text.nested import find_maps, find_strings, get_field, get_map, ge
 
 SECRET_KINDS = ("Secret", "SealedSecret", "ExternalSecret")
 """The kinds that are a Secret, or from which a controller creates one."""
-_REFERENCED_KIND_SUFFIXES = ("ConfigMap", "Secret", "Repository", "HelmChart")
+_REFERENCED_KIND_SUFFIXES = ("ConfigMap", "Secret", "Repository", "HelmChart", "ExternalArtifact")
 _INPUT_PROVIDER = "ResourceSetInputProvider"
 _ANY_NAME = ""
 """Stands for the objects that a label selector matches."""
@@ -62,20 +64,31 @@ class FluxReference:
 
     @classmethod
     def to(cls, referent: RenderedObject) -> Self:
-        """Return the reference to an object. A SealedSecret or ExternalSecret is a Secret.
-
-        Unlike `data.py`, this uses an ExternalSecret's own name, even if `target.name` differs.
-        """
+        """Return the reference to an object. A SealedSecret or ExternalSecret is a Secret."""
         kind = "Secret" if referent.kind.endswith("Secret") else referent.kind
         return cls(referent.cluster, kind, referent.namespace, referent.name)
 
 
 def list_references_to(referent: RenderedObject) -> list[FluxReference]:
-    """Return all references that may lead to an object, including that of a selector."""
+    """Return all references that may lead to an object, or to those created from it."""
     reference = FluxReference.to(referent)
     if referent.kind == _INPUT_PROVIDER:
         return [reference, replace(reference, name=_ANY_NAME)]
+    if referent.kind == "ExternalSecret" and (
+        name := get_field(referent.value, "spec", "target", "name")
+    ):
+        return [reference, replace(reference, name=str(name))]
+    if referent.kind == "ArtifactGenerator":
+        names = (
+            str(artifact.get("name")) for artifact in get_maps(referent.value, "spec", "artifacts")
+        )
+        return [replace(reference, kind="ExternalArtifact", name=name) for name in names]
     return [reference]
+
+
+def collect_references_to(referents: Iterable[RenderedObject]) -> frozenset[FluxReference]:
+    """Return all references that may lead to one of the objects."""
+    return frozenset(reference for obj in referents for reference in list_references_to(obj))
 
 
 def make_own_source(reference: FluxReference) -> RenderedObject:
@@ -104,7 +117,8 @@ def list_references(
     direct = list(_list_direct_references(deployer))
     indirect: list[FluxReference] = []
     for source in objects:
-        if source.kind in ("HelmChart", "GitRepository") and FluxReference.to(source) in direct:
+        names_others = source.kind in ("ArtifactGenerator", "GitRepository", "HelmChart")
+        if names_others and any(reference in direct for reference in list_references_to(source)):
             indirect += _list_direct_references(source)
     return direct + indirect
 
@@ -153,9 +167,33 @@ def list_paths(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> l
     directory = spec.get("chart") or spec.get("path") or "."
     names = list(find_strings([directory, spec.get("valuesFiles")]))
     names += (f"{directory}/{name}" for name in find_strings(spec.get("components")))
+    if source.get("kind") == "ExternalArtifact":
+        names += _list_copied_paths(str(source.get("name")), names, objects)
     paths = [GitPath(path) for path in sorted(set(map(normalize_path, names)) - {"."})]
     if normalize_path(str(directory)) == ".":
         with suppress(ForetellError):
             resolver = ReferenceResolver(objects, deployer.namespace)
             paths.append(resolver.guess_top_directory(Fields(source)))
     return paths
+
+
+def _list_copied_paths(
+    name: str, paths: Sequence[str], objects: Sequence[RenderedObject]
+) -> list[str]:
+    """Return the paths in git that an ArtifactGenerator may copy to these paths of an artifact."""
+    copies: list[Mapping[str, Any]] = []
+    for generator in objects:
+        for artifact in get_maps(generator.value, "spec", "artifacts"):
+            if artifact.get("name") == name:
+                copies += get_maps(artifact, "copy")
+
+    origins = []
+    for copy, path in product(copies, paths):
+        origin = str(copy.get("from")).partition("/")[2]  # `apps/**` in `@repo/apps/**`
+        target = PurePosixPath(normalize_path(str(copy.get("to")).removeprefix("@artifact")))
+        used = PurePosixPath(normalize_path(path))
+        if used.is_relative_to(target) and origin.endswith("**"):
+            origins.append(origin.removesuffix("**") + str(used.relative_to(target)))
+        elif used.is_relative_to(target) or target.is_relative_to(used):
+            origins.append(origin)
+    return origins

@@ -16,7 +16,11 @@ from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.findings.surroundings import LookupKey
-from foretell.kubernetes.flux.references import FluxReference, can_be_referenced, list_references_to
+from foretell.kubernetes.flux.references import (
+    FluxReference,
+    can_be_referenced,
+    collect_references_to,
+)
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.compare.application_names import APPLICATION_KINDS
 from foretell.kubernetes.gitops.pairs import list_objects
@@ -171,7 +175,7 @@ async def _select_referring_deployers(state: WalkState) -> Reasons:
     """The Flux deployers that name a changed object, and the sources that may have one."""
     # A complete spec has the content of its definitions, so editing one makes it unpaired. An
     # incomplete one has to be matched by name.
-    changed = _list_references(state.changed_objects)
+    changed = collect_references_to(state.changed_objects)
     referring = [node for node in state.nodes if node.is_incomplete and node.references & changed]
 
     # In HelmRelease -> HelmChart -> HelmRepository, the release never names the edited repository.
@@ -181,7 +185,7 @@ async def _select_referring_deployers(state: WalkState) -> Reasons:
         for chart in tree.definitions
         if chart.kind == "HelmChart" and _read_source_ref(chart) in changed
     ]
-    references = _list_references(filter(can_be_referenced, (*state.changed_objects, *charts)))
+    references = collect_references_to(filter(can_be_referenced, (*state.changed_objects, *charts)))
     parents = []
     for cluster, in_cluster in _group_by_cluster(references).items():
         parents += await state.search(partial(may_refer_to_any, in_cluster), cluster)
@@ -215,10 +219,6 @@ async def _select_whole_applications(state: WalkState) -> Reasons:
     affected = {applications[node] for node in state.affected}
     nodes = [node for node in state.nodes if applications[node] in affected]
     return with_reason(nodes, RenderReason.RULES)
-
-
-def _list_references(objects: Iterable[RenderedObject]) -> set[FluxReference]:
-    return {reference for manifest in objects for reference in list_references_to(manifest)}
 
 
 def _group_by_cluster(references: Iterable[FluxReference]) -> dict[str, list[FluxReference]]:

@@ -31,6 +31,7 @@ from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.flux.references import (
     FluxReference,
     can_be_referenced,
+    collect_references_to,
     is_own_source,
     make_own_source,
 )
@@ -148,7 +149,7 @@ class Tree:
     @cached_property
     def defined(self) -> frozenset[FluxReference]:
         """The references that lead to a definition."""
-        return frozenset(map(FluxReference.to, self.definitions))
+        return collect_references_to(self.definitions)
 
     @cached_property
     def by_deployers(self) -> dict[DeployerChain, Node]:
@@ -158,8 +159,8 @@ class Tree:
     def outdated(self) -> frozenset[FluxReference]:
         """The references that lead to a definition which no render of this tree has."""
         current = set(map(_get_content, _list_definitions(self.nodes)))
-        return frozenset(
-            FluxReference.to(manifest)
+        return collect_references_to(
+            manifest
             for manifest in self.definitions
             if _get_content(manifest) not in current and not is_own_source(manifest)
         )
@@ -207,7 +208,9 @@ async def add_renders(tree: Tree, rendered: Mapping[Node, Node]) -> Tree:
         definitions = _list_definitions([rendered[node]])
         found += definitions
 
-        different = {FluxReference.to(obj) for obj in definitions if _get_content(obj) not in known}
+        different = collect_references_to(
+            obj for obj in definitions if _get_content(obj) not in known
+        )
         redefined = different & tree.outdated
         counts.update(redefined)
         changed |= different - tree.defined
@@ -234,7 +237,7 @@ async def _rebuild(
 
     reusable = {}
     for node in tree.nodes:
-        # A waiting node may need an object that it doesn't name, such as an ExternalSecret.
+        # A waiting node has no render to lose, so it always gets the latest definitions.
         needs_reading = found if node.is_waiting else node.references & changed
         if node.source.deployer and not needs_reading:
             reusable[node.source.deployer] = node

@@ -150,6 +150,8 @@ def _may_provide(source: TokenIndex, reference: FluxReference) -> bool:
         # A chart may create it: that of the source, or that of a HelmRelease in the source.
         words = ("ConfigMap", "configMapGenerator", "sourceRef", "chartRef")
         return source.inputs.has_remote_charts or any(map(source.mentions, words))
+    if reference.kind == "ExternalArtifact":
+        return source.mentions("ArtifactGenerator")
     # Every HelmRelease names its HelmRepository, but only the definition has this API group.
     return source.mentions(reference.kind, "source.toolkit")
 
