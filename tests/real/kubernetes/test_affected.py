@@ -811,3 +811,15 @@ async def test_a_late_external_secret_reaches_the_users_of_its_target(planner: P
     }
     done = await planner.commit(files, {"config/secret.yaml": secret.replace("old", "new")})
     assert Reason.HIDDEN_VALUE in dict(list_reasons(done))
+
+
+async def test_an_unreadable_resource_set_may_read_a_path_in_json(planner: Planner) -> None:
+    template = flux("web")
+    assert '"path": "web"' in template
+    resource_set = manifest(
+        "ResourceSet", "set", inputsFrom=[{"name": "x"}], resourcesTemplate=template
+    )
+    done = await planner.commit(
+        {ROOT: resource_set}, {"web/new.yaml": manifest("ConfigMap", "new")}
+    )
+    assert done.results[0].has_changes is None

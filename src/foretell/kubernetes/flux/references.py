@@ -34,7 +34,7 @@ _ANY_NAME = ""
 _FIELDS_WITHOUT_REFERENCES = ("values", "patches", "postRenderers", "healthChecks", "dependsOn")
 _PATH_IN_TEMPLATE = re.compile(
     r"""
-    \b(?:path|chart):[ ]["']?+
+    \b(?:path|chart)\\?"?:[ ]?+\\?["']?+  # a key in YAML, or in JSON whose quotes may be escaped
     (?P<path>[\w./-]*+)    # `./apps/` in `path: ./apps/<< inputs.name >>`
     (?P<variable>[<$]?)    # the start of `<<` or `${`
     """,
