@@ -12,10 +12,13 @@ One loop renders the sources that *selectors* return, until they return nothing 
 is skipped then has the same spec and files on both sides, and its words show no object that the
 plan needs. See ADR 66 for the design, and ADR 23 for the limits of searching for words.
 
+Start reading with these, in this order:
+
     loop.py         `walk_sources`, the only code that advances the state
     selectors.py    all reasons to render a source. Those for the checks are in `related.py`
     state.py        the read-only view that selectors get
     tree.py         the sources of one side, which follow from the renders so far
+    definitions.py  the ConfigMaps, Secrets and Flux sources that their specs depend on
 
 The other modules each compute one thing, and keep no state:
 

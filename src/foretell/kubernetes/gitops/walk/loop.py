@@ -3,8 +3,8 @@
 It terminates because each of its steps is bounded (ADR 66):
 
     select          only adds a source, or upgrades it to affected
-    render          happens once for each node. `tree.py` limits how often a definition changes,
-                    and `gitops/render.py` limits the depth
+    render          happens once for each node. Below the same parent, a deployer gets a new node
+                    only for a new version in `definitions.py`. Those and the depth are limited
     stop waiting    admits a node, or defines a missing GitRepository
     start over      happens at most `_MAX_RESTARTS` times
 """
@@ -182,7 +182,9 @@ async def _with_render(tree: Tree, node: Node, render: Render) -> Node:
     hidden = Inputs()
     if tree.finder:
         inspector = SourceInspector(tree.finder, tree.context)
-        hidden = await find_hidden_inputs(inspector, render, node.deploying_chart, tree.definitions)
+        hidden = await find_hidden_inputs(
+            inspector, render, node.deploying_chart, tree.definitions.objects
+        )
     return replace(
         node, render=render, inputs=node.inputs | hidden, has_hidden_inputs=bool(hidden.paths)
     )

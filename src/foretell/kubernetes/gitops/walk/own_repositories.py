@@ -63,7 +63,7 @@ def _find_missing_repositories(tree: Tree) -> dict[FluxReference, list[RenderedO
     """Map each undefined GitRepository to the deployers that wait for it."""
     missing = defaultdict[FluxReference, list[RenderedObject]](list)
     for node in tree.waiting:
-        for reference in node.references - tree.defined:
+        for reference in node.references - tree.definitions.references:
             if reference.kind == "GitRepository" and node.source.deployer:
                 missing[reference].append(node.source.deployer)
     return missing

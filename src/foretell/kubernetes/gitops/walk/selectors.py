@@ -115,7 +115,7 @@ async def _select_parents_of_local_sources(state: WalkState) -> Reasons:
 
     nodes = await state.search(partial(may_deploy_files, await state.finder.list_charts()))
     for tree in trees:
-        repository = list_repository_names(tree.context.config, tree.definitions)
+        repository = list_repository_names(tree.context.config, tree.definitions.objects)
         nodes += await state.search(partial(may_have_deploying_chart, repository))
     nodes += (node for node in state.skipped if node.deploying_chart)
     return with_reason(nodes, RenderReason.DEPLOYS_FILES)
@@ -127,7 +127,7 @@ async def _select_missing_definitions(state: WalkState) -> Reasons:
     for tree in state.trees:
         for node in tree.nodes:
             missing |= node.references & tree.outdated
-            references = node.references - tree.defined
+            references = node.references - tree.definitions.references
             if node.is_waiting:
                 # A Secret is only worth the search once the deployer that uses it is selected.
                 missing |= {reference for reference in references if reference.kind != "Secret"}
@@ -182,7 +182,7 @@ async def _select_referring_deployers(state: WalkState) -> Reasons:
     charts = [
         chart
         for tree in state.trees
-        for chart in tree.definitions
+        for chart in tree.definitions.objects
         if chart.kind == "HelmChart" and _read_source_ref(chart) in changed
     ]
     references = collect_references_to(filter(can_be_referenced, (*state.changed_objects, *charts)))

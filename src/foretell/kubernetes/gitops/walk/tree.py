@@ -10,18 +10,12 @@ ConfigMaps, Secrets and Flux sources from anywhere in the tree.
 Until `config` is rendered, the spec of `web` is incomplete, so `web` *waits*: it can't be selected
 or rendered. If no source seems to have `vars`, the loop *admits* `web` without it.
 
-If `vars` appears later, `web` gets another spec. It's then a new node without a render, and its
-former descendants are no longer part of the tree.
-
-Definitions are never removed. Otherwise, a Kustomization that deploys its own `substituteFrom`
-ConfigMap would lose it each time that it's found. One whose render has left the tree is *outdated*.
-If it differs when it's rendered again, its users get another spec too. A mere duplicate of a
-definition changes no admitted node.
+If `vars` appears or changes later, `web` is read again. It's then a new node without a render, and
+its former descendants are no longer part of the tree.
 """
 
 import posixpath
-from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import IntEnum, auto
 from functools import cached_property
@@ -30,13 +24,11 @@ from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.flux.references import (
     FluxReference,
-    can_be_referenced,
-    collect_references_to,
-    is_own_source,
     make_own_source,
 )
-from foretell.kubernetes.gitops.pairs import ObjectSource, Render
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render, list_objects
 from foretell.kubernetes.gitops.readers import SPEC_READERS, DeployerReading, read_deployers
+from foretell.kubernetes.gitops.walk.definitions import Definitions
 from foretell.kubernetes.gitops.walk.deploying_charts import (
     ChartValues,
     DeployingChart,
@@ -56,8 +48,6 @@ from foretell.model.sides import Sides
 
 MAX_INPUT_BYTES = 512 * 1024**2
 """The limit for the `Inputs` of a tree. They're kept outside the sandbox's memory limit."""
-_MAX_REDEFINITIONS = 5
-"""Ends cycles, such as a ConfigMap with `A: ${A}x` that its own Kustomization substitutes from."""
 
 
 class SpecReadiness(IntEnum):
@@ -127,16 +117,13 @@ class Tree:
         finder: None if the changed files are unknown.
         roots: The sources that the target's config names.
         nodes: Level by level, starting with those of the roots.
-        definitions: The version of each definition that was found last.
-        redefinitions: How often an outdated definition has been replaced by a different one.
     """
 
     context: RenderContext
     finder: InputFinder | None
     roots: Sequence[ObjectSource]
     nodes: Sequence[Node]
-    definitions: Sequence[RenderedObject] = ()
-    redefinitions: Mapping[FluxReference, int] = field(default_factory=dict)
+    definitions: Definitions = field(default_factory=Definitions)
 
     @cached_property
     def admitted(self) -> list[Node]:
@@ -147,32 +134,20 @@ class Tree:
         return [node for node in self.nodes if node.is_waiting]
 
     @cached_property
-    def defined(self) -> frozenset[FluxReference]:
-        """The references that lead to a definition."""
-        return collect_references_to(self.definitions)
-
-    @cached_property
     def by_deployers(self) -> dict[DeployerChain, Node]:
         return {node.source.deployers: node for node in self.nodes}
 
     @cached_property
     def outdated(self) -> frozenset[FluxReference]:
         """The references that lead to a definition which no render of this tree has."""
-        current = set(map(_get_content, _list_definitions(self.nodes)))
-        return collect_references_to(
-            manifest
-            for manifest in self.definitions
-            if _get_content(manifest) not in current and not is_own_source(manifest)
-        )
+        renders = (node.render for node in self.nodes if node.render)
+        return self.definitions.find_outdated(list_objects(renders))
 
     @property
     def has_outdated_renders(self) -> bool:
         """Whether a render has used a definition that was lost, or that keeps changing."""
         used = {reference for node in self.nodes if node.render for reference in node.references}
-        is_unsettled = any(
-            self.redefinitions.get(reference, 0) > _MAX_REDEFINITIONS for reference in used
-        )
-        return is_unsettled or bool(used & self.outdated)
+        return self.definitions.exceed_limit(used) or bool(used & self.outdated)
 
     def with_nodes(self, replacements: Mapping[Node, Node]) -> "Tree":
         """Return a copy in which some nodes are replaced."""
@@ -197,65 +172,35 @@ async def add_renders(tree: Tree, rendered: Mapping[Node, Node]) -> Tree:
     if not tree.context.config.follow:
         return tree.with_nodes(rendered)
 
-    known = set(map(_get_content, tree.definitions))
-    counts = Counter(tree.redefinitions)
-    found: list[RenderedObject] = []
-    changed = set[FluxReference]()
+    definitions = tree.definitions
     for node in tree.nodes:
         # Ignore a render whose spec is outdated already, because of an earlier one.
-        if node not in rendered or node.references & changed:
-            continue
-        definitions = _list_definitions([rendered[node]])
-        found += definitions
-
-        different = collect_references_to(
-            obj for obj in definitions if _get_content(obj) not in known
-        )
-        redefined = different & tree.outdated
-        counts.update(redefined)
-        changed |= different - tree.defined
-        changed |= {reference for reference in redefined if counts[reference] <= _MAX_REDEFINITIONS}
-
-    return await _rebuild(replace(tree.with_nodes(rendered), redefinitions=counts), found, changed)
+        is_valid = not definitions.have_changed(node.references, since=tree.definitions)
+        if node in rendered and is_valid:
+            definitions = definitions.add(rendered[node].result.objects, tree.outdated)
+    return await _rebuild(tree.with_nodes(rendered), definitions)
 
 
 async def add_own_repositories(tree: Tree, references: Sequence[FluxReference]) -> Tree:
     """Return the tree in which these missing GitRepositories are the planned repository."""
-    return await _rebuild(tree, list(map(make_own_source, references)), set(references))
+    definitions = tree.definitions.add(map(make_own_source, references), tree.outdated)
+    return await _rebuild(tree, definitions)
 
 
-async def _rebuild(
-    tree: Tree, found: Sequence[RenderedObject], changed: Set[FluxReference]
-) -> Tree:
-    """Add definitions, follow the deployers from the roots, and admit each complete spec.
-
-    Args:
-        changed: The deployers with one of these references are read again.
-    """
-    definitions = {manifest.key: manifest for manifest in (*tree.definitions, *found)}
-    tree = replace(tree, definitions=list(definitions.values()))
-
+async def _rebuild(tree: Tree, definitions: Definitions) -> Tree:
+    """Follow the deployers from the roots with these definitions, and admit each complete spec."""
     reusable = {}
     for node in tree.nodes:
-        # A waiting node has no render to lose, so it always gets the latest definitions.
-        needs_reading = found if node.is_waiting else node.references & changed
-        if node.source.deployer and not needs_reading:
+        if node.is_waiting:  # it has no render to lose, so even a duplicate counts
+            is_valid = definitions is tree.definitions
+        else:
+            is_valid = not definitions.have_changed(node.references, since=tree.definitions)
+        if node.source.deployer and is_valid:
             reusable[node.source.deployer] = node
 
+    tree = replace(tree, definitions=definitions)
     nodes = await _follow_deployers(tree, reusable)
     return await admit(replace(tree, nodes=nodes), SpecReadiness.COMPLETE)
-
-
-def _list_definitions(nodes: Iterable[Node]) -> list[RenderedObject]:
-    renders = (node.render for node in nodes if node.render)
-    return [
-        manifest for render in renders for manifest in render.objects if can_be_referenced(manifest)
-    ]
-
-
-def _get_content(manifest: RenderedObject) -> tuple[object, ...]:
-    """Return all parts of a definition that can affect a spec."""
-    return manifest.cluster, manifest.text, manifest.placeholders
 
 
 async def _follow_deployers(tree: Tree, reusable: Mapping[RenderedObject, Node]) -> list[Node]:
@@ -302,8 +247,8 @@ async def _read_specs(
         return {}
     tools = tree.context.tools
     readings = await tools.cache.get_or_create(
-        digest("specs", _make_cache_key(deployers), _make_cache_key(tree.definitions)),
-        lambda: tools.isolation.run(read_deployers, deployers, tree.definitions),
+        digest("specs", _make_cache_key(deployers), _make_cache_key(tree.definitions.objects)),
+        lambda: tools.isolation.run(read_deployers, deployers, tree.definitions.objects),
     )
 
     settings = tree.context.settings_key
@@ -401,7 +346,7 @@ async def _find_inputs(tree: Tree, nodes: Sequence[Node]) -> dict[Node, Inputs]:
     inputs = {}
     size_bytes = sum(node.inputs.estimate_bytes() for node in tree.nodes)
     for node in nodes:
-        inputs[node] = await find_source_inputs(inspector, node.source, tree.definitions)
+        inputs[node] = await find_source_inputs(inspector, node.source, tree.definitions.objects)
         size_bytes += inputs[node].estimate_bytes()
         if size_bytes > MAX_INPUT_BYTES:
             raise AgentRejected(
@@ -422,7 +367,7 @@ async def _find_deploying_charts(
     }
     if not (charts and context.config.follow):
         return {}
-    repository = list_repository_names(context.config, tree.definitions)
+    repository = list_repository_names(context.config, tree.definitions.objects)
     return await context.tools.isolation.run(
         find_deploying_charts, context.root, charts, repository
     )
