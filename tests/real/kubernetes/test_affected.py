@@ -740,8 +740,40 @@ async def assert_edit_is_shown(planner: Planner, files: Files, path: str) -> Non
     assert Reason.UNSUPPORTED not in dict(list_reasons(done))
 
 
+def generate_artifact(name: str, repository: str) -> str:
+    """Return an ArtifactGenerator that copies `apps/` of a GitRepository."""
+    return manifest(
+        "ArtifactGenerator",
+        "generator",
+        sources=[{"alias": "git", "kind": "GitRepository", "name": repository}],
+        artifacts=[{"name": name, "copy": [{"from": "@git/apps/**", "to": "@artifact/"}]}],
+    )
+
+
+def external_secret(name: str, target: str) -> str:
+    return (
+        "---\napiVersion: external-secrets.io/v1\nkind: ExternalSecret\n"
+        f"metadata:\n  name: {name}\n"
+        f"spec:\n  target: {{name: {target}}}\n  dataFrom: [extract: {{key: old}}]\n"
+    )
+
+
+def with_variables(name: str, secret: str, config_map: str = "absent") -> str:
+    references = [
+        {"kind": "Secret", "name": secret, "optional": True},
+        {"kind": "ConfigMap", "name": config_map, "optional": True},
+    ]
+    return flux(name, postBuild={"substitute": {"UNUSED": "x"}, "substituteFrom": references})
+
+
 FLEET_REPOSITORY = manifest("GitRepository", "fleet", url=URL)
 LATE_DEFINITIONS = {
+    "an artifact uses the undefined repository too": {
+        ROOT: from_source("web", "web")
+        + generate_artifact("fleet", "fleet")
+        + from_source("a", "a", "ExternalArtifact")
+        + from_source("b", "b", "ExternalArtifact")
+    },
     "a child defines the repository of the bootstrap": {
         ROOT: from_source("self", "cluster") + flux("web"),
         "web/git.yaml": FLEET_REPOSITORY,
@@ -770,12 +802,7 @@ async def test_a_late_definition_hides_no_change(planner: Planner, layout: str) 
 async def test_the_generator_of_an_artifact_is_found(
     planner: Planner, directory: str, repository: str
 ) -> None:
-    generator = manifest(
-        "ArtifactGenerator",
-        "generator",
-        sources=[{"alias": "git", "kind": "GitRepository", "name": repository}],
-        artifacts=[{"name": "fleet", "copy": [{"from": "@git/apps/**", "to": "@artifact/"}]}],
-    )
+    generator = generate_artifact("fleet", repository)
     files = {
         ROOT: from_source("web", "web", "ExternalArtifact") + flux("config") + flux("sources"),
         f"{directory}/generator.yaml": generator,
@@ -787,22 +814,14 @@ async def test_the_generator_of_an_artifact_is_found(
 async def test_an_artifact_from_an_undefined_repository_may_have_the_copied_files(
     planner: Planner,
 ) -> None:
-    generator = manifest(
-        "ArtifactGenerator",
-        "generator",
-        sources=[{"alias": "git", "kind": "GitRepository", "name": "undefined"}],
-        artifacts=[{"name": "fleet", "copy": [{"from": "@git/apps/**", "to": "@artifact/"}]}],
-    )
+    generator = generate_artifact("fleet", "undefined")
     files = {ROOT: from_source("web", "web", "ExternalArtifact") + generator}
     done = await planner.commit(files, {"apps/web/new.yaml": manifest("ConfigMap", "new")})
     assert done.results[0].has_changes is None
 
 
 async def test_a_late_external_secret_reaches_the_users_of_its_target(planner: Planner) -> None:
-    secret = (
-        "apiVersion: external-secrets.io/v1\nkind: ExternalSecret\nmetadata: {name: fetcher}\n"
-        "spec: {target: {name: vars}, dataFrom: [{extract: {key: old}}]}"
-    )
+    secret = external_secret("fetcher", "vars")
     files = {
         ROOT: flux("web", postBuild={"substituteFrom": [{"kind": "Secret", "name": "vars"}]})
         + flux("config", postBuild=substitute_from("absent")),

@@ -9,7 +9,6 @@ Its URL is then unknown. If `apps/web` exists here, `fleet` is probably this rep
 follows the path and records the guess. Users confirm it by listing the name in `repoAliases`.
 """
 
-from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -60,12 +59,17 @@ def list_unconfirmed_repositories(state: WalkState) -> frozenset[str]:
 
 
 def _find_missing_repositories(tree: Tree) -> dict[FluxReference, list[RenderedObject]]:
-    """Map each undefined GitRepository to the deployers that wait for it."""
-    missing = defaultdict[FluxReference, list[RenderedObject]](list)
+    """Map each undefined GitRepository that is waited for to the deployers with paths in it."""
+    missing: dict[FluxReference, list[RenderedObject]] = {}
     for node in tree.waiting:
+        deployer = node.source.deployer
+        # The paths in an ExternalArtifact needn't be those in git.
+        uses_artifact = any(reference.kind == "ExternalArtifact" for reference in node.references)
         for reference in node.references - tree.definitions.references:
-            if reference.kind == "GitRepository" and node.source.deployer:
-                missing[reference].append(node.source.deployer)
+            if reference.kind == "GitRepository":
+                deployers = missing.setdefault(reference, [])
+                if deployer and not uses_artifact:
+                    deployers.append(deployer)
     return missing
 
 
@@ -93,7 +97,7 @@ def _has_enough_paths(root: Path, deployers: Sequence[RenderedObject]) -> bool:
         directories = (join_without_links(root, path) for path in _list_subdirectories(deployer))
         if any(directory and any(directory.glob("**/*.y*ml")) for directory in directories):
             matching += 1
-    return matching >= _MIN_SHARE_OF_EXISTING_PATHS * len(deployers)
+    return matching > 0 and matching >= _MIN_SHARE_OF_EXISTING_PATHS * len(deployers)
 
 
 def _list_subdirectories(deployer: RenderedObject) -> list[str]:
