@@ -768,6 +768,16 @@ def with_variables(name: str, secret: str, config_map: str = "absent") -> str:
 
 FLEET_REPOSITORY = manifest("GitRepository", "fleet", url=URL)
 LATE_DEFINITIONS = {
+    "a variable renames an external secret": {
+        ROOT: with_variables("web", "db", "vars"),
+        "web/vars.yaml": manifest("ConfigMap", "vars", data={"E": "prod"}),
+        "web/secret.yaml": external_secret("db-${E:=dev}", "db"),
+    },
+    "one external secret has two targets": {
+        ROOT: with_variables("web", "a") + with_variables("api", "b"),
+        "web/secret.yaml": external_secret("same", "b"),
+        "api/secret.yaml": external_secret("same", "a"),
+    },
     "an artifact uses the undefined repository too": {
         ROOT: from_source("web", "web")
         + generate_artifact("fleet", "fleet")
@@ -842,3 +852,19 @@ async def test_an_unreadable_resource_set_may_read_a_path_in_json(planner: Plann
         {ROOT: resource_set}, {"web/new.yaml": manifest("ConfigMap", "new")}
     )
     assert done.results[0].has_changes is None
+
+
+async def test_a_secret_is_found_although_an_external_secret_adds_to_it(planner: Planner) -> None:
+    adds_one_key = external_secret("fetcher", "vars").replace(
+        "dataFrom: [extract: {key: old}]", "data: [secretKey: OTHER]"
+    )
+    files = {
+        ROOT: adds_one_key + with_variables("web", "vars") + flux("config"),
+        "config/secret.yaml": manifest("Secret", "vars", stringData={"A": CANARY}),
+        "web/web.yaml": manifest("ConfigMap", "web", data={"a": "${A:=none}"}),
+    }
+    done = await planner.commit(
+        files, {"web/web.yaml": manifest("ConfigMap", "web", data={"a": "none"})}
+    )
+    assert list_changes(done) == ["modify ConfigMap/default/web"]
+    assert_absent(CANARY, repr(done))

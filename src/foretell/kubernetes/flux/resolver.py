@@ -114,7 +114,7 @@ class ReferenceResolver:
     def _resolve_artifact_path(self, reference: Fields, path: str) -> GitPath:
         """Trace a path in an ExternalArtifact back to git, through its ArtifactGenerator."""
         name = reference.get_str("name")
-        for generator in self.objects:
+        for generator in reversed(self.objects):
             key = generator.kind, generator.namespace
             if key != ("ArtifactGenerator", self.namespace) or name not in generator.text:
                 continue

@@ -18,8 +18,8 @@ from functools import cached_property
 from foretell.kubernetes.flux.references import (
     FluxReference,
     can_be_referenced,
-    collect_references_to,
     is_own_source,
+    list_references_to,
 )
 from foretell.kubernetes.sources.objects import RenderedObject
 
@@ -29,35 +29,41 @@ _MAX_VERSIONS = 6
 
 @dataclass(frozen=True, eq=False)
 class Definitions:
-    """The definition of each object that was found last."""
+    """The definition that was found last, for each reference and kind.
 
-    _by_key: Mapping[tuple[str, ...], RenderedObject] = field(default_factory=dict)
+    The kind matters because a reference to a Secret can also lead to an ExternalSecret.
+    """
+
+    _latest: Mapping[tuple[FluxReference, str], RenderedObject] = field(default_factory=dict)
     _versions: Counter[FluxReference] = field(default_factory=Counter)
 
     @cached_property
     def objects(self) -> list[RenderedObject]:
-        return list(self._by_key.values())
+        """The definitions in the order in which they were found."""
+        return list(dict.fromkeys(self._latest.values()))
 
     @cached_property
     def references(self) -> frozenset[FluxReference]:
-        """The references that lead to a definition."""
-        return collect_references_to(self.objects)
+        """The references that name a definition directly, which ends the search for it."""
+        return frozenset(map(FluxReference.to, self.objects))
 
     def add(self, objects: Iterable[RenderedObject], outdated: Set[FluxReference]) -> "Definitions":
         """Return a copy with the definitions among these objects, or `self` if there are none."""
-        found = {manifest.key: manifest for manifest in objects if can_be_referenced(manifest)}
+        found = {
+            (reference, manifest.kind): manifest
+            for manifest in filter(can_be_referenced, objects)
+            for reference in list_references_to(manifest)
+        }
         if not found:
             return self
 
+        kept = dict(self._latest)
         versions = self._versions.copy()
-        for key, new in found.items():
-            old = self._by_key.get(key)
-            if old and _get_content(old) == _get_content(new):
-                continue
-            for reference in collect_references_to([old or new, new]):
-                if reference not in versions or reference in outdated:
-                    versions[reference] += 1
-        return Definitions({**self._by_key, **found}, versions)
+        for (reference, kind), new in found.items():
+            old = kept.pop((reference, kind), None)
+            if old is None or (reference in outdated and _get_content(old) != _get_content(new)):
+                versions[reference] += 1
+        return Definitions(kept | found, versions)
 
     def have_changed(self, references: Iterable[FluxReference], *, since: "Definitions") -> bool:
         """Return whether a reference has a new version. Those beyond the limit are ignored."""
@@ -73,9 +79,9 @@ class Definitions:
     def find_outdated(self, rendered: Iterable[RenderedObject]) -> frozenset[FluxReference]:
         """Return the references to the definitions that the current renders don't have."""
         current = set(map(_get_content, filter(can_be_referenced, rendered)))
-        return collect_references_to(
-            manifest
-            for manifest in self.objects
+        return frozenset(
+            reference
+            for (reference, _), manifest in self._latest.items()
             if _get_content(manifest) not in current and not is_own_source(manifest)
         )
 
