@@ -768,6 +768,16 @@ def with_variables(name: str, secret: str, config_map: str = "absent") -> str:
 
 FLEET_REPOSITORY = manifest("GitRepository", "fleet", url=URL)
 LATE_DEFINITIONS = {
+    "a variable replaces the child that has a definition": {
+        ROOT: flux("b", postBuild=substitute_from("absent"))
+        + flux("a", postBuild=substitute_from("stage"))
+        + flux("web", postBuild=substitute_from("debug")),
+        "b/config.yaml": flux("config"),
+        "config/stage.yaml": manifest("ConfigMap", "stage", data={"E": "prod"}) + flux("x"),
+        "a/stage.yaml": manifest("Kustomization", "stage", path="${E:=dev}", **IN_DEFAULT),
+        "dev/debug.yaml": manifest("ConfigMap", "debug") + flux("z"),
+        "prod/other.yaml": manifest("ConfigMap", "other"),
+    },
     "a variable renames an external secret": {
         ROOT: with_variables("web", "db", "vars"),
         "web/vars.yaml": manifest("ConfigMap", "vars", data={"E": "prod"}),

@@ -67,6 +67,7 @@ class Node:
         fingerprint: A digest of its cluster, deployer's name, spec and config. Nodes with equal
             fingerprints render the same, unless their files differ.
         references: The objects that its Flux deployer refers to.
+        ancestor_references: Those that the deployers above it refer to.
         inputs: The files and settings that it reads. Empty while it waits, or if the changed files
             are unknown.
         has_hidden_inputs: `inputs` includes the files that its unrendered deployers may read.
@@ -77,6 +78,7 @@ class Node:
     source: ObjectSource
     fingerprint: str
     references: frozenset[FluxReference] = frozenset()
+    ancestor_references: frozenset[FluxReference] = frozenset()
     is_waiting: bool = True
     inputs: Inputs = field(default_factory=Inputs)
     has_hidden_inputs: bool = False
@@ -174,9 +176,11 @@ async def add_renders(tree: Tree, rendered: Mapping[Node, Node]) -> Tree:
 
     definitions = tree.definitions
     for node in tree.nodes:
-        # Ignore a render whose spec is outdated already, because of an earlier one.
-        is_valid = not definitions.have_changed(node.references, since=tree.definitions)
-        if node in rendered and is_valid:
+        if node not in rendered:
+            continue
+        # Ignore a render that is about to be discarded, because of an earlier one's definitions.
+        references = node.references | node.ancestor_references
+        if not definitions.have_changed(references, since=tree.definitions):
             definitions = definitions.add(rendered[node].result.objects, tree.outdated)
     return await _rebuild(tree.with_nodes(rendered), definitions)
 
@@ -228,8 +232,10 @@ async def _follow_deployers(tree: Tree, reusable: Mapping[RenderedObject, Node])
 
         level = []
         for deployer, child in children.items():
-            if successors.get(parents[deployer], child) is child:
-                level.append(child)
+            parent = parents[deployer]
+            if successors.get(parent, child) is child:
+                inherited = parent.references | parent.ancestor_references
+                level.append(replace(child, ancestor_references=inherited))
                 followed.add((deployer.cluster, deployer.text))
     return nodes
 
