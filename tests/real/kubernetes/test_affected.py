@@ -853,11 +853,12 @@ async def test_a_late_external_secret_reaches_the_users_of_its_target(planner: P
 
 
 async def test_an_unreadable_resource_set_may_read_a_path_in_json(planner: Planner) -> None:
-    template = flux("web")
+    template = flux("web") + manifest("HelmRelease", "api", values={"ingress": {"path": "/"}})
     assert '"path": "web"' in template
     resource_set = manifest(
         "ResourceSet", "set", inputsFrom=[{"name": "x"}], resourcesTemplate=template
     )
+    assert_unaffected(await planner.commit({ROOT: resource_set}, README))
     done = await planner.commit(
         {ROOT: resource_set}, {"web/new.yaml": manifest("ConfigMap", "new")}
     )

@@ -34,7 +34,10 @@ _ANY_NAME = ""
 _FIELDS_WITHOUT_REFERENCES = ("values", "patches", "postRenderers", "healthChecks", "dependsOn")
 _PATH_IN_TEMPLATE = re.compile(
     r"""
-    \b(?:path|chart)\\?"?:[ ]?+\\?["']?+  # a key in YAML, or in JSON whose quotes may be escaped
+    \b(?:path|chart)
+    (?: :[ ]["']?+         # in YAML
+      | \\?":[ ]?\\?"(?!/) # in JSON, perhaps escaped, but not the `"path": "/"` of an Ingress
+    )
     (?P<path>[\w./-]*+)    # `./apps/` in `path: ./apps/<< inputs.name >>`
     (?P<variable>[<$]?)    # the start of `<<` or `${`
     """,
