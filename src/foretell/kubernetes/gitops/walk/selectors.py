@@ -131,7 +131,8 @@ async def _select_missing_definitions(state: WalkState) -> Reasons:
             if node.is_waiting:
                 # A Secret is only worth the search once the deployer that uses it is selected.
                 missing |= {reference for reference in references if reference.kind != "Secret"}
-            elif node.is_incomplete and state.is_selected(node):
+            elif state.is_selected(node):
+                # Even with a complete spec: an ExternalSecret may only add to a Secret in git.
                 missing |= references
 
     nodes = []
