@@ -17,7 +17,6 @@ from foretell.kubernetes.argocd.application_set import (
 )
 from foretell.kubernetes.argocd.named_paths import list_named_paths
 from foretell.kubernetes.argocd.source import resolve_source, resolve_without_documents
-from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult
@@ -114,18 +113,8 @@ async def _render_templates(
     """Render the Go templates of all jobs as one Helm release."""
     chart = await context.open_chart("goTemplate", go_templates.GO_TEMPLATE_CHART)
     values = await context.tools.isolation.run(go_templates.make_chart_values, jobs)
-    inputs = HelmInputs(
-        chart,
-        release_name="set",
-        namespace="default",
-        kube_version=None,
-        api_versions=(),
-        values=values,
-        timeout=context.config.timeout,
-    )
-
     try:
-        rendered = await context.run_helm(inputs)
+        rendered = await context.run_helper_chart(chart, values)
     except RendererError as error:
         raise RendererError(go_templates.describe_template_error(error.message)) from None
 

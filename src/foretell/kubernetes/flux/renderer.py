@@ -5,7 +5,6 @@ from dataclasses import replace
 from foretell.engine.agent.errors import RendererError
 from foretell.errors import AgentRejected
 from foretell.kubernetes.flux import resource_sets
-from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult
@@ -26,17 +25,8 @@ class ResourceSetRenderer(Renderer[ResourceSet]):
         run_isolated = context.tools.isolation.run
         chart = await context.open_chart("resourceSet", resource_sets.TEMPLATE_CHART)
         values = await run_isolated(resource_sets.make_template_values, source)
-        inputs = HelmInputs(
-            chart,
-            release_name="set",
-            namespace="default",
-            kube_version=None,
-            api_versions=(),
-            values=values,
-            timeout=context.config.timeout,
-        )
         try:
-            output = await context.run_helm(inputs)
+            output = await context.run_helper_chart(chart, values)
         except RendererError as error:
             raise resource_sets.translate_error(error.message) from None
 

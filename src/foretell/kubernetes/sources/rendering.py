@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
 from pathlib import Path
+from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.chart import Chart
@@ -157,6 +158,19 @@ class RenderContext(SourceFetcher):
             digest("chart-content", str(path)), lambda: self.tools.isolation.run(read_chart, path)
         )
         return Chart(name, path, None, info)
+
+    async def run_helper_chart(self, chart: Chart, values: dict[str, Any]) -> HelmOutput:
+        """Render one of Foretell's own charts, which evaluate the Go templates in their values."""
+        inputs = HelmInputs(
+            chart,
+            release_name="set",
+            namespace="default",
+            kube_version=None,
+            api_versions=(),
+            values=values,
+            timeout=self.config.timeout,
+        )
+        return await self.run_helm(inputs)
 
     async def run_helm(self, inputs: HelmInputs) -> HelmOutput:
         """Run `helm template`, cached by its inputs. Raises ChartError, with secrets masked."""
