@@ -36,7 +36,7 @@ _PATH_IN_TEMPLATE = re.compile(
     r"""
     \b(?:path|chart)
     (?: :[ ]["']?+         # in YAML
-      | \\?":[ ]?\\?"(?!/) # in JSON, perhaps escaped, but not the `"path": "/"` of an Ingress
+      | \\?":[ ]?\\?"(?!/) # in JSON, perhaps escaped, but not an absolute path, as of an Ingress
     )
     (?P<path>[\w./-]*+)    # `./apps/` in `path: ./apps/<< inputs.name >>`
     (?P<variable>[<$]?)    # the start of `<<` or `${`
@@ -77,14 +77,12 @@ def list_references_to(referent: RenderedObject) -> list[FluxReference]:
     reference = FluxReference.to(referent)
     if referent.kind == _INPUT_PROVIDER:
         return [reference, replace(reference, name=_ANY_NAME)]
-    if referent.kind == "ExternalSecret" and (
-        name := get_field(referent.value, "spec", "target", "name")
-    ):
-        return [reference, replace(reference, name=str(name))]
+
+    spec = get_map(referent.value, "spec")
+    if referent.kind == "ExternalSecret" and (target := get_field(spec, "target", "name")):
+        return [reference, replace(reference, name=str(target))]
     if referent.kind == "ArtifactGenerator":
-        names = (
-            str(artifact.get("name")) for artifact in get_maps(referent.value, "spec", "artifacts")
-        )
+        names = (str(artifact.get("name")) for artifact in get_maps(spec, "artifacts"))
         return [replace(reference, kind="ExternalArtifact", name=name) for name in names]
     return [reference]
 

@@ -99,9 +99,8 @@ async def _render_pending(state: WalkState) -> WalkState:
     for tree in state.trees:
         size_bytes = sum(node.result.measure_bytes() for node in tree.nodes)
         nodes = [node for node in tree.nodes if node in pending]
-        async for node, render in run_batches(
-            partial(_reuse_or_render, state, tree, renders), nodes
-        ):
+        render_node = partial(_reuse_or_render, state, tree, renders)
+        async for node, render in run_batches(render_node, nodes):
             size_bytes += render.measure_bytes()
             check_render_size(size_bytes)
             renders[_make_render_key(node)] = render

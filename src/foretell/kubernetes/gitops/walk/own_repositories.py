@@ -42,11 +42,10 @@ def list_own_repositories(state: WalkState, tree: Tree) -> list[FluxReference]:
 
     Those are the recognized ones. With `assumes_sources`, a lack of contrary evidence is enough.
     """
+    assumes_sources = state.dispatch.assumes_sources
     references = []
     for reference, deployers in _find_missing_repositories(tree).items():
-        is_assumed = state.dispatch.assumes_sources and not _already_deploys_any_path(
-            tree, deployers
-        )
+        is_assumed = assumes_sources and not _already_deploys_any_path(tree, deployers)
         if is_assumed or reference in state.recognized_repositories:
             references.append(reference)
     return references
@@ -59,7 +58,7 @@ def list_unconfirmed_repositories(state: WalkState) -> frozenset[str]:
 
 
 def _find_missing_repositories(tree: Tree) -> dict[FluxReference, list[RenderedObject]]:
-    """Map each undefined GitRepository that is waited for to the deployers with paths in it."""
+    """Map each undefined GitRepository to the waiting deployers that name a path in it."""
     missing: dict[FluxReference, list[RenderedObject]] = {}
     for node in tree.waiting:
         deployer = node.source.deployer

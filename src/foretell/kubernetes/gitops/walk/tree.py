@@ -195,7 +195,7 @@ async def _rebuild(tree: Tree, definitions: Definitions) -> Tree:
     """Follow the deployers from the roots with these definitions, and admit each complete spec."""
     reusable = {}
     for node in tree.nodes:
-        if node.is_waiting:  # it has no render to lose, so even a duplicate counts
+        if node.is_waiting:  # it has no render to lose, so read it after any new definition
             is_valid = definitions is tree.definitions
         else:
             is_valid = not definitions.have_changed(node.references, since=tree.definitions)
@@ -214,7 +214,7 @@ async def _follow_deployers(tree: Tree, reusable: Mapping[RenderedObject, Node])
     level = tree.nodes[: len(tree.roots)]
     while level:
         parents = {deployer: node for node in level for deployer in _list_deployers(node)}
-        # Equal copies of a deployer are followed once, and different ones each.
+        # Follow a deployer only once, even if several sources render the same YAML for it.
         copies = {(deployer.cluster, deployer.text): deployer for deployer in parents}
         deployers = [deployer for key, deployer in copies.items() if key not in followed]
         unread = [deployer for deployer in deployers if deployer not in reusable]
@@ -233,7 +233,7 @@ async def _follow_deployers(tree: Tree, reusable: Mapping[RenderedObject, Node])
         level = []
         for deployer, child in children.items():
             parent = parents[deployer]
-            if successors.get(parent, child) is child:
+            if parent not in successors or successors[parent] is child:
                 inherited = parent.references | parent.ancestor_references
                 level.append(replace(child, ancestor_references=inherited))
                 followed.add((deployer.cluster, deployer.text))
