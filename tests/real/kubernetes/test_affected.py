@@ -883,3 +883,18 @@ async def test_a_secret_is_found_although_an_external_secret_adds_to_it(
     )
     assert list_changes(done) == ["modify ConfigMap/default/web"]
     assert_absent(CANARY, repr(done))
+
+
+@pytest.mark.parametrize(("count", "has_changes"), [(50, True), (51, None)])
+async def test_the_remote_bases_of_a_source_have_a_limit(
+    planner: Planner, count: int, has_changes: bool | None
+) -> None:
+    bases = [f"{URL}//base{number}" for number in range(count)]
+    files = {f"base{number}/kustomization.yaml": "resources: []" for number in range(count)}
+    files["cluster/kustomization.yaml"] = f"resources: {[*bases, 'web.yaml']}"
+    files["cluster/web.yaml"] = manifest("ConfigMap", "old")
+
+    done = await planner.commit(files, {"cluster/web.yaml": manifest("ConfigMap", "new")})
+
+    assert done.results[0].has_changes is has_changes
+    assert (Reason.LIMIT in dict(list_reasons(done))) == (has_changes is None)
