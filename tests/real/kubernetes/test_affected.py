@@ -865,13 +865,13 @@ async def test_an_unreadable_resource_set_may_read_a_path_in_json(planner: Plann
     assert done.results[0].has_changes is None
 
 
+@pytest.mark.parametrize("name", ["fetcher", "vars"])
 @pytest.mark.parametrize("config_map", ["absent", "present"])
 async def test_a_secret_is_found_although_an_external_secret_adds_to_it(
-    planner: Planner, config_map: str
+    planner: Planner, config_map: str, name: str
 ) -> None:
-    adds_one_key = external_secret("fetcher", "vars").replace(
-        "dataFrom: [extract: {key: old}]", "data: [secretKey: OTHER]"
-    )
+    merging = external_secret(name, "vars").replace("target: {", "target: {creationPolicy: Merge, ")
+    adds_one_key = merging.replace("dataFrom: [extract: {key: old}]", "data: [secretKey: OTHER]")
     files = {
         ROOT: adds_one_key + with_variables("web", "vars", config_map) + flux("config"),
         "cluster/present.yaml": manifest("ConfigMap", "present"),

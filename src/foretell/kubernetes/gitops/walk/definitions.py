@@ -22,6 +22,7 @@ from foretell.kubernetes.flux.references import (
     list_references_to,
 )
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.text.nested import get_field
 
 _MAX_VERSIONS = 6
 """Ends cycles, such as a ConfigMap with `A: ${A}x` that its own Kustomization substitutes from."""
@@ -45,7 +46,7 @@ class Definitions:
     @cached_property
     def references(self) -> frozenset[FluxReference]:
         """The references that name a definition directly, which ends the search for it."""
-        return frozenset(map(FluxReference.to, self.objects))
+        return frozenset(FluxReference.to(obj) for obj in self.objects if not _only_adds_keys(obj))
 
     def add(self, objects: Iterable[RenderedObject], outdated: Set[FluxReference]) -> "Definitions":
         """Return a copy with the definitions among these objects, or `self` if there are none."""
@@ -89,3 +90,9 @@ class Definitions:
 def _get_content(manifest: RenderedObject) -> tuple[object, ...]:
     """Return all parts of a definition that can affect a spec."""
     return manifest.cluster, manifest.text, manifest.placeholders
+
+
+def _only_adds_keys(manifest: RenderedObject) -> bool:
+    """Return whether an object is an ExternalSecret that merges into an existing Secret."""
+    policy = get_field(manifest.value, "spec", "target", "creationPolicy")
+    return manifest.kind == "ExternalSecret" and policy == "Merge"
