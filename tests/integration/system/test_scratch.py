@@ -1,11 +1,14 @@
 """A killed process leaves no children or files behind."""
 
 import fcntl
+import os
+import signal
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -61,6 +64,17 @@ def find_children(directory: str) -> list[str]:
     return commands
 
 
+def find_cleanup_process(directory: str) -> int:
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if (
+                f"{scratch.OWNER_ENV_VAR}\0{directory}\0".encode()
+                in (process / "cmdline").read_bytes()
+            ):
+                return int(process.name)
+    raise AssertionError(f"no process cleans up {directory}")
+
+
 def wait_until(is_done: Callable[[], bool]) -> None:
     deadline = time.monotonic() + TIMEOUT
     while not is_done():
@@ -84,6 +98,28 @@ def test_a_killed_process_leaves_no_children_and_no_files(tmp_path: Path) -> Non
         assert list(plans.glob("*/*/tree/.terraform/backend"))
         process.kill()
     wait_until(lambda: not find_children(directory))
+    wait_until(lambda: not Path(directory).exists())
+    assert list(plans.iterdir()) == []
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not Path("/proc/self").exists(), reason="needs /proc to find processes")
+def test_another_start_doesnt_disturb_the_cleanup_of_a_killed_process(tmp_path: Path) -> None:
+    plans, tree = tmp_path / "plans", tmp_path / "tree"
+    tree.mkdir()
+    with subprocess.Popen(
+        [sys.executable, "-c", TOOL, plans, tree], stdout=subprocess.PIPE, text=True
+    ) as process:
+        assert process.stdout is not None
+        directory = process.stdout.readline().strip()
+        wait_until(lambda: len(find_children(directory)) >= 4)
+        cleaner = find_cleanup_process(directory)
+        os.kill(cleaner, signal.SIGSTOP)
+        process.kill()
+
+    scratch.remove_leftovers()
+    os.kill(cleaner, signal.SIGCONT)
+
     wait_until(lambda: not Path(directory).exists())
     assert list(plans.iterdir()) == []
 

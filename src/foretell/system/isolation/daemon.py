@@ -48,7 +48,7 @@ class Daemon:
             return log.read().decode(errors="replace")
 
 
-def spawn(
+def spawn(  # noqa: PLR0913 - the options of `Popen`
     argv: Sequence[str | Path],
     *,
     cwd: Path,
@@ -56,6 +56,7 @@ def spawn(
     env: Mapping[str, str],
     account: Account | None = None,
     stdin: int = subprocess.DEVNULL,
+    pass_fds: Sequence[int] = (),
 ) -> Daemon:
     """Start a server, and append its output to `log`.
 
@@ -72,6 +73,7 @@ def spawn(
             stdin=stdin,
             stdout=out,
             stderr=subprocess.STDOUT,
+            pass_fds=pass_fds,
             start_new_session=True,
             user=account.uid if account else None,
             group=account.gid if account else None,

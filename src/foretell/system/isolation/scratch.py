@@ -60,9 +60,10 @@ def get_scratch_directory() -> Path:
     read_end, write_end = os.pipe()
     _open_files.extend((lock_fd, write_end))
 
-    # This script cleans up when the pipe closes, which happens when this process exits.
+    # This script cleans up when the pipe closes, which happens when this process exits. It shares
+    # the lock, or `remove_leftovers` could delete the links to the staging directories first.
     argv = [sys.executable, "-I", "-S", process_tree.__file__, OWNER_ENV_VAR, str(directory)]
-    spawn(argv, cwd=Path("/"), log=Path(os.devnull), env={}, stdin=read_end)
+    spawn(argv, cwd=Path("/"), log=Path(os.devnull), env={}, stdin=read_end, pass_fds=[lock_fd])
     os.close(read_end)
     return directory
 
