@@ -11,7 +11,10 @@ from foretell.errors import AgentRejected, MachineFailure
 from foretell.kubernetes.agent.compare import TARGET_ADDED_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
-from foretell.kubernetes.gitops.walk import tree
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render
+from foretell.kubernetes.gitops.render import render_source
+from foretell.kubernetes.gitops.walk import loop, tree
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.model.context import Revisions
 from foretell.model.finding import Check
 from foretell.model.result import Done
@@ -116,6 +119,22 @@ async def test_a_release_from_git_is_followed_only_if_this_repository_has_its_ch
     }
     assert_unaffected(await planner.commit(files, README))
     assert count_runs(planner).get("build", 0) == builds
+
+
+async def test_the_base_and_the_head_render_at_the_same_time(
+    planner: Planner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    events = []
+
+    async def record(context: RenderContext, source: ObjectSource) -> Render:
+        events.append("start")
+        render = await render_source(context, source)
+        events.append("end")
+        return render
+
+    monkeypatch.setattr(loop, "render_source", record)
+    await planner.commit(OVERLAY, SCALED, KustomizeAgent, path="overlays/production")
+    assert events == ["start", "start", "end", "end"]
 
 
 async def test_all_renders_unaffected_sources_too(planner: Planner) -> None:

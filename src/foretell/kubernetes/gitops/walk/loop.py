@@ -9,7 +9,7 @@ It terminates because each of its steps is bounded (ADR 66):
     start over      happens at most `_MAX_RESTARTS` times
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
@@ -91,20 +91,24 @@ async def walk_sources(
 async def _render_pending(state: WalkState) -> WalkState:
     """Render the selected nodes, and rebuild the trees with the deployers that they reveal."""
     state = replace(state, tracks_origins=_choose_origin_tracking(state))
-    pending = set(state.pending)
-    renders = {_make_render_key(node): node.render for node in state.nodes if node.render}
+    tree_by_node = {node: tree for tree in state.trees for node in tree.nodes}
+    size_bytes = {
+        tree: sum(node.result.measure_bytes() for node in tree.nodes) for tree in state.trees
+    }
 
-    # One side at a time, so that the head can reuse the base's unaffected renders.
+    async def render_once(nodes: Sequence[Node]) -> Render:
+        first = nodes[0]
+        return first.render or await _render_node(state, tree_by_node[first], first)
+
+    # The base and the head render concurrently, as their nodes are in one list.
     rendered: dict[Node, Node] = {}
-    for tree in state.trees:
-        size_bytes = sum(node.result.measure_bytes() for node in tree.nodes)
-        nodes = [node for node in tree.nodes if node in pending]
-        render_node = partial(_reuse_or_render, state, tree, renders)
-        async for node, render in run_batches(render_node, nodes):
-            size_bytes += render.measure_bytes()
-            check_render_size(size_bytes)
-            renders[_make_render_key(node)] = render
-            rendered[node] = await _with_render(tree, node, render)
+    async for nodes, render in run_batches(render_once, _group_by_render(state)):
+        for node in nodes:
+            if node.render is None:
+                tree = tree_by_node[node]
+                size_bytes[tree] += render.measure_bytes()
+                check_render_size(size_bytes[tree])
+                rendered[node] = await _with_render(tree, node, replace(render, source=node.source))
 
     trees = await state.trees.map_async(lambda tree: add_renders(tree, rendered))
     return replace(state, trees=trees)
@@ -156,15 +160,27 @@ def _make_render_key(node: Node) -> _RenderKey:
     return _RenderKey(node.fingerprint, node.source.deployers, deployer.file if deployer else "")
 
 
-async def _reuse_or_render(
-    state: WalkState, tree: Tree, renders: Mapping[_RenderKey, Render], node: Node
-) -> Render:
-    """Render a node, or reuse the other side's render if it's unaffected (ADR 55)."""
-    reason = state.reasons[node.fingerprint]
-    may_share = reason is not RenderReason.AFFECTED and not state.renders_all
-    if may_share and (render := renders.get(_make_render_key(node))):
-        return replace(render, source=node.source)
+def _group_by_render(state: WalkState) -> list[list[Node]]:
+    """Group the pending nodes that share a render: the sides of an unaffected source (ADR 55).
 
+    If one side is rendered already, the group starts with that node.
+    """
+    finished = {_make_render_key(node): node for node in state.nodes if node.render}
+    groups: dict[_RenderKey | Node, list[Node]] = {}
+    for node in state.pending:
+        if state.is_affected(node) or state.renders_all:
+            groups[node] = [node]
+            continue
+
+        key = _make_render_key(node)
+        if key not in groups:
+            groups[key] = [finished[key]] if key in finished else []
+        groups[key].append(node)
+    return list(groups.values())
+
+
+async def _render_node(state: WalkState, tree: Tree, node: Node) -> Render:
+    reason = state.reasons[node.fingerprint]
     context = replace(tree.context, tracks_origins=state.tracks_origins[node.source.key])
     # Finding random values takes a second render, which only diffs and policy rules use.
     if reason.is_for_checks and not state.dispatch.has_mandatory_rules:
