@@ -57,6 +57,7 @@ class Inputs:
         has_remote_files: The same for other remote files.
         watched: Files and directories whose change affects it, although it doesn't read them.
         excluded: Files and directories that it finds, but leaves out on purpose.
+        covers_releases: `paths` includes the local charts of its HelmReleases, which are unchanged.
     """
 
     paths: frozenset[str] = frozenset()
@@ -66,6 +67,7 @@ class Inputs:
     has_remote_files: bool = False
     watched: frozenset[str] = frozenset()
     excluded: frozenset[str] = frozenset()
+    covers_releases: bool = False
 
     def __or__(self, other: "Inputs") -> "Inputs":
         return Inputs(
@@ -76,6 +78,7 @@ class Inputs:
             has_remote_files=self.has_remote_files or other.has_remote_files,
             watched=self.watched | other.watched,
             excluded=self.excluded | other.excluded,
+            covers_releases=self.covers_releases or other.covers_releases,
         )
 
     def estimate_bytes(self) -> int:
@@ -88,6 +91,10 @@ class Inputs:
             path in changes.files or path in changes.directories for path in self.watched
         )
         return is_watched or not self.paths.isdisjoint(changes.paths)
+
+    def may_differ(self, changes: Changes) -> bool:
+        """Return whether the other revision's inputs may be others, or have other content."""
+        return self.are_changed_by(changes) or not self.searched.isdisjoint(changes.directories)
 
 
 def _unite(first: frozenset[str], second: frozenset[str]) -> frozenset[str]:
@@ -121,8 +128,7 @@ class InputFinder:
         changes = self.changes
         if root != changes.head:
             inputs, result = await self.run(changes.head, step, *args)
-            may_differ = inputs.are_changed_by(changes) or inputs.searched & changes.directories
-            if not may_differ:
+            if not inputs.may_differ(changes):
                 return inputs, result
 
         key = digest("inputs", str(root), encode((step, args)))
@@ -136,17 +142,17 @@ class InputFinder:
         return await self._cache.get_or_create(key, lambda: self.isolation.run(step, *args))
 
     async def select(
-        self, root: Path, sources: Mapping[str, Inputs], matches: Callable[["TokenIndex"], bool]
-    ) -> list[str]:
-        """Return the keys of the sources whose words match. `matches` runs in the sandbox."""
+        self, root: Path, sources: Mapping[str, Inputs], matches: Callable[["TokenIndex"], T]
+    ) -> dict[str, T]:
+        """Return by key the results of `matches` that are true. It runs in the sandbox."""
         if not sources:
-            return []
+            return {}
         return await self.isolation.run(_select_sources, root, self._id, sources, matches)
 
     async def list_charts(self) -> frozenset[str]:
-        """Return the last segment of each path that may be a chart in the base or the head."""
+        """Return each path that may be a chart in the base or the head."""
         changes = self.changes
-        return await self.compute("the change", _list_chart_names, changes.head, changes.files)
+        return await self.compute("the change", _list_charts, changes.head, changes.files)
 
     async def find_files(self, root: Path, paths: Iterable[str]) -> Inputs:
         """Return the inputs that consist of these files, which may not exist."""
@@ -218,20 +224,20 @@ def _make_serializable(value: object) -> object:
     return [type(value).__name__, *(getattr(value, field.name) for field in fields(value))]
 
 
-def _list_chart_names(head: Path, changed_files: Iterable[str]) -> frozenset[str]:
-    """Return the names of chart directories and archives: `web` for `charts/web/Chart.yaml`.
+def _list_charts(head: Path, changed_files: Iterable[str]) -> frozenset[str]:
+    """Return the chart directories and archives: `charts/web` for `charts/web/Chart.yaml`.
 
     Links, submodules and deleted files count too, because they may stand for a chart.
     """
-    names = set()
+    charts = set()
     for path in {*list_entries(head, ""), *changed_files}:
         directory, name = os.path.split(path)
         file = f"{head}/{path}"
         if name == "Chart.yaml":
-            names.add(os.path.basename(directory))
+            charts.add(directory)
         elif name.endswith((".tgz", ".gz")) or os.path.islink(file) or not os.path.isfile(file):
-            names.add(name)
-    return frozenset(names)
+            charts.add(path)
+    return frozenset(charts)
 
 
 @lru_cache(maxsize=4)
@@ -255,7 +261,8 @@ def _record_inputs(
 
 
 def _select_sources(
-    root: Path, finder_id: str, sources: Mapping[str, Inputs], matches: Callable[[TokenIndex], bool]
-) -> list[str]:
+    root: Path, finder_id: str, sources: Mapping[str, Inputs], matches: Callable[[TokenIndex], T]
+) -> dict[str, T]:
     checkout = _open_checkout(root, finder_id)
-    return [key for key, inputs in sources.items() if matches(TokenIndex(inputs, checkout))]
+    results = {key: matches(TokenIndex(inputs, checkout)) for key, inputs in sources.items()}
+    return {key: result for key, result in results.items() if result}

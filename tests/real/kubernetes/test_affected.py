@@ -117,7 +117,7 @@ async def test_a_release_from_git_is_followed_only_if_this_repository_has_its_ch
         "releases/kustomization.yaml": "resources: [release.yaml]",
         "releases/release.yaml": manifest("HelmRelease", "release", chart=spec),
     }
-    assert_unaffected(await planner.commit(files, README))
+    await planner.commit(files, EDITED_CHART)
     assert count_runs(planner).get("build", 0) == builds
 
 

@@ -29,7 +29,7 @@ def recognize_repositories(state: WalkState) -> frozenset[FluxReference]:
         # If there is a base, only its files are evidence, so that a pull request can't add
         # directories to pass off any repository as this one.
         is_trusted = tree is state.trees.earliest
-        for reference, deployers in _find_missing_repositories(tree).items():
+        for reference, deployers in find_missing_repositories(tree).items():
             is_listed = reference.alias in tree.context.config.repo_aliases
             is_plausible = is_trusted and not _already_deploys_any_path(tree, deployers)
             if is_listed or (is_plausible and _has_enough_paths(tree.context.root, deployers)):
@@ -44,7 +44,7 @@ def list_own_repositories(state: WalkState, tree: Tree) -> list[FluxReference]:
     """
     assumes_sources = state.dispatch.assumes_sources
     references = []
-    for reference, deployers in _find_missing_repositories(tree).items():
+    for reference, deployers in find_missing_repositories(tree).items():
         is_assumed = assumes_sources and not _already_deploys_any_path(tree, deployers)
         if is_assumed or reference in state.recognized_repositories:
             references.append(reference)
@@ -57,7 +57,7 @@ def list_unconfirmed_repositories(state: WalkState) -> frozenset[str]:
     return aliases.difference(state.trees.earliest.context.config.repo_aliases)
 
 
-def _find_missing_repositories(tree: Tree) -> dict[FluxReference, list[RenderedObject]]:
+def find_missing_repositories(tree: Tree) -> dict[FluxReference, list[RenderedObject]]:
     """Map each undefined GitRepository to the waiting deployers that name a path in it."""
     missing: dict[FluxReference, list[RenderedObject]] = {}
     for node in tree.waiting:

@@ -74,6 +74,8 @@ async def select_crd_charts(state: WalkState) -> Reasons:
         )
         if not groups:
             continue
+        if state.skipped_with_releases:  # each would count as a remote chart in the guesses below
+            return with_reason(state.skipped_with_releases, RenderReason.DEPLOYS_FILES)
 
         likely_names = [name for group in groups for name in guess_chart_names(group)]
         narrowest_first: list[WordFilter] = [

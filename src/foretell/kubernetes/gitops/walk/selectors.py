@@ -29,6 +29,7 @@ from foretell.kubernetes.gitops.walk.deploying_charts import (
     list_repository_names,
     may_have_deploying_chart,
 )
+from foretell.kubernetes.gitops.walk.own_repositories import find_missing_repositories
 from foretell.kubernetes.gitops.walk.related import select_crd_charts, select_related
 from foretell.kubernetes.gitops.walk.state import Reasons, RenderReason, WalkState, with_reason
 from foretell.kubernetes.gitops.walk.tree import Node, Tree
@@ -40,10 +41,13 @@ from foretell.kubernetes.gitops.walk.word_search import (
     may_refer_to_any,
 )
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.text.nested import get_map
+from foretell.text.nested import get_field, get_map
 
 _Selector = Callable[[WalkState], Awaitable[Reasons]]
 _MAY_DEFINE_PROJECT = partial(has_any_lookup_key, [LookupKey(("AppProject",))])
+_MAY_DEFINE_INCLUDE = partial(
+    has_any_lookup_key, [LookupKey(("GitRepository", "source.toolkit", "include"))]
+)
 _MAY_DEFINE_CRD = partial(
     has_any_lookup_key, [LookupKey(("CustomResourceDefinition", "openAPIV3Schema"))]
 )
@@ -74,6 +78,7 @@ def _list_selectors(state: WalkState) -> Iterator[_Selector]:
     if state.pending:
         return
     yield _select_missing_definitions
+    yield _select_releases_of_unclear_repositories
     yield _select_cluster_secrets
     yield _select_unpaired
 
@@ -139,6 +144,19 @@ async def _select_missing_definitions(state: WalkState) -> Reasons:
     for cluster, in_cluster in _group_by_cluster(missing).items():
         nodes += await state.search(partial(may_provide_any, in_cluster), cluster)
     return with_reason(nodes, RenderReason.REFERENCED)
+
+
+async def _select_releases_of_unclear_repositories(state: WalkState) -> Reasons:
+    """The directories with local charts, if a GitRepository is undefined or may have `include`.
+
+    An include adds any files to a chart. For an undefined repository, `own_repositories.py` needs
+    the paths of all its releases as evidence.
+    """
+    if not state.skipped_with_releases:
+        return {}
+    if any(map(_has_unclear_repository, state.trees)) or await state.search(_MAY_DEFINE_INCLUDE):
+        return with_reason(state.skipped_with_releases, RenderReason.DEPLOYS_FILES)
+    return {}
 
 
 async def _select_cluster_secrets(state: WalkState) -> Reasons:
@@ -220,6 +238,14 @@ async def _select_whole_applications(state: WalkState) -> Reasons:
     affected = {applications[node] for node in state.affected}
     nodes = [node for node in state.nodes if applications[node] in affected]
     return with_reason(nodes, RenderReason.RULES)
+
+
+def _has_unclear_repository(tree: Tree) -> bool:
+    has_include = any(
+        manifest.kind == "GitRepository" and get_field(manifest.value, "spec", "include")
+        for manifest in tree.definitions.objects
+    )
+    return has_include or bool(find_missing_repositories(tree))
 
 
 def _group_by_cluster(references: Iterable[FluxReference]) -> dict[str, list[FluxReference]]:

@@ -129,6 +129,11 @@ class WalkState:
         return [node for node in self.nodes if not self.is_selected(node)]
 
     @cached_property
+    def skipped_with_releases(self) -> list[Node]:
+        """The skipped directories that stand in for their HelmReleases: see `local_charts.py`."""
+        return [node for node in self.skipped if node.inputs.covers_releases]
+
+    @cached_property
     def pending(self) -> list[Node]:
         """The nodes that are selected, but not rendered yet."""
         return [node for node in self.nodes if self.is_selected(node) and node.render is None]

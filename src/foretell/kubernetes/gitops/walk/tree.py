@@ -36,6 +36,7 @@ from foretell.kubernetes.gitops.walk.deploying_charts import (
     list_repository_names,
 )
 from foretell.kubernetes.gitops.walk.inputs import find_source_inputs
+from foretell.kubernetes.gitops.walk.local_charts import find_unchanged_charts
 from foretell.kubernetes.gitops.walk.values import list_values
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.inspection import SourceInspector
@@ -354,11 +355,26 @@ async def _find_inputs(tree: Tree, nodes: Sequence[Node]) -> dict[Node, Inputs]:
     for node in nodes:
         inputs[node] = await find_source_inputs(inspector, node.source, tree.definitions.objects)
         size_bytes += inputs[node].estimate_bytes()
-        if size_bytes > MAX_INPUT_BYTES:
-            raise AgentRejected(
-                "the sources read too many files together: plan a smaller directory"
-            )
+        _check_input_size(size_bytes)
+
+    directories = {node.fingerprint: inputs[node] for node in nodes if _is_flux_directory(node)}
+    charts = await find_unchanged_charts(tree.finder, directories) if directories else {}
+    for node in nodes:
+        for chart in charts.get(node.fingerprint, ()):
+            inputs[node] |= chart
+            size_bytes += chart.estimate_bytes()
+            _check_input_size(size_bytes)
     return inputs
+
+
+def _is_flux_directory(node: Node) -> bool:
+    deployer = node.source.deployer
+    return bool(deployer and deployer.kind == "Kustomization") and not node.is_incomplete
+
+
+def _check_input_size(size_bytes: int) -> None:
+    if size_bytes > MAX_INPUT_BYTES:
+        raise AgentRejected("the sources read too many files together: plan a smaller directory")
 
 
 async def _find_deploying_charts(

@@ -9,6 +9,7 @@ towards True. docs/adr/0023-render-only-what-a-commit-can-affect.md lists the ca
 `source.mentions(a, b)` requires the words of all its arguments, so "" adds no condition.
 """
 
+import posixpath
 import re
 from collections.abc import Iterable
 
@@ -63,11 +64,11 @@ _REFERENCE = re.compile(
 """A field such as `sourceRef`, whose `kind` and `namespace` belong to another object."""
 
 
-def may_deploy_files(chart_names: Iterable[str], source: TokenIndex) -> bool:
+def may_deploy_files(charts: Iterable[str], source: TokenIndex) -> bool:
     """Return whether a source may have a Flux or Argo CD object that reads this repository.
 
     Args:
-        chart_names: The directory and archive names of the charts in this repository.
+        charts: The paths of the charts in this repository.
     """
     if source.mentions("repoURL") or source.mentions("ExternalArtifact"):
         return True
@@ -79,7 +80,20 @@ def may_deploy_files(chart_names: Iterable[str], source: TokenIndex) -> bool:
         return True  # the remote content can't be searched
 
     # A Kustomization can deploy any path. A HelmRelease must name one of this repository's charts.
-    return source.has_match(_DIRECTORY_DEPLOYER_API) or any(map(source.mentions, chart_names))
+    if source.has_match(_DIRECTORY_DEPLOYER_API):
+        return True
+    return not source.inputs.covers_releases and bool(list_named_charts(charts, source))
+
+
+def list_named_charts(charts: Iterable[str], source: TokenIndex) -> list[str]:
+    """Return the paths whose last segment a source mentions: `web` for `charts/web`."""
+    return [path for path in charts if source.mentions(posixpath.basename(path))]
+
+
+def may_have_flux_objects(source: TokenIndex) -> bool:
+    """Return whether a source may have a Flux object that refers to any other object."""
+    # A remote base can have any object. A remote chart takes such fields from its values.
+    return source.inputs.has_remote_files or any(map(source.mentions, _REFERRING_WORDS))
 
 
 def may_define_clusters(source: TokenIndex) -> bool:
@@ -158,16 +172,13 @@ def _may_provide(source: TokenIndex, reference: FluxReference) -> bool:
 
 def may_refer_to_any(references: Iterable[FluxReference], source: TokenIndex) -> bool:
     """Return whether the source may have a Flux object that refers to one of these objects."""
-    inputs = source.inputs
-    # A remote base can have any object. A remote chart takes such fields from its values.
-    may_have_deployers = inputs.has_remote_files or any(map(source.mentions, _REFERRING_WORDS))
-    if not may_have_deployers:
+    if not may_have_flux_objects(source):
         return False
     for reference in references:
         # Files refer to the generated ConfigMap `vars-7h2k5m9c4t` as `vars`.
         if source.mentions(reference.namespace, KUSTOMIZE_HASH.sub("", reference.name)):
             return True
-        if inputs.has_remote_files and source.mentions(reference.namespace):
+        if source.inputs.has_remote_files and source.mentions(reference.namespace):
             return True
     return False
 
