@@ -4,13 +4,14 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
 import httpx
 
 from bench import Line
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId

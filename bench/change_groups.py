@@ -3,9 +3,9 @@
 import hashlib
 import time
 from collections.abc import Iterator
-from dataclasses import replace
 
 from bench import Line
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.rollup import TargetRollup, aggregate_targets

@@ -13,11 +13,12 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 
 from bench import Line
+from foretell.frozen import asdict
 from foretell.text.diff.unified import diff_texts
 
 DIFFLIB_SECONDS = 20

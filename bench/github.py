@@ -13,7 +13,7 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from heapq import heapify, heappop, heappush
 from pathlib import Path
@@ -23,6 +23,7 @@ import httpx
 from bench import Line
 from foretell.forges.github.auth import AppAuth
 from foretell.forges.github.client import Github
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.invocation import Status

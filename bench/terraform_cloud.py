@@ -4,11 +4,12 @@ import asyncio
 import tempfile
 import time
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
 from bench import Line
+from foretell.frozen import replace
 from foretell.model.context import Checkout, DispatchContext
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import Done, Pending

@@ -12,13 +12,13 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from pathlib import Path
 
 import yaml
 from markdown_it import MarkdownIt
 from playwright.async_api import Page, async_playwright
 
+from foretell.frozen import replace
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
 from tests.support.git import run_git, write_files

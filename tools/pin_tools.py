@@ -8,11 +8,11 @@ envtest are kept: take their URLs and checksums from `envtest-releases.yaml` in 
 
 import asyncio
 import sys
-from dataclasses import replace
 from pathlib import Path
 
 import msgspec
 
+from foretell.frozen import replace
 from foretell.system.conda import Channel
 from foretell.system.toolchain import PLATFORMS, Pin, read_pins
 

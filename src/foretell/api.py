@@ -5,11 +5,11 @@ import logging
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import fields
 from pathlib import Path
 
 from foretell.bugs import unwrap
 from foretell.errors import ForetellError, InvalidRequest, MachineFailure
+from foretell.frozen import get_fields
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.conclusion import Conclusion
 from foretell.planning.commit import LocalPlanOptions, PlanObserver
@@ -88,7 +88,7 @@ async def plan_async(
     options = LocalPlanOptions(file, base or "", head or WORKTREE, validates=validate)
     with keep_quiet(), _convert_errors():
         report = await plan_locally(options, read_settings(), PlanObserver(_log_line), Path(path))
-    return Report(**{field.name: getattr(report, field.name) for field in fields(report)})
+    return Report(**get_fields(report))
 
 
 def _log_line(line: str) -> None:

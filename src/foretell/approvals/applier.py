@@ -9,7 +9,7 @@ Results end up in comments and logs, so Terraform's plans and errors are masked 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from typing import Final
@@ -18,6 +18,7 @@ from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, fo
 from foretell.approvals.stacks import MergedRepository, MergedTarget
 from foretell.engine.agent.errors import mask_errors
 from foretell.errors import AgentError, AgentRejected, ForetellError
+from foretell.frozen import replace
 from foretell.model.context import DispatchContext
 from foretell.model.inventory import Policy
 from foretell.model.result import Done, KindResult

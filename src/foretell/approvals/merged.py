@@ -3,7 +3,7 @@
 import os
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -20,6 +20,7 @@ from foretell.errors import InvalidRequest
 from foretell.forges.history import BranchTip
 from foretell.forges.pipeline import JobTrigger, RepositoryClient, retry_request
 from foretell.forges.registry import open_repository
+from foretell.frozen import replace
 from foretell.planning.local import describe_scope, locate_inventory, read_origin
 from foretell.system.git.changes import list_ancestors
 from foretell.system.settings import Settings, make_agent_settings

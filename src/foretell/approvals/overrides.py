@@ -16,13 +16,14 @@ react to the offer for one change while the report shows another.
 import textwrap
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
 from foretell.approvals.conversation import Conversation
 from foretell.approvals.records import OverrideOffer
 from foretell.forges.pipeline import PullRequestClient, retry_request
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.digest import abbreviate_plan_hashes, digest
 from foretell.model.override import Override, PlanOverride

@@ -17,7 +17,7 @@ The only exception is the uncompleted rest of a failed apply, if a person reques
 """
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property, partial
 from secrets import token_hex
 
@@ -30,6 +30,7 @@ from foretell.approvals.schedule import ShownPlan, StackProgress, StackState
 from foretell.approvals.stacks import MergedTarget
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import retry_request
+from foretell.frozen import replace
 from foretell.terraform.execution.apply_inputs import ApplyPermit
 from foretell.terraform.plan.fingerprint import PlanDigests
 

@@ -8,7 +8,7 @@ import json
 import re
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
 from urllib.parse import quote
@@ -23,6 +23,7 @@ from foretell.errors import (
     RateLimited,
     Unavailable,
 )
+from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.plan import InvocationId, PlanId, ResultId

@@ -1,9 +1,8 @@
 """Read a plan that is stored on a server, for `foretell plan` and `foretell show`."""
 
-from dataclasses import replace
-
 from foretell.cli.client import ApiClient, DeploymentRef, open_client
 from foretell.cli.options import Server
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanId
 from foretell.report.diffs.context import find_results_to_fetch, with_context_lines

@@ -14,11 +14,12 @@ the pull request introduces. Any other release gets a second target.
 import posixpath
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder
 from foretell.discovery.workflows import find_helm_commands, list_releases_of
+from foretell.frozen import replace
 from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, RevisionIndex, is_within
 

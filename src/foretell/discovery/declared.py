@@ -6,7 +6,6 @@ the entry omits, such as the tool and `values-prod.yaml`.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from pydantic import ValidationError
@@ -18,6 +17,7 @@ from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import PathTargetBuilder, build_graph
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT, make_template_variables
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load.schema import (
     AppEnvironmentModel,
     AppOptionsModel,

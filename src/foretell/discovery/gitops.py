@@ -2,13 +2,13 @@
 
 import glob
 from collections.abc import Sequence, Set
-from dataclasses import replace
 from typing import NamedTuple
 
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.overlays import is_base_of_other_environment
 from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import is_within
 

@@ -9,7 +9,6 @@ These are the *roots*, which nothing else in the repository includes or deploys,
 
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
-from dataclasses import replace
 
 from foretell.discovery.aliases import FLUX_SYSTEM
 from foretell.discovery.ambiguities import Ambiguity
@@ -21,6 +20,7 @@ from foretell.discovery.names import read_names
 from foretell.discovery.roots import Roots
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import GuessedTargets, PathTargetBuilder, make_target
+from foretell.frozen import replace
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.sources.files import is_within
 from foretell.text.paths import list_parents

@@ -5,7 +5,7 @@ Either `foretell.yaml` lists the deployments, or `add_discovered` fills them in.
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import cache
 
@@ -17,6 +17,7 @@ from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.standalone import describe_missing_deployer
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.planned import InventoryAuthority, PlanInputs
+from foretell.frozen import replace
 from foretell.inventory.load import LoadedInventory, matches_any_target, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles

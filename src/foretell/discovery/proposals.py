@@ -14,7 +14,7 @@ those helm commands.
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence, Set
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import cast
 
 from foretell.discovery.suggestions import AppEntry, EntryOptions, EnvironmentWithOptions
@@ -22,6 +22,7 @@ from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.discovery.workflows import find_helm_commands, list_releases_of
+from foretell.frozen import replace
 from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.model.secret_reference import find_secret_references

@@ -12,9 +12,10 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.model.revision import is_pinned
 from foretell.text.nested import find_maps, get_maps
 from foretell.text.yaml import dump, load_documents

@@ -12,7 +12,7 @@ as deleted and created again.
 import posixpath
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.discovery.aliases import parse_url
 from foretell.discovery.ambiguities import Ambiguity
@@ -32,6 +32,7 @@ from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at, make_target
 from foretell.discovery.terraform.list_writer import format_directory_line, format_stack_list
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
+from foretell.frozen import replace
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
 from foretell.inventory.validation import suggest

@@ -11,12 +11,13 @@ Nothing here runs a tool, or opens a file outside the two checkouts and their in
 
 import os
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.discovery.inventory_pair import RevisionInventories, add_discovered
 from foretell.discovery.repository import RepositoryOrigin, discover_repository
 from foretell.errors import ForetellError, InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load import InstalledAgents, LoadedInventory, load_inventory
 from foretell.inventory.load.check import find_targets
 from foretell.inventory.load.schema import DiscoveryModel

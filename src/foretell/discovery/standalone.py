@@ -15,7 +15,6 @@ Both entry points take the repository's git remote as `url`, and the uses of eac
 import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
@@ -32,6 +31,7 @@ from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import build_graph, build_targets_at
 from foretell.engine.outcomes.source_notes import describe_revisions
+from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.data_files import is_data_file
 from foretell.kubernetes.sources.files import RepositoryFiles

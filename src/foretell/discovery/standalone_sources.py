@@ -5,7 +5,7 @@ A source is rendered *standalone* if no regular target shows a changed file. `st
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.inventory import describe_targets
@@ -14,6 +14,7 @@ from foretell.discovery.names import shorten
 from foretell.discovery.proposals import make_entry
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.frozen import replace
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex

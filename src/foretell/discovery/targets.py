@@ -13,7 +13,7 @@ created or deleted. So each guess considers both revisions, and applies to both 
 import posixpath
 from collections.abc import Sequence, Set
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 
 from foretell.discovery.aliases import RepositoryAliases
@@ -33,6 +33,7 @@ from foretell.discovery.overlays import read_overlay_names
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.sources.files import RepositoryFiles, RevisionIndex, is_within

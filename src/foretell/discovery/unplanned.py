@@ -13,7 +13,6 @@ Argo CD or helmfile definition, or the inventory, states how a source is deploye
 
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from dataclasses import replace
 
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.layout import is_skipped
@@ -27,6 +26,7 @@ from foretell.discovery.standalone_sources import (
 from foretell.discovery.suggestions import AppEntry, declare_path
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder, build_graph
+from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.data_files import is_data_file
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES

@@ -13,12 +13,13 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from foretell.discovery.names import is_stage, read_values_environment
 from foretell.discovery.references import has_field
 from foretell.discovery.target import DiscoveredTarget
 from foretell.errors import ForetellError
+from foretell.frozen import replace
 from foretell.kubernetes.releases.ci_commands import list_helm_commands
 from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files import RepositoryFiles

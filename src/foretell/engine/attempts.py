@@ -10,7 +10,7 @@ An invocation can create objects on other systems, such as a temporary Argo CD A
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from foretell.bugs import BUG_NOTICE, format_stack, name_type
@@ -20,6 +20,7 @@ from foretell.engine.agent.interface import Agent, Agents, describe_missing_agen
 from foretell.engine.outcomes.baseline import add_baseline
 from foretell.engine.planned import FinalStatus
 from foretell.errors import AgentRejected, AgentUnavailable, ForetellError, MachineFailure
+from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.context import DispatchContext
 from foretell.model.inventory import AgentSpec

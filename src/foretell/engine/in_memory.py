@@ -10,7 +10,7 @@ separately, to plan several deployments that can depend on each other.
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
 
@@ -39,6 +39,7 @@ from foretell.engine.planned import (
 )
 from foretell.engine.targets.builder import build_targets
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors

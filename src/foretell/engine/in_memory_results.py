@@ -8,10 +8,11 @@ Unmasked values are dropped here: only the policy rules may see them (ADR 16).
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.engine.outcomes.evaluation import EvaluatedResponse
 from foretell.engine.planned import FinalStatus, PlannedApplication, PlannedTarget
+from foretell.frozen import replace
 from foretell.model.context import AgentRef
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, ResultId, TargetId

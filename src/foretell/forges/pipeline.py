@@ -9,7 +9,7 @@ To support another forge, add a directory whose module `ci` has a `CiSystem` nam
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from typing import Protocol, TypeVar
@@ -19,6 +19,7 @@ from foretell.forges.check_names import make_commit_check_name
 from foretell.forges.comment import Comments, CommentWriter, ReportLocation, make_marker
 from foretell.forges.history import MergeHistory
 from foretell.forges.issue import Issues
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.plan import CommitRef, DeploymentId

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, fields, is_dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
 from typing import Any
@@ -10,6 +10,7 @@ from typing import Any
 from pydantic.alias_generators import to_camel
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import asdict, get_fields, has_fields, replace
 from foretell.model.inventory import Deployment, Inventory, InventoryItem, InventoryKind
 from foretell.model.plan import DeploymentId, PlanRequest
 from foretell.model.side_builder import list_argo_clusters
@@ -103,12 +104,11 @@ def _flatten(item: InventoryItem) -> dict[str, Any]:
     Each entry of a map or list gets its own key, such as `metadata.region` or `variables.replicas`.
     """
     flat: dict[str, Any] = {}
-    for field in fields(item):
-        if field.name == "id":
+    for field_name, value in get_fields(item).items():
+        if field_name == "id":
             continue
 
-        key = _FILE_KEY_BY_FIELD.get(field.name) or to_camel(field.name)
-        value = getattr(item, field.name)
+        key = _FILE_KEY_BY_FIELD.get(field_name) or to_camel(field_name)
         children = _index_by_name(value)
         if children is None:
             flat[key] = value
@@ -121,7 +121,7 @@ def _index_by_name(value: Any) -> Mapping[str, Any] | None:
     """Index variables or rules by `key` or `name`. Return a map unchanged, and None otherwise."""
     if isinstance(value, Mapping):
         return value
-    if isinstance(value, tuple) and all(map(is_dataclass, value)):
+    if isinstance(value, tuple) and all(map(has_fields, value)):
         return {getattr(item, "key", None) or item.name: item for item in value}
     return None
 

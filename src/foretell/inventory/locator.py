@@ -10,12 +10,13 @@ checkout with both names is an error, and a broken inventory is still found, so 
 
 import os
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from difflib import get_close_matches
 from pathlib import Path
 from typing import Final, Self
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load.schema import DEFAULT_FILE, InventoryModel
 from foretell.inventory.load.source_file import LIMITS
 from foretell.system.tree import safe_join_tree

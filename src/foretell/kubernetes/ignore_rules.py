@@ -13,13 +13,13 @@ A jq expression can loop forever, so it runs in a child process with limits (`jq
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from datetime import timedelta
 from typing import Final, Self
 
 from pydantic import ValidationError
 
 from foretell.errors import AgentRejected, InvalidRequest, Problem
+from foretell.frozen import replace
 from foretell.inventory.load.schema import IgnoreModel
 from foretell.inventory.load.source_file import SourceFile, parse_source_file
 from foretell.inventory.validation import describe_field_errors

@@ -16,12 +16,13 @@ import json
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field, fields, is_dataclass
+from dataclasses import dataclass, field
 from functools import cache, cached_property, lru_cache
 from pathlib import Path
 from types import FunctionType
 from typing import TypeVar
 
+from foretell.frozen import get_fields, has_fields
 from foretell.kubernetes.file_search import (
     ONLY_WORDS,
     Extractor,
@@ -219,9 +220,9 @@ def encode(value: object) -> str:
 def _make_serializable(value: object) -> object:
     if isinstance(value, FunctionType):
         return value.__module__, value.__qualname__
-    if not is_dataclass(value):
+    if not has_fields(value):
         return str(value)
-    return [type(value).__name__, *(getattr(value, field.name) for field in fields(value))]
+    return [type(value).__name__, *get_fields(value).values()]
 
 
 def _list_charts(head: Path, changed_files: Iterable[str]) -> frozenset[str]:

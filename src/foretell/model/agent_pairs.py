@@ -5,8 +5,9 @@ renamed agent appear to delete and recreate all of its objects, so the config co
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
+from foretell.frozen import replace
 from foretell.model.inventory import AgentSpec
 from foretell.model.plan import JsonObject
 

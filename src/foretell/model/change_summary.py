@@ -10,8 +10,8 @@ The summary names the most dangerous field, as ranked by `impact.py`, and counts
 
 import json
 from collections.abc import Mapping, Set
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.change import Action, Effect, Impact, ResourceChange
 from foretell.model.images import FINAL_INDEX, describe_image_change
 from foretell.model.impact import (

@@ -9,10 +9,11 @@ plans are empty.
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
 
+from foretell.frozen import replace
 from foretell.model.approvers import ApproverRule
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.conclusion import (

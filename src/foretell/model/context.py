@@ -15,11 +15,12 @@ server stores them as JSON (see `server/store/codec.py` for renames), and
 `server/plans/retry.py` hashes all fields but the ids to detect that an input has changed.
 """
 
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import asdict, replace
 from foretell.model.diagnostic import Assumption, AssumptionKind, Diagnostic
 from foretell.model.finding import Amendment
 from foretell.model.inventory import (

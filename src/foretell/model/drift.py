@@ -5,9 +5,10 @@ targets can be checked. `NO_DRIFT` closes the issue that `forges/issue.py` opens
 empty check must never get it.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum, auto
 
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.plan import PlanStatus

@@ -13,9 +13,9 @@ in `Impact`, so a lower rank is more dangerous. Start reading at `determine_impa
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 from functools import lru_cache
 
+from foretell.frozen import replace
 from foretell.model.change import Action, Effect, Impact, ResourceChange
 from foretell.text.diff.fields import FieldChange
 

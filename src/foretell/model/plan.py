@@ -15,7 +15,7 @@ repeated requests, so adding or renaming one changes those hashes.
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
 from hashlib import sha256
@@ -23,6 +23,7 @@ from typing import Any, NewType
 from urllib.parse import quote
 
 from foretell.errors import IllegalTransition
+from foretell.frozen import replace
 
 WorkspaceId = NewType("WorkspaceId", str)  # a tenant of the server, not a Terraform workspace
 DeploymentId = NewType("DeploymentId", str)  # an application or Terraform module

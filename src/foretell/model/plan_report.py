@@ -1,8 +1,9 @@
 """The data from which every output of a plan is built."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime
 
+from foretell.frozen import replace
 from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
 from foretell.model.push import PushChanges

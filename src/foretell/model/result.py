@@ -11,10 +11,11 @@ which are kept separately in `Unmasked`, and only in memory (ADR 16).
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, NewType
 
+from foretell.frozen import replace
 from foretell.model.change import Effect, ResourceChange
 from foretell.model.diagnostic import (
     Consequence,

@@ -8,10 +8,10 @@ fields, which `choose_revision` reads in the same way for Helm, Argo CD and Terr
 """
 
 import re
-from dataclasses import replace
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest, Problem
+from foretell.frozen import replace
 from foretell.model.context import Side, TargetBranch, Version, make_version
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest
 from foretell.text.nested import map_strings

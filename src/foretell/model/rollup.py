@@ -14,8 +14,9 @@ point is `aggregate_targets`.
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
+from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.diagnostic import (

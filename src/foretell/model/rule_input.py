@@ -5,9 +5,10 @@ one makes those rules silently stop denying.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import Any
 
+from foretell.frozen import asdict
 from foretell.model.context import DispatchContext
 from foretell.model.finding import Finding
 from foretell.model.plan import JsonObject

@@ -9,9 +9,10 @@ A server loads these from its database, and a local plan builds them in memory.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from foretell.errors import MachineFailure
+from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.evidence import NO_EVIDENCE, Evidence

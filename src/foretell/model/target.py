@@ -13,9 +13,10 @@ Terraform workspace) in an environment. It has to match four selectors, which ar
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
 from foretell.model.plan import EnvironmentId, PlanRequest, ResourceId
 

@@ -11,11 +11,12 @@ as a rule's denial.
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import asdict, replace
 from foretell.model.diagnostic import Consequence, Diagnostic, assess_completeness
 from foretell.model.digest import digest
 from foretell.model.finding import Check, Severity

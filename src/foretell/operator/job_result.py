@@ -7,13 +7,13 @@ missing if the container was killed or the pod is gone. Two rules keep that case
 - `may_have_applied` is true unless there is evidence that `terraform apply` didn't run.
 """
 
-from dataclasses import replace
 from datetime import datetime
 from typing import Final
 
 import msgspec
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.operator.client.client import Object
 from foretell.operator.decisions.history import FinishedJob, JobOperation, Outcome, RunnerJob
 from foretell.operator.decisions.plan import make_plan_summary

@@ -11,11 +11,12 @@ If the operator is killed before step 3, the pod never starts. A later reconcile
 (see `stuck_jobs`) and decides again.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import structlog
 
 from foretell.errors import Forbidden, InvalidRequest
+from foretell.frozen import replace
 from foretell.operator import job_spec, metrics, storage, terraform_state
 from foretell.operator.client.client import Object
 from foretell.operator.decisions.decision import ApplyReason, Decision, Snapshot

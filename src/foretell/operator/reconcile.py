@@ -19,7 +19,7 @@ The operator must never apply more than was approved, even if it's killed betwee
   point from the record.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final
 
@@ -27,6 +27,7 @@ import msgspec
 import structlog
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.operator import metrics, terraform_state
 from foretell.operator.client.client import Object
 from foretell.operator.decisions.decision import Decision, Snapshot, decide

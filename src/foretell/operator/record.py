@@ -8,12 +8,13 @@ module.
 """
 
 import json
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Final, Self
 
 import msgspec
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.operator.client.client import Object
 from foretell.operator.decisions.history import FinishedJob, History, Outcome, RunnerJob, record_run
 from foretell.operator.decisions.inputs_hash import ModuleInputs, hash_inputs

@@ -8,11 +8,12 @@ callers use `plan_commit`. To change a policy's verdict, a round must plan the t
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.engine.local import Trust, open_runner
 from foretell.errors import InvalidRequest, ToolUnusable
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.inventory import Policy
 from foretell.model.invocation import Invocation

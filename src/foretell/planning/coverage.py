@@ -9,13 +9,13 @@ import posixpath
 import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.inputs import InputType
 from foretell.engine.coverage.lines import locate_findings
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.helm.metadata import parse_dependency_entries
 from foretell.kubernetes.releases.ci_commands import find_edited_assignments, find_passed_files
 from foretell.kubernetes.sources.files import open_checkouts

@@ -5,13 +5,13 @@ state, so it still finds changes. Agents such as `helm` only compare two revisio
 falsely report that nothing differs, so they are left out.
 """
 
-from dataclasses import replace
 from pathlib import Path
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.local import TrustedFiles, find_installed_agents
 from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.model.drift import DriftReport
 from foretell.model.plan import PlanRequest
 from foretell.planning.commit import LocalPlanOptions, PlanObserver, plan_commit

@@ -10,7 +10,7 @@ and passes the directory with the plans to the job that comments.
 
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
@@ -21,6 +21,7 @@ from foretell.engine.local import InPipeline
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.forges.pipeline import CiJob
 from foretell.forges.registry import open_pull_request, read_job
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.context import Revisions
 from foretell.model.digest import digest

@@ -14,7 +14,7 @@ variant for an untrusted head.
 import asyncio
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.discovery.inventory_pair import RevisionInventories
@@ -26,6 +26,7 @@ from foretell.discovery.revisions import (
 )
 from foretell.engine.local import TrustedFiles, find_installed_agents
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import DEFAULT_NAMES, OLD_FILE, InventoryLocator
 from foretell.model.commit import CommitReport

@@ -2,13 +2,14 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Self
 
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.planned import PlanInputs
+from foretell.frozen import replace
 from foretell.model.context import Checkout
 from foretell.model.inventory import Policy
 from foretell.model.invocation import Invocation

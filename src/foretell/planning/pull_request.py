@@ -13,11 +13,12 @@ are untrusted, so call `read_pull_request` only in the sandbox.
 
 import filecmp
 from collections.abc import Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, list_load_warnings, load_revision
 from foretell.engine.planned import PlanInputs
+from foretell.frozen import replace
 from foretell.inventory.changes import ItemAction, compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator

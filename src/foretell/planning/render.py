@@ -5,12 +5,13 @@ Each target is planned as if it were new, so its objects are rendered and masked
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import ForetellError, InvalidRequest
+from foretell.frozen import replace
 from foretell.kubernetes.agent.base import KubernetesAgent
 from foretell.kubernetes.agent.manifests import MANIFEST
 from foretell.kubernetes.sources.objects import parse_objects

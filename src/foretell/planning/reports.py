@@ -1,8 +1,8 @@
 """Query and edit the targets in the reports of several deployments."""
 
 from collections.abc import Sequence, Set
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport

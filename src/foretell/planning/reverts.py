@@ -13,11 +13,12 @@ have recreated the object in between, so the blocking finding becomes a note ins
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.engine.planned import PlanInputs
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.change import Action
 from foretell.model.context import Checkout
 from foretell.model.diagnostic import is_unknown

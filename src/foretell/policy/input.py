@@ -13,10 +13,10 @@ Users' rules depend on these keys: after a rename, a rule that reads the old key
 
 import json
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import DispatchContext
 from foretell.model.finding import sort_findings

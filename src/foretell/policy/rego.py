@@ -7,8 +7,10 @@ is a tuple of segments: `input.a[_]` is `("input", "a", ANY_INDEX)`.
 import json
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
+
+from foretell.frozen import replace
 
 Segment = str | int | None
 """One step of a path: the key for `.name`, `ANY_INDEX` for `[_]` or `[3]`, and None for `[x]`."""

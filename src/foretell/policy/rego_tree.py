@@ -15,9 +15,10 @@ This module reduces that to the *path* `("input", "a", ANY_INDEX)`.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, Final
 
+from foretell.frozen import replace
 from foretell.policy.rego import ANY_INDEX, Definition, Module, Reference, RefPath, Segment
 
 _UNKNOWN_PATH: Final[RefPath] = ()

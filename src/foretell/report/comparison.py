@@ -4,10 +4,11 @@ The rest of the report code works on the targets of a plan, such as clusters. A 
 plan, so `make_unnamed_target` wraps its result in a placeholder target with empty names and ids.
 """
 
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
+from foretell.frozen import asdict, replace
 from foretell.model.change import ResourceChange
 from foretell.model.invocation import Status
 from foretell.model.plan import ResultId

@@ -15,9 +15,9 @@
     a new version label      counted in `list_effects`, without a diff
 """
 
-from dataclasses import replace
 from functools import cached_property
 
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.report.changes.applications import list_applications

@@ -8,7 +8,7 @@ import asyncio
 import gc
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import structlog
@@ -22,6 +22,7 @@ from foretell.forges.github.client import Github
 from foretell.forges.github.connection import find_github_host, open_github
 from foretell.forges.github.forge import GithubForge
 from foretell.forges.github.redelivery import keep_redelivering
+from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.model.digest import digest_with_key

@@ -15,13 +15,14 @@ import socket
 import tempfile
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from time import monotonic
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from foretell.errors import ForetellError, Unavailable
+from foretell.frozen import replace
 from foretell.system.isolation.process import CompletedProcess, Limits, run
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.memory_cache import MemoryCache

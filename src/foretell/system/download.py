@@ -8,12 +8,13 @@ and port) of the requested URL.
 import asyncio
 import os
 import ssl
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import lru_cache
 from urllib.parse import urljoin
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
+from foretell.frozen import replace
 from foretell.system.http import (
     UNAVAILABLE_STATUSES,
     HttpClient,

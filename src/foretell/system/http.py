@@ -17,7 +17,7 @@ import ssl
 import string
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import lru_cache, partial
 from typing import Any, Self
@@ -27,6 +27,7 @@ import httpx
 import msgspec
 
 from foretell.errors import InvalidRequest, Unavailable
+from foretell.frozen import replace
 from foretell.secrets.masking import MASK, mask_credentials
 from foretell.system.network import Network
 from foretell.system.output import tail

@@ -20,12 +20,13 @@ import socket
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import InvalidRequest, Unavailable
+from foretell.frozen import replace
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.isolation import limits_child
 from foretell.system.isolation.process import CompletedProcess, Limits, run

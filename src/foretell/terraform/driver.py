@@ -9,12 +9,13 @@ import re
 import signal
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from time import monotonic
 from typing import Final
 
+from foretell.frozen import replace
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.process import (
     CompletedProcess,

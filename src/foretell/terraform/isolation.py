@@ -25,11 +25,11 @@ import platform
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
+from foretell.frozen import replace
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.process import Limits, ProcessError, run
 from foretell.system.isolation.scratch import list_scratch_directories

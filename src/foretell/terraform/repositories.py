@@ -5,12 +5,13 @@ list, and only commits on their branches and tags. The repository is checked bef
 and the commit before its files are checked out.
 """
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.context import Checkout, DispatchContext, Side
 from foretell.model.digest import digest
 from foretell.model.plan import CommitRef

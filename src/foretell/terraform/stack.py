@@ -10,12 +10,13 @@ import posixpath
 import re
 import stat
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.system.reads import Reads
 from foretell.system.tree import copy_entries, list_entries, safe_join
 from foretell.terraform.graph.configuration import (

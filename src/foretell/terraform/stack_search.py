@@ -16,11 +16,12 @@ UNKNOWN marks a part of a path that only Terraform can compute.
 import os
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.system.reads import Reads
 from foretell.system.tree import is_empty_directory, safe_join
 from foretell.terraform.graph.configuration import (

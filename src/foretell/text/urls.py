@@ -6,12 +6,13 @@ same parsed value, so they can't interpret it differently.
 
 import re
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 
 HTTP_SCHEMES: Final = frozenset({"http", "https"})
 DEFAULT_PORTS: Final = {"http": 80, "https": 443, "oci": 443, "ssh": 22, "git": 9418}

@@ -1,13 +1,13 @@
 """The stand-in and the agent's requests match the published schema of Argo CD."""
 
 import json
-from dataclasses import replace
 from typing import Any
 
 import httpx
 import pytest
 
 from foretell.errors import AgentError
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from foretell.kubernetes.argocd.server.client import connect
 from foretell.system.network import UNRESTRICTED

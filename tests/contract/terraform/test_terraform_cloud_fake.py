@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -10,6 +9,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentError
+from foretell.frozen import replace
 from foretell.model.plan import InvocationId
 from foretell.model.result import Pending
 from foretell.terraform.cloud.run import ACTIVE_STATUSES, TERMINAL_STATUSES

@@ -5,7 +5,6 @@ import json
 import os
 from collections.abc import AsyncIterator, Iterator
 from contextlib import nullcontext
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -15,6 +14,7 @@ from fastapi import Response
 from foretell.cli.app import run
 from foretell.forges.pipeline import publish_report
 from foretell.forges.registry import open_pull_request
+from foretell.frozen import replace
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.planning import job as planning_job
 from foretell.planning.commit import LocalPlanOptions, PlanObserver

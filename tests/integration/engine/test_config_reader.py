@@ -1,13 +1,13 @@
 """Reading an agent's config: secrets, templates and what a request can choose."""
 
 import re
-from dataclasses import replace
 
 import pytest
 from pydantic import BaseModel
 
 from foretell.engine.agent.config import ConfigReader
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.plan import WorkspaceId
 from foretell.testing.agents import agent_tools, make_side
 

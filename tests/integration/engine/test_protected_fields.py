@@ -1,13 +1,13 @@
 """On a server, no template lets a request choose an address."""
 
 import json
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from foretell.engine.agent.config import ConfigReader
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.server.config import CONFIG as ARGO_CD
 from foretell.kubernetes.argocd.server.side import configure_side
 from foretell.kubernetes.gitops.jsonnet_agent import JsonnetAgent

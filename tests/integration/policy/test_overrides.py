@@ -1,12 +1,12 @@
 """Overrides of denials: permissions, the number of people, and how they are shown."""
 
 import asyncio
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from foretell.cli.app import run
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code
 from foretell.model.inventory import Policy, PolicyRule

@@ -2,13 +2,13 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from foretell.cli.app import run
+from foretell.frozen import replace
 from foretell.model.inventory import PolicyRule
 from foretell.model.plan_report import PlanReport
 from foretell.model.roles import Role

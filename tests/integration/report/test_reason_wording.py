@@ -5,7 +5,7 @@ scenario may use the network or quote a tool's error, which depends on the tool'
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +16,7 @@ from foretell.discovery.revisions import RepositoryRevision, read_inventories
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.engine.outcomes.assumptions import apply_assumption
 from foretell.engine.outcomes.baseline import add_baseline
+from foretell.frozen import replace
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent

@@ -10,7 +10,7 @@ never be planned. So it reads from the API which plans exist, and computes their
 import asyncio
 import sys
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
@@ -24,6 +24,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
+from foretell.frozen import replace
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.server.database import EMPTY_TABLES, execute
 from tests.support.server.stepped_server import ENVIRONMENTS, Target, open_stepped_server

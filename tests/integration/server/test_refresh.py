@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -10,6 +9,7 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.forges.comment import ReportLocation
+from foretell.frozen import replace
 from foretell.model.limits import PlanLimits
 from foretell.model.pull_request import PullRequestFilters
 from foretell.model.result import Done

@@ -1,13 +1,13 @@
 """Every pull request gets a check that concludes, so that branch protection can require it."""
 
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
 
+from foretell.frozen import replace
 from foretell.server.steps.pull_request.notices import WAITING
 from tests.support.server.hosted_repository import (
     WEB,

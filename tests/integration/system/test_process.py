@@ -2,12 +2,12 @@ import asyncio
 import os
 import signal
 import sys
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.system.isolation import process, process_tree
 from foretell.system.isolation.process import Killed, Limits, run
 from foretell.system.isolation.scratch import OWNER_ENV_VAR

@@ -1,13 +1,13 @@
 """A plan of two revisions renders only what their changes can affect, and misses nothing."""
 
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from foretell.errors import AgentRejected, MachineFailure
+from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import TARGET_ADDED_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent

@@ -2,12 +2,13 @@
 
 import os
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from random import Random
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.model.finding import Finding
 from foretell.model.result import Done
 from foretell.text.yaml import dump

@@ -2,12 +2,12 @@
 
 import json
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.argocd import go_templates
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
 from foretell.kubernetes.sources.specs import GoTemplateJob, MissingKey

@@ -5,7 +5,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from foretell.model.change import Action
 from foretell.model.plan import InvocationId

@@ -1,11 +1,11 @@
 """Plan what Flux builds from a commit, with the real kustomize and helm."""
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.model.result import Done

@@ -5,7 +5,6 @@ import os
 import re
 from base64 import b64encode
 from collections.abc import Iterator
-from dataclasses import replace
 from hashlib import sha256
 from itertools import count
 from pathlib import Path
@@ -16,6 +15,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.result import Done
 from foretell.planning.commit import LocalPlanOptions, PlanObserver

@@ -5,7 +5,7 @@ import json
 import shutil
 import subprocess
 from collections.abc import AsyncIterator, Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import UNKNOWN_CURRENT_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.change import Action

@@ -7,7 +7,6 @@ import json
 import re
 import socket
 from collections.abc import Callable
-from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
 from uuid import uuid4
@@ -16,6 +15,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.context import Checkout
 from foretell.model.plan import JsonObject

@@ -4,12 +4,12 @@ import json
 import shutil
 import socket
 from collections.abc import AsyncIterator, Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.helmfile import agent
 from foretell.kubernetes.helmfile.agent import HelmfileAgent
 from foretell.kubernetes.helmfile.build import Build

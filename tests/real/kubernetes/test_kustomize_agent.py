@@ -3,13 +3,13 @@
 import asyncio
 import subprocess
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import yaml
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
 from foretell.model.inventory import CompareSettings, IgnoreEntry

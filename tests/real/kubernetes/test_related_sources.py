@@ -3,12 +3,12 @@
 import json
 import logging
 from collections.abc import AsyncIterator, Iterator
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import structlog
 
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.model.context import Revisions
 from foretell.model.result import Done

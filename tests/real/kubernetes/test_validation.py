@@ -5,12 +5,13 @@ import base64
 import json
 import socket
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication

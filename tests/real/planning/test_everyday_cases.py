@@ -1,12 +1,12 @@
 """Pull requests that one route gets wrong in its own way."""
 
 import json
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from foretell.bugs import BUG_NOTICE
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.compare.comparer import ApplicationComparer
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent

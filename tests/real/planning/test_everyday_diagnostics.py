@@ -1,11 +1,11 @@
 """A diagnostic stays where it is, and only one about the change makes it Unknown."""
 
 import json
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -10,6 +9,7 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import LIMITS
 from tests.support.paths import ROOT

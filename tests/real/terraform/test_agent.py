@@ -5,12 +5,12 @@ import fcntl
 import platform
 import zipfile
 from collections.abc import AsyncIterator, Callable
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.digest import Key
 from foretell.model.result import Done

@@ -2,13 +2,14 @@
 
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
 import httpx
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
 
@@ -13,6 +13,7 @@ from foretell.engine.agent.interface import Agent
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.planned import PlanInputs
 from foretell.errors import ForetellError
+from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.model.inventory import (

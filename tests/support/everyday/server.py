@@ -7,10 +7,11 @@ import os
 import re
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.report.markdown.next_steps import NEXT
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Run, Shop

@@ -2,9 +2,10 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.model.diagnostic import is_unknown
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent

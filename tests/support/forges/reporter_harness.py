@@ -2,13 +2,14 @@
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
 
 from foretell.errors import RateLimited
 from foretell.forges.github.auth import Auth, TokenAuth
 from foretell.forges.github.client import Github
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Evidence

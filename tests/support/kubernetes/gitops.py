@@ -2,12 +2,13 @@
 
 import json
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import mkdtemp
 from typing import Any
 
 from foretell.engine.agent.interface import Agent, AgentTools
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
 from foretell.model.context import ApplicationResource, Checkout, DispatchContext, Revisions
 from foretell.model.diagnostic import describe_diagnostics

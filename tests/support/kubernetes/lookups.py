@@ -6,9 +6,9 @@ key of the change matches it.
 
 import json
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.file_search import SearchableCheckout
 from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding

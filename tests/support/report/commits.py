@@ -1,7 +1,6 @@
 """Build the plans that the report of a commit combines."""
 
-from dataclasses import replace
-
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.evidence import Evidence

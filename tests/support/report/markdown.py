@@ -2,12 +2,12 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 
 from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanStatus, TargetId

@@ -4,12 +4,12 @@ This is faster than a property-testing library, because a report has hundreds of
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from random import Random
 from typing import Any, TypeVar
 from uuid import UUID
 
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Evidence, Phase

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
 
@@ -10,6 +10,7 @@ import httpx
 
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.selectors import Selectors
 from foretell.kubernetes.diff import compare, make_kind_result

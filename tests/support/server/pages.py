@@ -1,11 +1,11 @@
 """Read the pages of a plan."""
 
 import re
-from dataclasses import replace
 from html import unescape
 
 from httpx import AsyncClient
 
+from foretell.frozen import replace
 from tests.support.canary import assert_absent
 from tests.support.server.api_harness import CANARY
 from tests.support.server.fleet import PULL_REQUEST

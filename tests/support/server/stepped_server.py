@@ -7,7 +7,7 @@ request needs the label `plan`, and a fork needs a maintainer's request.
 import re
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from random import Random
 from typing import Any
@@ -18,6 +18,7 @@ import pytest
 
 from foretell.errors import RateLimited, Unavailable
 from foretell.forges.github.forge import GithubForge
+from foretell.frozen import replace
 from foretell.model.inventory import Deployment, Environment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import DeploymentId, EnvironmentId, JsonObject

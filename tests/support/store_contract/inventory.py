@@ -1,11 +1,11 @@
 """Tests of the inventory."""
 
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
 from foretell.errors import Conflict, NotFound
+from foretell.frozen import replace
 from foretell.model.context import Deployed, Version
 from foretell.model.inventory import (
     CompareSettings,

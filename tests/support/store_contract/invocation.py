@@ -1,13 +1,13 @@
 """Tests of invocations."""
 
 import asyncio
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
 from foretell.engine.planned import FinalStatus
 from foretell.errors import IllegalTransition
+from foretell.frozen import replace
 from foretell.model.invocation import Status
 from foretell.model.override import OverrideRequirement
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus

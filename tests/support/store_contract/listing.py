@@ -1,9 +1,9 @@
 """Tests of reading a plan's targets."""
 
-from dataclasses import replace
 from datetime import timedelta
 
 from foretell.engine.planned import FinalStatus, PlannedInvocation, PlannedTarget
+from foretell.frozen import replace
 from foretell.model.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, PlanId, ResultId, TargetId

@@ -1,7 +1,6 @@
 """Tests of overrides: they're part of their plan, and the log keeps them after it expires."""
 
-from dataclasses import replace
-
+from foretell.frozen import replace
 from foretell.model.override import Override, OverrideRequirement, PlanOverride
 from foretell.model.plan import Plan
 from foretell.model.verdict import Denial, Verdict, VerdictStatus

@@ -1,13 +1,13 @@
 """Tests of plans."""
 
 import asyncio
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
 from foretell.engine.planned import PlanInputs
 from foretell.errors import Conflict, IllegalTransition, NotFound
+from foretell.frozen import replace
 from foretell.model.context import Deployed, Version
 from foretell.model.limits import PlanUsage
 from foretell.model.plan import DeploymentId, PlanId, PlanReason, PlanRequest, make_supersede_key

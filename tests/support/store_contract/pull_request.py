@@ -1,9 +1,9 @@
 """Tests of pull requests and their events."""
 
-from dataclasses import replace
 from datetime import timedelta
 
 from foretell.forges.comment import ReportLocation
+from foretell.frozen import replace
 from foretell.model.plan import CommitRef, Plan, PlanReason, PlanRequest
 from foretell.model.pull_request import (
     CheckRerequested,

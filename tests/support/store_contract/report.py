@@ -1,10 +1,10 @@
 """Tests of the stored state of comments and checks."""
 
-from dataclasses import replace
 from datetime import timedelta
 
 from foretell.forges.comment import ReportLocation
 from foretell.forges.github.checks import PublishedCheck
+from foretell.frozen import replace
 from foretell.model.inventory import Deployment
 from foretell.model.plan import DeploymentId
 from foretell.system.ids import new_id

@@ -1,10 +1,9 @@
 """Tests of tokens."""
 
-from dataclasses import replace
-
 import pytest
 
 from foretell.errors import Conflict
+from foretell.frozen import replace
 from foretell.model.roles import Role
 from foretell.server.store.tokens import Token
 from foretell.system.ids import new_id

@@ -3,10 +3,11 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.model.context import Checkout, DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.model.result import Done, Outcome, Pending

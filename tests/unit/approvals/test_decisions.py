@@ -2,7 +2,6 @@
 
 import random
 from collections.abc import Sequence
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -43,6 +42,7 @@ from foretell.approvals.schedule import (
     choose_apply_exit_code,
     find_blocking_stacks,
 )
+from foretell.frozen import replace
 from foretell.model.approvers import ApproverRule
 from foretell.model.commit import CommitReport
 from foretell.model.pull_request_history import (

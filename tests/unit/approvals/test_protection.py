@@ -1,11 +1,10 @@
 """The setting `approvers`: its validation, its weakenings, and the stacks that it protects."""
 
-from dataclasses import replace
-
 import pytest
 
 from foretell.approvals.protection import Protection, StackIdentity
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load import parse_inventory
 from foretell.model.approvers import ApproverRule, describe_weakenings
 from foretell.terraform.graph.expressions import UNKNOWN

@@ -4,7 +4,7 @@ import asyncio
 import re
 import subprocess
 from collections.abc import Collection
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import count
@@ -31,6 +31,7 @@ from foretell.approvals.stacks import ComparedStacks
 from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import BranchTip
 from foretell.forges.pipeline import JobTrigger
+from foretell.frozen import replace
 from foretell.model.approvers import ApproverRule
 from foretell.model.pull_request_history import (
     CommentReaction,

@@ -1,12 +1,12 @@
 """Reports in a terminal."""
 
-from dataclasses import replace
 from unicodedata import category
 
 import pytest
 
 from foretell.cli.options import Output
 from foretell.cli.output import write_report, write_stored_plan
+from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.context import AgentRef

@@ -1,7 +1,6 @@
 """Which configs a pull request's inventory may have."""
 
 import json
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -9,6 +8,7 @@ import pytest
 from foretell.engine.targets.authority import AgentKeys, Authority
 from foretell.engine.targets.template_inputs import ANY_VERSION
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load import parse_inventory
 from foretell.inventory.selectors import make_matcher
 from foretell.model.inventory import Inventory

@@ -3,7 +3,7 @@
 import posixpath
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
@@ -12,6 +12,7 @@ from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.inputs import InputType, classify_file, classify_opaque_file
 from foretell.engine.planned import PlanInputs
+from foretell.frozen import replace
 from foretell.inventory.load import parse_inventory
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.context import AgentRef

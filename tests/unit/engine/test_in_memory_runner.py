@@ -1,7 +1,6 @@
 """A plan in memory calls agents and rules, and can be canceled."""
 
 import asyncio
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -10,6 +9,7 @@ from foretell.engine.in_memory import FinishedPlan, PlanRunner, ProgressCallback
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.planned import FinalStatus, PlanInputs
 from foretell.errors import AgentUnavailable, Unavailable
+from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.model.conclusion import choose_exit_code

@@ -1,7 +1,6 @@
 """An agent that never masks anything still leaks no secret through its messages."""
 
 from collections.abc import Callable
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -9,6 +8,7 @@ import structlog
 
 from foretell.engine.agent.interface import Agent
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic

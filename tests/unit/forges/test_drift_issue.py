@@ -1,7 +1,7 @@
 """One issue follows the drift, on GitHub and on GitLab."""
 
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 import httpx
@@ -10,6 +10,7 @@ import pytest
 from foretell.forges.github.issues import GithubIssues
 from foretell.forges.gitlab.client import Gitlab, GitlabIssues
 from foretell.forges.issue import Issues, sync_drift_issue
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.drift import DriftReport, DriftStatus
 from foretell.model.invocation import Status

@@ -2,7 +2,6 @@ import asyncio
 import json
 import re
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from datetime import timedelta
 from types import MappingProxyType
 from typing import Any
@@ -11,6 +10,7 @@ import pytest
 import pytest_asyncio
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.inventory import template as templating
 from foretell.inventory.template import LIMITS, Templates, render_in_process
 from foretell.testing.agents import make_side

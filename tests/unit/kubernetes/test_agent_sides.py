@@ -1,10 +1,10 @@
 """The cache key of a target's sides."""
 
-from dataclasses import replace
 from unittest.mock import Mock
 
 from pydantic import create_model
 
+from foretell.frozen import replace
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.model.inventory import Guesses
 from foretell.testing.agents import make_context, make_side

@@ -1,11 +1,11 @@
 """The impact of a change determines its rank in a report."""
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
 import yaml
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
 from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.change_summary import assess_change

@@ -1,12 +1,12 @@
 """Overrides of denials."""
 
-from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from foretell.frozen import replace
 from foretell.model.override import (
     Override,
     OverrideRequirement,

@@ -1,12 +1,12 @@
 """The status of a plan, and which older plan a newer one supersedes."""
 
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import combinations
 
 import pytest
 
 from foretell.errors import IllegalTransition
+from foretell.frozen import replace
 from foretell.model.plan import (
     CommitRef,
     DeploymentId,

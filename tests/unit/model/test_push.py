@@ -1,11 +1,10 @@
 """Differences from the plan of the last push."""
 
-from dataclasses import replace
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from foretell.frozen import replace
 from foretell.model.invocation import Status
 from foretell.model.push import (
     PlannedCommit,

@@ -1,6 +1,5 @@
 """Combining statuses doesn't depend on the order, and keeps errors and unknown changes."""
 
-from dataclasses import replace
 from itertools import product
 from random import Random
 
@@ -8,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from foretell.frozen import replace
 from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
 from foretell.model.rollup import (

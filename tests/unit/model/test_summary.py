@@ -1,7 +1,6 @@
 """Counts, conclusions, exit codes and the suggested selector."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import product
 from typing import Any
@@ -10,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from foretell.frozen import replace
 from foretell.inventory.selectors import compile_selector
 from foretell.model.change import Action, ResourceChange
 from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code, needs_comment

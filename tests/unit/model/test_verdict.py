@@ -1,6 +1,5 @@
 """Rules, verdicts and their input."""
 
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -8,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from foretell.frozen import replace
 from foretell.model.context import AgentRef, DispatchContext, Side, Version
 from foretell.model.inventory import Policy, PolicyRule
 from foretell.model.invocation import Invocation

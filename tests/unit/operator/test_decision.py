@@ -1,10 +1,10 @@
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 from msgspec import structs
 
+from foretell.frozen import replace
 from foretell.operator.decisions.decision import (
     MINUTE,
     Decision,

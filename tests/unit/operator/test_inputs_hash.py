@@ -1,8 +1,7 @@
-from dataclasses import replace
-
 import pytest
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.operator.decisions.inputs_hash import (
     ModuleInputs,
     hash_exports,

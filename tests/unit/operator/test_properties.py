@@ -1,6 +1,6 @@
 """Properties that hold after any sequence of edits, approvals and Job results."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import accumulate, pairwise
 
@@ -8,6 +8,7 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
+from foretell.frozen import replace
 from foretell.operator.decisions.admission import validate_admission
 from foretell.operator.decisions.decision import MAX_DELAY, Snapshot, decide
 from foretell.operator.decisions.exports import Exports

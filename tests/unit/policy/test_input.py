@@ -1,10 +1,9 @@
 """The document that policy rules evaluate."""
 
-from dataclasses import replace
-
 import pytest
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.kubernetes.diff import compare, make_kind_result
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef, DispatchContext, Side, Version

@@ -1,8 +1,8 @@
 """Apart from secrets, rules get the same input that users see. A secret can't hide a fact."""
 
-from dataclasses import replace
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff import IgnoreRule, make_kind_result
 from foretell.kubernetes.gitops.compare.comparer import _merge_cluster_results
 from foretell.model.change import Action, Impact

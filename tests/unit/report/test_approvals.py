@@ -1,10 +1,10 @@
 """Where reports show approvals, and when they don't."""
 
-from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.verdict import Denial, Verdict, VerdictStatus

@@ -1,10 +1,10 @@
 """Targets with the same changes share one change group."""
 
-from dataclasses import replace
 from operator import eq
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.plan import ResultId

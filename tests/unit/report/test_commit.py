@@ -2,13 +2,13 @@
 
 import json
 import re
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from foretell.cli.options import Output
 from foretell.cli.output import write_report, write_stored_plan
+from foretell.frozen import replace
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport, Risk

@@ -2,12 +2,12 @@
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from io import StringIO
 
 import pytest
 from rich.console import Console
 
+from foretell.frozen import replace
 from foretell.kubernetes.findings.cluster import Address
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change

@@ -1,9 +1,8 @@
 """Diffs of a stored plan with another number of context lines."""
 
-from dataclasses import replace
-
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef

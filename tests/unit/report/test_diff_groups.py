@@ -1,9 +1,8 @@
 """Group equal edits of several targets or objects."""
 
-from dataclasses import replace
-
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change

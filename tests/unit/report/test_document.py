@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -10,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.model.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, PlanStatus

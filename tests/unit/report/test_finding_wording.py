@@ -5,11 +5,12 @@ A snapshot has only the findings of its scenario's check, so a rewording changes
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
 from foretell.kubernetes.diff.identity import Identity, KubeObject, ObjectKey
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects

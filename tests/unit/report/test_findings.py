@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Callable
-from dataclasses import replace
 from io import StringIO
 from pathlib import Path
 
@@ -10,6 +9,7 @@ import pytest
 from rich.console import Console
 
 from foretell.engine.coverage.lines import locate_findings
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport

@@ -1,12 +1,12 @@
 """Reports fold repetition and cut minor changes first, without hiding anything else."""
 
 from collections.abc import Callable
-from dataclasses import replace
 
 import pytest
 
 from foretell.cli.options import Output
 from foretell.cli.output import write_stored_plan
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change, describe_change
 from foretell.model.commit import CommitReport

@@ -2,13 +2,13 @@
 
 import re
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any
 
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff import Comparison
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.model.change import Action, ResourceChange

@@ -1,12 +1,12 @@
 """Comments on pull requests: length, escaping and content."""
 
 import re
-from dataclasses import replace
 
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.evidence import Evidence

@@ -1,12 +1,12 @@
 """Checks and commit statuses: length, escaping and conclusions."""
 
 import re
-from dataclasses import replace
 
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from foretell.frozen import replace
 from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.summary import summarize
 from foretell.report.markdown.budget import compute_fair_share

@@ -5,12 +5,12 @@
 
 import re
 from collections import Counter
-from dataclasses import replace
 from html import unescape
 
 import pytest
 from markdown_it import MarkdownIt
 
+from foretell.frozen import replace
 from foretell.model.change import Action
 from foretell.model.invocation import Status
 from foretell.model.rollup import aggregate_targets

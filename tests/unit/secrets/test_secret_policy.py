@@ -3,11 +3,11 @@
 import gzip
 import json
 from base64 import b64encode
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
 from foretell.model.change import Action
 from foretell.policy.input import make_policy_input

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -11,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.repository import make_repository
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, ResourceId

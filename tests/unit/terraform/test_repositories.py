@@ -1,11 +1,11 @@
 """Which commit of a repository is planned, and whether that's allowed."""
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.context import Checkout, Side
 from foretell.model.plan import CommitRef, PlanId
 from foretell.system.allowed_locations import AllowedLocations

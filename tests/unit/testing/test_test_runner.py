@@ -1,7 +1,6 @@
 """The agent `test-runner`."""
 
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -9,6 +8,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.inventory.template import Templates
 from foretell.model.change import Action
 from foretell.model.context import Side

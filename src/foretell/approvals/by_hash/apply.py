@@ -12,13 +12,14 @@ This module assembles its input, and has to guarantee two things:
 import os
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
 from foretell.approvals.by_hash.source import ApplySource, open_source
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.system.settings import PREFIX, Settings
 from foretell.system.toolchain import Toolchain
 from foretell.system.tree import make_private_directory

@@ -14,12 +14,13 @@ come from `foretell plan`, or it's a Terragrunt unit.
 import os
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Self
 
 from foretell.approvals.by_hash.rules import StackRules, open_stack_rules
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import InventoryLocator
 from foretell.system.git import Checkouts

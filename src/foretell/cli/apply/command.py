@@ -10,7 +10,6 @@ plan with the hash. An option of the other mode is an error, because it would be
 
 import asyncio
 import re
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Annotated, Final
@@ -33,6 +32,7 @@ from foretell.cli.terraform.secret_options import (
     read_key,
 )
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.secrets.names import SecretNames
 from foretell.system.settings import Settings, make_agent_settings, read_settings

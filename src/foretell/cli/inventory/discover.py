@@ -5,7 +5,6 @@ doesn't have to list them. An *ambiguity* is a guess that the user should confir
 """
 
 import asyncio
-from dataclasses import replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
@@ -18,6 +17,7 @@ from foretell.discovery.overrides import is_enabled
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.stack_ambiguities import list_stack_ambiguities
 from foretell.discovery.suggestions import format_suggestion, merge_suggestions
+from foretell.frozen import replace
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE

@@ -20,7 +20,7 @@ import re
 import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import NamedTuple
 
 import msgspec
@@ -32,6 +32,7 @@ from foretell.discovery.terraform.variants import (
     StackVariant,
 )
 from foretell.errors import InvalidRequest, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.patterns import matches_path
 from foretell.kubernetes.sources.files import RevisionTree
 from foretell.model.secret_reference import read_secret_reference

@@ -8,13 +8,13 @@ A doubtful variant gets an *ambiguity*, a question that the user must resolve be
 
 import posixpath
 from collections.abc import Sequence
-from dataclasses import replace
 
 from foretell.discovery.names import PathNames, is_stage
 from foretell.discovery.terraform.atlantis import ATLANTIS_FILE, AtlantisConfig
 from foretell.discovery.terraform.directories import StackDirectories
 from foretell.discovery.terraform.guesses import VariantGuesser
 from foretell.discovery.terraform.variants import FoundStack, StackVariant
+from foretell.frozen import replace
 from foretell.kubernetes.sources.files import BASE, RevisionIndex
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.text.stages import rank_stage

@@ -12,13 +12,13 @@ a question for the user, which makes its result Unknown until the inventory reso
 """
 
 from collections.abc import Collection, Mapping, Sequence, Set
-from dataclasses import replace
 from functools import cached_property
 
 from foretell.discovery.names import is_stage
 from foretell.discovery.terraform.directories import StackDirectories, is_automatic
 from foretell.discovery.terraform.files import StackFile, find_stack_files, list_assigned
 from foretell.discovery.terraform.variants import STATE_OPTIONS, StackVariant
+from foretell.frozen import replace
 from foretell.kubernetes.sources.files import RevisionIndex
 from foretell.terraform.graph.workspaces import WorkspaceUse, find_workspace_use
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE

@@ -15,7 +15,6 @@ those of its directory's entry, which override those at the top.
 
 import posixpath
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 
 import msgspec
 
@@ -28,6 +27,7 @@ from foretell.discovery.terraform.variants import (
     StackVariant,
 )
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load.schema import (
     OLD_DIRECTORY_VARIABLE,
     StackEnvironmentModel,

@@ -15,7 +15,6 @@ environment's credentials (`may_use_credentials`).
 
 import posixpath
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from functools import cached_property
 
 from foretell.discovery.ambiguities import Ambiguity
@@ -35,6 +34,7 @@ from foretell.discovery.terraform.list_writer import (
 )
 from foretell.discovery.terraform.listed import StackList
 from foretell.discovery.terraform.variants import FoundStack, StackVariant
+from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex, RevisionTree
 from foretell.text.globs import matches_any

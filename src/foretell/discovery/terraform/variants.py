@@ -6,10 +6,11 @@ A root module can have several states. `db/` with `dev.tfvars` and `db/` with `p
 
 import posixpath
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Literal
 
 from foretell.discovery.names import PathNames
+from foretell.frozen import replace
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 
 OptionName = Literal["workspace", "varFiles", "vars", "backendFiles", "backendConfig"]

@@ -11,7 +11,6 @@ renders it for one side, and `read` validates the result in full.
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any, Generic, TypeVar
 
 from pydantic import BaseModel, ValidationError
@@ -20,6 +19,7 @@ from foretell.engine.agent.config_templates import render_config
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.protected_fields import check_protected_fields
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.inventory.secrets import ResolvedValue
 from foretell.inventory.validation import FieldError, describe_field_errors
 from foretell.model.context import Side

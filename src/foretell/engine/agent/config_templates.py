@@ -13,7 +13,6 @@ Config values that the request sets directly are neither rendered nor resolved.
 
 import re
 from collections.abc import Collection
-from dataclasses import replace
 from secrets import token_hex
 
 from foretell.engine.agent.interface import AgentTools
@@ -24,6 +23,7 @@ from foretell.engine.agent.placeholders import (
 )
 from foretell.engine.agent.protected_fields import get_trusted_variables, is_probe
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.inventory.secrets import ResolvedValue
 from foretell.model.config_merge import merge_config
 from foretell.model.context import Side

@@ -1,8 +1,8 @@
 """Compute the diffs of an agent that returns only `current` and `proposed`, as RFC 0013 allows."""
 
 import asyncio
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.result import Done, KindResult
 from foretell.text.diff.unified import diff_texts
 

@@ -7,7 +7,6 @@ import errno
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 
 from foretell.errors import (
     AgentError,
@@ -16,6 +15,7 @@ from foretell.errors import (
     ForetellError,
     MachineFailure,
 )
+from foretell.frozen import replace
 from foretell.model.result import Done, Outcome, Pending, Unsupported
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames

@@ -7,10 +7,10 @@ is rejected. For example, `namespace: "app-{{ version.tag }}"` is rejected.
 
 import re
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
-from dataclasses import replace
 from typing import Any, Final
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.context import Side, Version
 from foretell.model.plan import JsonObject
 

@@ -5,11 +5,11 @@ A workspace's inventory is trusted. But anybody who can push a branch can edit a
 """
 
 from collections.abc import Collection
-from dataclasses import asdict, replace
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import InvalidRequest
+from foretell.frozen import asdict, replace
 from foretell.model.context import Checkout, DispatchContext, Revisions, Side
 from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.secret_reference import reject_secret_references

@@ -11,13 +11,13 @@ A finding, such as a change to a Deployment's immutable `spec.selector`, can get
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
 from functools import cached_property
 from itertools import zip_longest
 from pathlib import Path
 from typing import NamedTuple
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.changed_file import ChangedFile
 from foretell.model.finding import Finding, Severity
 from foretell.model.rollup import TargetRollup, pair_findings_with_files

@@ -18,10 +18,10 @@ The kind of assumption decides how far this applies:
 """
 
 from collections.abc import Iterable
-from dataclasses import replace
 
 from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
 from foretell.engine.planned import FinalStatus
+from foretell.frozen import replace
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import (
     Assumption,

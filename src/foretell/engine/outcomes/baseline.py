@@ -10,9 +10,8 @@ that the pull request doesn't make:
 - If C is deployed, and the pull request is planned without merging C, the diff seems to undo C.
 """
 
-from dataclasses import replace
-
 from foretell.engine.agent.interface import Agent
+from foretell.frozen import replace
 from foretell.model.baseline import Baseline, ComparedRevisions
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic

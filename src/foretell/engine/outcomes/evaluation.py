@@ -8,11 +8,12 @@ Local plans and the server both use this module, so they reach the same verdicts
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.engine.outcomes.assumptions import apply_assumption
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.planned import FinalStatus, PlannedApplication
+from foretell.frozen import replace
 from foretell.model.context import ApplicationResource, DispatchContext
 from foretell.model.finding import Amendment, sort_findings
 from foretell.model.inventory import Policy

@@ -8,9 +8,9 @@ new identity, so that renaming `prod` can't take it out of a policy (ADR 30).
 import re
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import replace
 
 from foretell.engine.planned import PlannedInvocation, PlannedTarget
+from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors, make_matcher
 from foretell.model.context import ComparisonMode, TargetIdentity
 from foretell.model.inventory import Policy

@@ -9,11 +9,12 @@ in the same process, and their messages are masked here.
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.engine.outcomes.rule_selection import make_skipped_verdicts, select_rules
 from foretell.engine.planned import FinalStatus, PlannedApplication
 from foretell.errors import ForetellError
+from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import ComparisonMode, DispatchContext, Side, TargetIdentity
 from foretell.model.inventory import Policy

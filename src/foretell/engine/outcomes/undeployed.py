@@ -12,12 +12,12 @@ Below, `vs_deployed` and `vs_branch` are the outcomes of these two comparisons.
 """
 
 import asyncio
-from dataclasses import replace
 
 from foretell.bugs import format_stack
 from foretell.engine.agent.interface import EQUAL_INPUTS, Agents
 from foretell.engine.planned import FinalStatus
 from foretell.errors import ForetellError
+from foretell.frozen import replace
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Consequence, Diagnostic, assess_completeness, is_unknown
 from foretell.model.finding import Severity

@@ -17,10 +17,11 @@ import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass
 
 from foretell.engine.targets.template_inputs import ANY_VERSION, with_template_inputs
 from foretell.errors import InvalidRequest
+from foretell.frozen import asdict, replace
 from foretell.model.context import Side
 from foretell.model.digest import digest
 from foretell.model.inventory import AgentSpec, Inventory

@@ -9,12 +9,12 @@ twice: as `eu` with its own config, and as `eu (base config)` with the target br
 
 import os
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from foretell.engine.coverage.config_paths import list_required_paths
 from foretell.engine.planned import PlannedTarget
 from foretell.engine.targets.template_inputs import digest_config
+from foretell.frozen import replace
 from foretell.system.reads import Changes
 
 

@@ -15,7 +15,6 @@ application. The invocations of `eu` return its results too (ADR 26).
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.planned import PlanInputs, PlannedTarget
@@ -24,6 +23,7 @@ from foretell.engine.targets.base_config import add_base_config_targets
 from foretell.engine.targets.invocations import InvocationBuilder
 from foretell.engine.targets.revisions import InventoryRevision, TargetKey, TargetPair
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import ApplicationResource
 from foretell.model.plan import Plan, PlanRequest, TargetId

@@ -7,9 +7,9 @@ revision.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 
 from foretell.engine.planned import PlanInputs
+from foretell.frozen import replace
 from foretell.model.context import AgentRef, TargetIdentity
 from foretell.model.inventory import Deployment, Environment, Inventory, Resource
 from foretell.model.plan import PlanRequest

@@ -11,7 +11,6 @@ A problem with one target must not fail the plan. So it isn't raised, but become
 with a final status and no context. The status `UNSUPPORTED` means that the target is skipped.
 """
 
-from dataclasses import replace
 from datetime import timedelta
 
 from foretell.engine.agent.repository import restrict_context
@@ -25,6 +24,7 @@ from foretell.engine.targets.identities import TargetIdentities
 from foretell.engine.targets.revisions import RevisionTarget, TargetPair
 from foretell.engine.targets.snapshots import CurrentSide, build_recorded_side
 from foretell.errors import ForetellError, InvalidRequest
+from foretell.frozen import replace
 from foretell.model.agent_pairs import AgentPair
 from foretell.model.context import AgentRef, DispatchContext, Revisions, Side, Version, make_version
 from foretell.model.diagnostic import Diagnostic

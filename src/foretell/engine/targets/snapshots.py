@@ -18,12 +18,13 @@ If more than a secret reference differs in a setting with a credential, the resu
 
 import re
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.targets.revisions import InventoryRevision, RevisionTarget
 from foretell.engine.targets.template_inputs import with_template_inputs
+from foretell.frozen import replace
 from foretell.model.agent_pairs import pair_agents
 from foretell.model.config_merge import merge_config
 from foretell.model.context import Deployed, InventorySnapshot, Side

@@ -8,8 +8,8 @@ many only makes equal configs look different.
 
 import re
 from collections.abc import Mapping
-from dataclasses import asdict, replace
 
+from foretell.frozen import asdict, replace
 from foretell.model.context import Side, Version
 from foretell.model.digest import digest
 from foretell.text.nested import find_strings

@@ -6,7 +6,6 @@ Source: Gitea docs, "Compared to GitHub Actions", "Actions variables" and "API U
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from datetime import timedelta
 
 from foretell.forges.gitea.history import GiteaHistory
@@ -22,6 +21,7 @@ from foretell.forges.github.ci import (
 )
 from foretell.forges.github.client import Github
 from foretell.forges.pipeline import CiSystem, require_env
+from foretell.frozen import replace
 from foretell.system.clock import SystemClock
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.system.network import UNRESTRICTED

@@ -14,12 +14,13 @@ After a failed request, the digest is `UNCONFIRMED`, and `is_open` describes the
 
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, Protocol
 
 from foretell.errors import NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
+from foretell.frozen import replace
 from foretell.model.conclusion import Conclusion
 from foretell.model.digest import digest
 from foretell.report.markdown.annotations import Annotation

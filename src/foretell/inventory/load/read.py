@@ -11,11 +11,12 @@ repository (see `with_discovered_items`). The package's docstring lists the load
 import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Self
 
 from foretell.errors import InvalidRequest, Problem
+from foretell.frozen import replace
 from foretell.inventory.load.agent_checks import (
     AgentConfigs,
     InstalledAgents,

@@ -12,7 +12,6 @@ side. Choose a base class by how much control the agent needs:
 from abc import abstractmethod
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import Generic, TypeVar
 
 from pydantic import BaseModel
@@ -24,6 +23,7 @@ from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.engine.agent.repository import fetch_revisions
 from foretell.engine.targets.snapshots import REPLACE_RECORD_HINT, borrow_settings
 from foretell.errors import AgentRejected, AmbiguousYaml
+from foretell.frozen import replace
 from foretell.inventory.secrets import ResolvedValue
 from foretell.inventory.validation import FieldError
 from foretell.kubernetes.agent.compare import compare_target

@@ -10,11 +10,11 @@ The comparison itself is pure, and lives in `kubernetes/diff/`. This module runs
 import asyncio
 import re
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import replace
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests, make_cache_key
 from foretell.kubernetes.diff import (
     CompareOptions,

@@ -7,9 +7,10 @@ Results are cached by `make_cache_key`, which must cover each field that affects
 """
 
 from collections.abc import Collection, Mapping
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
+from foretell.frozen import asdict, replace
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.helm_objects import remove_objects
 from foretell.kubernetes.diff.identity import Identity, ObjectKey

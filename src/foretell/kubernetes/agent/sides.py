@@ -6,12 +6,13 @@ pull request's templates never get the real value.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Generic, TypeVar
 
 from pydantic import BaseModel
 
+from foretell.frozen import replace
 from foretell.inventory.secrets import MaskedSecret
 from foretell.kubernetes.inputs import encode
 from foretell.model.context import ComparisonMode, DispatchContext, Side

@@ -8,9 +8,9 @@ Application, and `application_set.py` reports it.
 
 from base64 import b64decode
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 
 from foretell.errors import ForetellError
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.parameters import (
     Parameters,
     SetTemplates,

@@ -7,8 +7,9 @@ this module applies the difference to the Applications that are on the server no
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.application import (
     ApplicationSummary,
     NamespacedName,

@@ -6,11 +6,11 @@ Mirrors `findManifests` in reposerver/repository/repository.go (Argo CD 3.5.13).
 import posixpath
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.patterns import expand_braces
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable

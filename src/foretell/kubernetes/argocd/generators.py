@@ -12,11 +12,12 @@ in list.go, matrix.go and merge.go next to it (Argo CD 3.5.13).
 
 import json
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.clusters import generate_from_clusters
 from foretell.kubernetes.argocd.git_generator import generate_from_git
 from foretell.kubernetes.argocd.parameters import (

@@ -15,10 +15,11 @@ Mirrors `helmTemplate` in reposerver/repository/repository.go (Argo CD 3.5.13).
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.patterns import WILDCARD, list_candidates, matches_path
 from foretell.kubernetes.argocd.repository import is_pinned

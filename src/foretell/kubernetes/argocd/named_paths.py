@@ -7,10 +7,10 @@
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any
 
 from foretell.errors import ForetellError
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.helm_options import locate_file
 from foretell.kubernetes.sources.objects import RenderedObject

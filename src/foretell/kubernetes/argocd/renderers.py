@@ -5,11 +5,11 @@ of them changed. Both methods run the same logic in the sandbox, through `source
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Any
 
 from foretell.engine.agent.errors import RendererError
 from foretell.errors import NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.argocd import go_templates
 from foretell.kubernetes.argocd.application_set import (
     generate_applications,

@@ -12,10 +12,11 @@ automatic discovery of plug-ins. This module runs in the sandbox: see `sources/s
 
 import posixpath
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.allow_lists import SOURCE, describe_undeclared
 from foretell.kubernetes.argocd.directory import read_directory
 from foretell.kubernetes.argocd.environment import UNKNOWN_REVISION, BuildEnvironment

@@ -9,10 +9,11 @@ name its Go methods, such as `GetSources`.
 import posixpath
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, NamedTuple
 
+from foretell.frozen import replace
 from foretell.model.plan import JsonObject
 from foretell.text.nested import get_field, get_map, get_maps
 

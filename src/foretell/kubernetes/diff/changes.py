@@ -13,9 +13,10 @@ different secrets can have the same mask, so the unmasked form decides whether t
 
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Literal
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
 from foretell.kubernetes.diff.identity import (
     KUSTOMIZE_HASH,

@@ -6,8 +6,9 @@ policy rules. `make_kind_result` and `collect_warnings` convert it to the result
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.changes import Differ, ObjectDiff, split_field_names
 from foretell.kubernetes.diff.deployers import Deployers
 from foretell.kubernetes.diff.identity import KubeObject, summarize_titles

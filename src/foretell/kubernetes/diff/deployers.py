@@ -9,10 +9,11 @@ Namespaces and CRDs are deleted.
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from msgspec import structs
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.changes import Differ, ObjectDiff
 from foretell.kubernetes.diff.claims import ObjectClaims, find_claims
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope, find_scope

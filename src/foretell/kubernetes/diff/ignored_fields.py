@@ -7,8 +7,8 @@ For Flux, see `DriftIgnoreRules` in kustomization_controller.go (kustomize-contr
 
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.ignore import apply_ignore_rules
 from foretell.kubernetes.diff.options import IgnoreRule

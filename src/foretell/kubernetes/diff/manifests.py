@@ -4,10 +4,11 @@ A *render* is the YAML output of a tool such as `helm template`. Start at `parse
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.kubernetes.diff.documents import (
     LocatedObject,
     ObjectParser,

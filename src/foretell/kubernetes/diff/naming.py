@@ -15,9 +15,9 @@ only one render. Only identities change here: the manifests keep their names.
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence, Set
-from dataclasses import replace
 from functools import cached_property, partial
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import (
     NAMESPACE,
     RANDOM,

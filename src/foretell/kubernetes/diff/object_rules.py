@@ -6,9 +6,10 @@ each tool's annotations to the same `ObjectRules`, which effects.py evaluates.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
 from foretell.kubernetes.diff.releases import CrdPolicy, DeployerRules, DeployTool
 from foretell.text.nested import get_map

@@ -16,9 +16,10 @@ pkg/kube/client.go (Helm 3.19.0). Hooks use server-side apply in pkg/action/hook
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum, auto
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.helm_objects import (
     CRD_KIND,
     HelmDocument,

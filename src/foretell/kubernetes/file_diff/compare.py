@@ -3,10 +3,11 @@
 import asyncio
 import os
 from contextlib import aclosing, nullcontext
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import InvalidRequest, NotFound
+from foretell.frozen import replace
 from foretell.kubernetes.diff import CompareOptions, Comparison, compare
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.kubernetes.file_diff.sides import STDIN, DiffSide, read_revision, read_side

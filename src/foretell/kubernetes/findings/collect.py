@@ -8,11 +8,12 @@ The functions passed to it must be at module level, with picklable arguments and
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from msgspec import structs
 
 from foretell.errors import InvalidRequest, Unavailable
+from foretell.frozen import replace
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.transition import Transition

@@ -13,11 +13,12 @@ cert-manager, External Secrets, KEDA, MetalLB and Traefik.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from itertools import zip_longest
 from typing import Any, NamedTuple
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import GroupKind, KubeObject
 from foretell.kubernetes.findings.cluster import Address, ClusterObject
 from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved, list_containers

@@ -9,9 +9,9 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.deployer_changes import pair_deployers
 from foretell.kubernetes.diff.helm_objects import find_unmanaged_crds
 from foretell.kubernetes.diff.identity import CRD, Identity, ObjectKey, format_title

@@ -5,10 +5,10 @@ example because it has `replicas: 0` or is suspended.
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
 from enum import Enum, auto
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.empty_fields import remove_empty_fields
 from foretell.kubernetes.diff.immutable import remove_defaults
 from foretell.kubernetes.diff.quantities import normalize_quantities

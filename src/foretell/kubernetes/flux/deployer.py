@@ -6,11 +6,11 @@ yet. A field of the wrong type counts as unset here, because translating the spe
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from hashlib import sha256
 from typing import Any
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.diff.releases import (
     CrdPolicy,
     DeployerRules,

@@ -6,9 +6,8 @@ deployed objects, `unsupported` ones make the result Unknown, and other keywords
 tests/real/kubernetes/test_flux_crds.py compares these lists with the real CRDs.
 """
 
-from dataclasses import replace
-
 from foretell.errors import NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.sources.allow_lists import AllowList, UndeclaredField
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject

@@ -9,12 +9,13 @@ instead.
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import product
 from pathlib import PurePosixPath
 from typing import Any, Self
 
 from foretell.errors import ForetellError
+from foretell.frozen import replace
 from foretell.kubernetes.flux.resolver import (
     BOOTSTRAP_REPOSITORY,
     ReferenceResolver,

@@ -4,9 +4,10 @@ Upstream describes the fields in docs/spec/v2/helmreleases.md (helm-controller 1
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.diff.releases import CrdPolicy
 from foretell.kubernetes.flux.deployer import read_crd_policies, read_release_name
 from foretell.kubernetes.flux.fields import read_spec

@@ -1,9 +1,8 @@
 """Render a ResourceSet of the Flux Operator. helm evaluates its Go templates."""
 
-from dataclasses import replace
-
 from foretell.engine.agent.errors import RendererError
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.flux import resource_sets
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.inspection import SourceInspector

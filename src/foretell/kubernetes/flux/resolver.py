@@ -9,10 +9,11 @@ Follows docs/spec/v1/gitrepositories.md (source-controller 1.10.3).
 
 import posixpath
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Self
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.flux.fields import read_spec
 from foretell.kubernetes.helm.config import OciChoice
 from foretell.kubernetes.sources.fields import Fields

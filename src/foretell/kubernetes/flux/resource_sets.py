@@ -13,11 +13,11 @@ import json
 import re
 import zlib
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import read_group_kind
 from foretell.kubernetes.flux.fields import read_spec
 from foretell.kubernetes.flux.translate import make_deploy_spec

@@ -8,9 +8,9 @@ Mirrors `GenerateManifest`, `LoadVariables` and `SubstituteVariables` (fluxcd/pk
 
 import re
 from collections.abc import Sequence
-from dataclasses import replace
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.flux.data import (
     UNREADABLE_PREFIX,
     ObjectData,

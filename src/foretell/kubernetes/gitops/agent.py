@@ -9,13 +9,14 @@ both sides of a plan. `ComparisonMode` defines where the sides come from:
 
 from abc import abstractmethod
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TypeVar
 
 from pydantic import BaseModel
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
+from foretell.frozen import replace
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade

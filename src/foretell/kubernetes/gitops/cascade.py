@@ -18,8 +18,9 @@ these fields of each deployer's `ReleaseObjects` (ADR 27), each with a reason fo
 """
 
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.deployer_changes import DeployerChange, pair_deployers

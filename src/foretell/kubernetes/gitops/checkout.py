@@ -1,11 +1,11 @@
 """Find the files that a config's `repoURL`, `revision` and `path` name."""
 
-from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
 from pydantic import BaseModel
 
+from foretell.frozen import replace
 from foretell.kubernetes.agent.sides import ConfiguredSide
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.model.context import DispatchContext

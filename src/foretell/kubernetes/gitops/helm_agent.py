@@ -9,12 +9,12 @@ The chart never gets a secret from the inventory, only a *placeholder* string in
 
 import posixpath
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, replace
 from datetime import timedelta
 from functools import partial
 
 from foretell.engine.agent.errors import RendererError, mask_errors
 from foretell.errors import AgentRejected
+from foretell.frozen import asdict, replace
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects

@@ -6,9 +6,9 @@ sets that in `Install.RunWithContext`, pkg/action/install.go (Helm 3.19.0).
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
 
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.render import render_source, run_batches

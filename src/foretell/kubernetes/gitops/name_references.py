@@ -14,9 +14,9 @@ The renaming is done by `nameReferenceTransformer` in api/internal/accumulator (
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects

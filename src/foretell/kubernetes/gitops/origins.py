@@ -7,8 +7,8 @@ directory. This module builds such a directory again, with origins.
 """
 
 from collections.abc import Mapping
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.render import render_source
 from foretell.kubernetes.sources.objects import RenderedObject

@@ -6,10 +6,11 @@ the source that the target's config names. It has no deployer.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, Self
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.identity import ObjectKey, format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects

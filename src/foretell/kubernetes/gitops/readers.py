@@ -7,7 +7,7 @@ A deployer that can't be read gets a `RenderProblem` as its spec, so the others 
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.errors import (
     AgentRejected,
@@ -16,6 +16,7 @@ from foretell.errors import (
     NotRenderable,
     VersionNotFound,
 )
+from foretell.frozen import replace
 from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.diff.chart_updates import APIS_SUGGESTION

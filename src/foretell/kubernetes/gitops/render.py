@@ -7,7 +7,6 @@ resulting YAML. Errors are recorded in `Render.problems`, so that other sources 
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from dataclasses import replace
 from typing import TypeVar
 
 from foretell.errors import (
@@ -17,6 +16,7 @@ from foretell.errors import (
     MachineFailure,
     NotRenderable,
 )
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import make_problem
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub

@@ -4,7 +4,7 @@ import re
 import signal
 import sys
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 
@@ -16,6 +16,7 @@ from foretell.errors import (
     ToolUnusable,
     Unavailable,
 )
+from foretell.frozen import replace
 from foretell.system.isolation.process import (
     CompletedProcess,
     Limits,

@@ -1,7 +1,7 @@
 """The configuration of the `helm` agent, and references to the remote charts that it can name."""
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -10,6 +10,7 @@ from pydantic import BaseModel, Field
 
 from foretell.engine.agent.config import ConfigReader
 from foretell.engine.agent.field_types import OneLine, UrlOrPathText, make_pattern_validator
+from foretell.frozen import replace
 from foretell.inventory.validation import STRICT, Duration
 from foretell.model.evidence import RemoteVersion
 from foretell.text.urls import HTTP_SCHEMES, Url, UrlOrPath, parse_url_or_path

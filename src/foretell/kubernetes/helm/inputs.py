@@ -5,10 +5,11 @@ to the repository's root, or None if the path leads out of the repository.
 """
 
 import posixpath
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helm.data_files import find_unused_data_files
 from foretell.kubernetes.helm.helmignore import HELMIGNORE, make_ignore_check

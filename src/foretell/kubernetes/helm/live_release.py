@@ -2,12 +2,13 @@
 
 import json
 import tempfile
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected, AgentUnavailable
+from foretell.frozen import replace
 from foretell.kubernetes.helm.client import MAKE_RELATIVE, HelmBinary, HelmClient, format_helm_error
 from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.values import parse_single_map

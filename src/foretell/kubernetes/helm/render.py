@@ -15,12 +15,13 @@ import tarfile
 import tempfile
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.diff.source_comments import correct_source_comments, split_crds_directory
 from foretell.kubernetes.helm.apis import APIS_NOTE
 from foretell.kubernetes.helm.client import (

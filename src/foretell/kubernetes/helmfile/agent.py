@@ -10,7 +10,6 @@ change. helmfile then always runs, and each new use of a value that a plan can't
 import asyncio
 import os
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from pydantic import field_validator
 
 from foretell.engine.agent.field_types import OneLine
 from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import replace
 from foretell.kubernetes.agent.sides import ConfiguredSides
 from foretell.kubernetes.gitops.agent import OpenSide
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent

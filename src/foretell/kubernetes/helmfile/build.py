@@ -16,7 +16,7 @@ import tempfile
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from copy import deepcopy
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 
@@ -28,6 +28,7 @@ from foretell.errors import (
     NotRenderable,
     Unavailable,
 )
+from foretell.frozen import replace
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helmfile.command import BuildCommand, find_binary

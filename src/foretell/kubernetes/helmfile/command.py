@@ -10,11 +10,12 @@ import re
 import signal
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import replace
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.system.isolation.landlock import can_confine, confine
 from foretell.system.isolation.process import CompletedProcess, Limits, run

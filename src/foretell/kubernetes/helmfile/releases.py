@@ -1,9 +1,10 @@
 """The releases that one environment of a helmfile has in one revision."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Self
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
 from foretell.kubernetes.sources.objects import RenderedObject

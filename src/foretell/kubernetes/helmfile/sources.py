@@ -5,8 +5,9 @@ Like any source, it's reported only if its settings or its files change.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide
 from foretell.kubernetes.gitops.pairs import ObjectSource

@@ -5,13 +5,13 @@ import re
 import signal
 import sys
 from collections.abc import Iterator
-from dataclasses import replace
 from datetime import timedelta
 from typing import Any, NoReturn
 
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, NotRenderable, ToolUnusable
+from foretell.frozen import replace
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.jsonnet import child, tanka

@@ -9,9 +9,10 @@ Each kustomization gets a numbered directory, with copies of the files that it r
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.kubernetes.kustomize.deployer_patches import DeployerPatches
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces
 from foretell.kubernetes.sources.problems import RenderProblem

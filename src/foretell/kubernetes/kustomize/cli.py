@@ -10,7 +10,6 @@ import posixpath
 import re
 import signal
 import tempfile
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -18,6 +17,7 @@ from typing import Any
 from foretell.engine.agent.errors import RendererError
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AmbiguousYaml, ToolUnusable
+from foretell.frozen import replace
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.kustomize.build import ROOT_DIRECTORY, KustomizeBuild

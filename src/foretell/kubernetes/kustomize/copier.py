@@ -15,7 +15,6 @@ import os
 import posixpath
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from enum import Enum, auto
 from functools import partial
 from hashlib import sha256
@@ -23,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.kustomize import ksops
 from foretell.kubernetes.kustomize.build import BuildChart, KustomizeBuild
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_charts

@@ -11,9 +11,10 @@ accept. Refusing a patch here is always safe: it only costs a run of kustomize.
 import re
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from foretell.errors import ForetellError
+from foretell.frozen import replace
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.specs import Directory

@@ -7,10 +7,11 @@ kyaml's `merge2`, and we merge it as Helm merges values files.
 
 import posixpath
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.kustomize.kustomization import KustomizationDirectory
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import GitPath, Release, RemoteChart

@@ -1,9 +1,9 @@
 """Read a kustomization.yaml, and resolve the paths in it."""
 
-from dataclasses import replace
 from pathlib import Path
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES, RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.remotes import parse_remote

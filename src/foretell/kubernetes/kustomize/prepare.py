@@ -3,11 +3,11 @@
 These functions parse untrusted files, so they run in the sandbox and download nothing.
 """
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.kustomize.build import (
     ROOT_DIRECTORY,
     ROOT_FILE,

@@ -9,11 +9,11 @@ then has a render problem.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 
 from foretell.engine.agent.errors import RendererError
 from foretell.errors import NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.build import ROOT_FILE, KustomizeBuild
 from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize

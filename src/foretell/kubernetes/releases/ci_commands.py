@@ -5,11 +5,11 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.errors import ForetellError
+from foretell.frozen import replace
 from foretell.kubernetes.releases.command_parser import (
     UNKNOWN_TEXT,
     HelmCommand,

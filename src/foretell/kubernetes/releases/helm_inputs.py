@@ -3,11 +3,11 @@
 import copy
 import posixpath
 from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.helm.archives import read_chart_files
 from foretell.kubernetes.helm.cache import store_chart
 from foretell.kubernetes.helm.chart import Chart

@@ -1,10 +1,10 @@
 """Parse the output of `helm template` into the objects that a release deploys."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 from typing import Any
 
 from foretell.errors import AmbiguousYaml
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import CRD, read_hook_phases
 from foretell.kubernetes.diff.source_comments import split_crds_directory
 from foretell.kubernetes.helm.chart import Chart

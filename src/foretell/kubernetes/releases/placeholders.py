@@ -12,9 +12,10 @@ and the head.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.releases import HELM
 from foretell.kubernetes.helm.render import ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs

@@ -9,9 +9,9 @@ keys*. If the chart fails without one, `placeholders.py` substitutes a value.
 
 import os
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 
 from foretell.errors import AmbiguousYaml, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.diff.chart_updates import APIS_SUGGESTION
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.helm.chart import Chart, ChartLoader

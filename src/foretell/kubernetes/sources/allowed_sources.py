@@ -11,10 +11,11 @@ refused URL raises NotRenderable.
 """
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.remotes import (

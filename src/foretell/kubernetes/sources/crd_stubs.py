@@ -4,12 +4,12 @@ Schemas are most of the bytes of a large render, and a function that runs in the
 gets a copy of its arguments. So functions that don't read schemas get stubs.
 """
 
-from dataclasses import replace
 from hashlib import sha256
 from typing import Any, TypeVar
 
 import msgspec
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import CRD, read_group_kind
 from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument
 from foretell.text.nested import get_map

@@ -11,10 +11,11 @@ Call `resolve` on a directory before you list it yourself.
 import os
 import posixpath
 from collections import Counter
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from foretell.errors import AgentRejected, MissingPath, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.helm.archives import MAX_CHART_BYTES
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.malformed_documents import add_hidden_deployers

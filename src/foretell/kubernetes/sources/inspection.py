@@ -8,10 +8,11 @@ hides a change. So where the exact files are unknown, this module records all *p
 import posixpath
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TypeVar
 
 from foretell.errors import ForetellError, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.sources.artifacts import IGNORE_FILE
 from foretell.kubernetes.sources.includes import find_includes

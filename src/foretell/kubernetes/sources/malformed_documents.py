@@ -9,10 +9,11 @@ fingerprint shows whether the pull request changes that document.
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
+from foretell.frozen import replace
 from foretell.kubernetes.sources.objects import parse_objects
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem, UnreadableDeployers
 from foretell.model.digest import digest

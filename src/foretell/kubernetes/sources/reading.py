@@ -7,9 +7,10 @@ and the object is kept as if Flux had accepted it, so that the plan can still sh
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import (
     CLUSTER_SCOPED,
     GroupKind,

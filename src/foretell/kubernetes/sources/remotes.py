@@ -10,10 +10,10 @@ in every spelling, such as `git@github.com:shop/deploy.git` and `https://github.
 import posixpath
 import re
 from contextlib import suppress
-from dataclasses import replace
 from urllib.parse import parse_qsl
 
 from foretell.errors import InvalidRequest, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile

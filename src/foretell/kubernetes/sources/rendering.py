@@ -9,13 +9,14 @@ If ten clusters deploy a chart with equal settings, a plan renders it once for e
 
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.chart_info import read_chart
 from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES, get_helm

@@ -6,12 +6,13 @@ The rules depend on the tool. Flux reads only YAML, and fails on a file without 
 For Flux, this mirrors `scanManifests` in kustomize_generator.go (fluxcd/pkg/kustomize 1.35.7).
 """
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
+from foretell.frozen import replace
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem

@@ -5,10 +5,11 @@ requested repositories, charts and files, and has the requested Go templates ren
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.fetching import MAX_REMOTES
 from foretell.kubernetes.sources.inspection import SourceInspector

@@ -13,9 +13,10 @@ The syntax resembles a shell's, but `${A:+b}` and `${A:?b}` set a default, and `
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.sources.specs import Placeholder, Variables
 from foretell.model.digest import digest
 from foretell.text.patterns import matches_glob

@@ -17,11 +17,12 @@ destroy of a deleted target. Under Automatic, a pool needs one only if its clust
 have changed (see `exports.py`).
 """
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Final
 
+from foretell.frozen import replace
 from foretell.operator.decisions.exports import Exports, ExportsMode, choose_exports_mode
 from foretell.operator.decisions.history import History, JobOperation, Outcome
 from foretell.operator.decisions.plan import ApprovalReason, TerraformPlan

@@ -7,11 +7,12 @@ The hashes are computed as in Cluster API Provider Terraform (https://captf.io).
 """
 
 import hashlib
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any, Final, Self
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.text.exact_json import dump_canonical
 
 CONTRACT: Final = "v1alpha1"

@@ -19,9 +19,9 @@ Sequences of plans are sorted newest first.
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Final
 
+from foretell.frozen import replace
 from foretell.operator.decisions.decision import Decision, Snapshot
 from foretell.operator.decisions.exports import ExportsMode
 from foretell.operator.decisions.history import FinishedJob, JobOperation, Outcome

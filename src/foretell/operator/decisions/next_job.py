@@ -4,8 +4,7 @@ Only an apply gets an approval and the hash of a machine pool's exports. `export
 pool's *exports*, and when a pool is *held*.
 """
 
-from dataclasses import replace
-
+from foretell.frozen import replace
 from foretell.operator.decisions.decision import ApplyReason, Decision, Snapshot
 from foretell.operator.decisions.exports import ExportsMode
 from foretell.operator.decisions.history import JobOperation, RunnerJob

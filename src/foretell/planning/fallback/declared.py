@@ -13,11 +13,12 @@ ApplicationSet, are unknown. A file in `apps/old` needs no target at all.
 import fnmatch
 import os
 from collections.abc import Sequence, Set
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.discovery.declared import find_declared_files
 from foretell.discovery.references import simplify
+from foretell.frozen import replace
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.diagnostic import ABOUT_DESTINATION

@@ -6,9 +6,10 @@ replaced, because an assumption must not unblock a change.
 """
 
 from collections.abc import Mapping, Sequence, Set
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Self
 
+from foretell.frozen import replace
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId

@@ -19,7 +19,6 @@ An assumed render can show a change, but proves nothing, so one without changes 
 import glob
 import posixpath
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
-from dataclasses import replace
 
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.layout import is_skipped
@@ -31,6 +30,7 @@ from foretell.discovery.unplanned import find_unplanned_sources
 from foretell.engine.coverage.inputs import InputType
 from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
 from foretell.engine.planned import PlanInputs
+from foretell.frozen import replace
 from foretell.inventory.load.read import LoadedInventory, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within, open_checkouts

@@ -6,8 +6,8 @@ yields, and pass their changes to `with_context_lines`.
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.plan import ResultId
 from foretell.model.plan_report import PlanReport

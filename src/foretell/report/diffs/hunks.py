@@ -1,8 +1,8 @@
 """Filter and sort the hunks (`@@` sections) of an object's diff, along with their fields."""
 
 from collections.abc import Iterable
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.impact import MINOR_RANK, rank_by_risk, rank_fields
 from foretell.text.diff.fields import FieldChange

@@ -10,10 +10,11 @@ same key. Long lines are wrapped, not cut.
 
 import unicodedata
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from itertools import zip_longest
 
+from foretell.frozen import replace
 from foretell.report.diffs.lines import find_changed_ranges, pair_changed_lines
 from foretell.text.diff.blocks import Block, compare_lines
 from foretell.text.diff.unified import split_lines

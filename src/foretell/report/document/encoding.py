@@ -6,11 +6,11 @@ for an absent value: `value or None` writes it as null, and `value or msgspec.UN
 A *rollup* is a target, or one tool's run for it, with the status computed from its results.
 """
 
-from dataclasses import replace
 from typing import Any, NamedTuple
 
 import msgspec
 
+from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.change_summary import describe_change
 from foretell.model.changed_file import ChangedFile

@@ -11,11 +11,12 @@ One file often feeds many targets, so equal annotations are merged.
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from itertools import chain
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.model.change import Action
 from foretell.model.change_summary import PAST_TENSE
 from foretell.model.changed_file import ChangedFile, find_causes

@@ -11,8 +11,9 @@ can displace the others.
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport, describe_failure
 from foretell.model.conclusion import Conclusion
 from foretell.model.digest import abbreviate_plan_hashes

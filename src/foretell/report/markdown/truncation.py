@@ -8,8 +8,9 @@ Only the parts that fit are formatted, so the time depends on the limit and not 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
+from foretell.frozen import replace
 from foretell.report.diffs.lines import limit_line_count, limit_line_width
 from foretell.report.diffs.signs import move_signs_to_first_column
 from foretell.report.markdown.budget import MIN_SECTION_LENGTH, measure_paragraphs

@@ -8,9 +8,9 @@ A column that you add to `CHANGE_COLUMNS` appears in the terminal, in Markdown a
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.change_summary import PAST_TENSE
 from foretell.model.impact import get_impact, rank_by_risk

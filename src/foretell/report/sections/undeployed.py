@@ -5,8 +5,8 @@ request didn't cause. These become notes and collapsed diffs, one set for each c
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.finding import Severity
 from foretell.model.rollup import list_open_diagnostics
 from foretell.report.changes.change_groups import ChangeGroup

@@ -11,10 +11,10 @@ An item's *ref* is its slug, identifier or name.
 
 import json
 import re
-from dataclasses import replace
 from typing import Any
 
 from foretell.errors import InvalidRequest, Problem
+from foretell.frozen import replace
 from foretell.inventory.changes import index_items
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load import LoadedInventory, parse_untrusted_inventory

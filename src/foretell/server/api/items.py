@@ -12,12 +12,13 @@ another workspace uses stops both workspaces from planning its pull requests.
 
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from pydantic import BaseModel
 
 from foretell.errors import Conflict, InvalidRequest, NotFound, Problem, ToolUnusable
+from foretell.frozen import replace
 from foretell.inventory.changes import (
     ItemAction,
     ItemChange,

@@ -9,7 +9,6 @@ under the request's id. `middleware.py` responds to any exception that isn't han
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import astuple
 from http import HTTPStatus
 
 import structlog
@@ -30,6 +29,7 @@ from foretell.errors import (
     RateLimited,
     Unavailable,
 )
+from foretell.frozen import get_fields
 from foretell.report.document.encoding import encode
 from foretell.server.api.documents import ProblemDocument
 from foretell.text.invalid_values import describe_invalid_value
@@ -148,7 +148,9 @@ def make_problem_response(
         title=HTTPStatus(status).phrase,
         status=status,
         detail=detail,
-        errors=tuple(Problem(*map(_shorten, astuple(error))) for error in errors[:MAX_PROBLEMS]),
+        errors=tuple(
+            Problem(*map(_shorten, get_fields(error).values())) for error in errors[:MAX_PROBLEMS]
+        ),
         id=id,
     )
     return Response(encode(document), status, headers, PROBLEM_JSON)

@@ -17,7 +17,7 @@ import binascii
 import json
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -26,6 +26,7 @@ import structlog
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
 from foretell.errors import ForetellError, Unavailable
+from foretell.frozen import replace
 from foretell.system.clock import Clock
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.network import UNRESTRICTED, Network

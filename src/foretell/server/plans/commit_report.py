@@ -9,10 +9,11 @@ pull request. `choose_check` therefore considers all of them.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 
 from foretell.errors import RateLimited
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion, needs_comment
 from foretell.model.plan import DeploymentId, Plan, PlanRequest

@@ -3,10 +3,10 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from datetime import timedelta
 
 from foretell.errors import Unavailable
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.plan import Plan, PlanId, PlanReason, PlanStatus, make_supersede_key
 from foretell.model.plan_report import PlanReport

@@ -16,10 +16,11 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from foretell.errors import AgentRejected, InvalidRequest, Problem
+from foretell.frozen import replace
 from foretell.inventory.repository import (
     OWNER_LABEL,
     REPO_LABEL,

@@ -6,8 +6,8 @@ a `RepositoryRecord` with their names and the changed files. Comments and pages 
 """
 
 from collections import defaultdict
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport, RepositoryRecord
 from foretell.model.plan import Plan, PlanStatus
 from foretell.model.plan_report import PlanReport

@@ -10,7 +10,7 @@ repository. The deployments that the repository defines are untrusted.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -25,6 +25,7 @@ from foretell.engine.agent.repository import fetch_checkout
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.planned import PlanInputs
 from foretell.errors import AgentUnavailable, InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import OLD_FILE, InventoryLocator
 from foretell.model.commit import CommitReport, RepositoryRecord

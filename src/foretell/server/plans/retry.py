@@ -12,7 +12,7 @@ A refresh (see `outdated.py`) copies results too: those of Terraform, whatever h
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
@@ -20,6 +20,7 @@ from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.rule_selection import select_rules
 from foretell.engine.planned import FinalStatus, PlannedApplication, PlannedTarget
 from foretell.errors import AgentRejected
+from foretell.frozen import asdict, replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import AgentRef, ApplicationResource, DispatchContext
 from foretell.model.digest import digest

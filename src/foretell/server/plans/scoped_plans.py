@@ -11,8 +11,8 @@ consistent, the newest plan that has a target decides it everywhere:
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.plan import Plan
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, arrange_targets, group_applications

@@ -5,7 +5,7 @@ limit, all targets share a *combined* check.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.forges.check_names import (
     choose_deployment_name,
@@ -13,6 +13,7 @@ from foretell.forges.check_names import (
     make_plan_check_name,
     make_target_check_names,
 )
+from foretell.frozen import replace
 from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, group_applications

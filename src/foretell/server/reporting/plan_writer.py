@@ -10,7 +10,7 @@ other (see `server/store/reports.py`):
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TypeVar
 
@@ -29,6 +29,7 @@ from foretell.forges.github.checks import (
 )
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import GithubComments
+from foretell.frozen import replace
 from foretell.model.digest import digest
 from foretell.model.plan import Plan, make_page_path
 from foretell.model.plan_report import PlanReport

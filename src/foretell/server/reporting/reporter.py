@@ -16,7 +16,6 @@ report of a requested plan takes these steps:
 
 from collections.abc import Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
-from dataclasses import replace
 from functools import partial
 
 import structlog
@@ -24,6 +23,7 @@ import structlog
 from foretell.forges.comment import ReportLocation
 from foretell.forges.github.client import Github
 from foretell.forges.github.forge import HeadCommit, find_head
+from foretell.frozen import replace
 from foretell.model.conclusion import Conclusion
 from foretell.model.digest import derive_key
 from foretell.model.plan import Plan, PlanReason, PlanStatus

@@ -9,10 +9,10 @@ If the worker dies, the next one starts again.
 """
 
 import asyncio
-from dataclasses import replace
 from datetime import datetime
 
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
+from foretell.frozen import replace
 from foretell.model.plan import PlanId, PlanReason, PlanStatus
 from foretell.server.plans.completion import give_up_at_deadline, save_completed_plan
 from foretell.server.plans.outdated import lock_refreshed_plans

@@ -8,7 +8,6 @@ from the pull request, so it's untrusted and its size is limited.
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import replace
 from datetime import timedelta
 
 from foretell.engine.agent.interface import Agents
@@ -16,6 +15,7 @@ from foretell.engine.outcomes.rule_selection import apply_policies
 from foretell.engine.targets.builder import build_repository_targets, build_targets
 from foretell.errors import AgentRejected, ForetellError, InvalidRequest, MachineFailure
 from foretell.forges.github.forge import Forge
+from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import TargetBranch, make_version
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanRequest, PlanStatus

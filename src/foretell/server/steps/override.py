@@ -6,9 +6,10 @@ the policy requires have overridden it.
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Problem
+from foretell.frozen import replace
 from foretell.model.override import Override, PlanOverride, list_overriders
 from foretell.model.plan import Plan, PlanId, PlanStatus, TargetId, make_supersede_key
 from foretell.model.plan_report import PlanReport

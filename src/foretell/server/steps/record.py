@@ -1,13 +1,14 @@
 """Record that a version is deployed, with a snapshot of the inventory for each target."""
 
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.targets.snapshots import (
     collect_snapshot_keys,
     take_snapshots,
 )
+from foretell.frozen import asdict, replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import Deployed, InventorySnapshot, Version
 from foretell.model.digest import digest

@@ -5,7 +5,7 @@ the database connection breaks. The plan *supersedes* (stops and replaces) older
 deployment, pull request and selectors.
 """
 
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 
 from foretell.engine.planned import make_plan
@@ -17,6 +17,7 @@ from foretell.errors import (
     RateLimited,
     Unavailable,
 )
+from foretell.frozen import asdict, replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.digest import digest
 from foretell.model.limits import PlanLimits

@@ -21,7 +21,6 @@ Read both kinds of JSON with `decode`, `decode_all` or `load`.
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import fields, is_dataclass
 from datetime import datetime, timedelta
 from enum import Enum
 from typing import Any, Final, TypeVar
@@ -29,6 +28,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import get_fields, has_fields
 
 ESCAPE_CHAR: Final = "\ue000"
 _NEEDS_ESCAPE = re.compile("[\x00\ud800-\udfff\ue000]")
@@ -148,8 +148,8 @@ def _escape(value: Any) -> Any:
 def _escape_object(value: Any) -> Any:
     if isinstance(value, datetime):
         return value.isoformat()
-    if is_dataclass(value):
-        return {field.name: _escape(getattr(value, field.name)) for field in fields(value)}
+    if has_fields(value):
+        return {name: _escape(item) for name, item in get_fields(value).items()}
     if isinstance(value, msgspec.Struct):
         return _escape(msgspec.to_builtins(value))
     return _json_default(value)

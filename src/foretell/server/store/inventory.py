@@ -9,12 +9,13 @@ The statements are in `sql/inventory.sql`.
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
 from foretell.engine.planned import PlanInputs
 from foretell.errors import Conflict, NotFound
+from foretell.frozen import asdict, replace
 from foretell.inventory.identity import parse_uuid
 from foretell.model.context import Deployed
 from foretell.model.inventory import (

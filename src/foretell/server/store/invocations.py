@@ -22,7 +22,6 @@ The statements are in `sql/invocation.sql`.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import asdict, replace
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
@@ -34,6 +33,7 @@ from foretell.engine.planned import (
     PlannedTarget,
 )
 from foretell.errors import IllegalTransition
+from foretell.frozen import asdict, replace
 from foretell.model.context import DispatchContext
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, Plan, PlanId, ResultId, TargetId

@@ -8,9 +8,10 @@ in `sql/page.sql`.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from datetime import datetime
 
+from foretell.frozen import asdict
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId, make_supersede_key
 from foretell.model.summary import Summary
 from foretell.report.document.decoding import read_summary

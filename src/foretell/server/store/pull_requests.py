@@ -11,10 +11,11 @@ keys, and the statements are in `sql/pull_request.sql`.
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from foretell.forges.comment import ReportLocation
+from foretell.frozen import replace
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.model.pull_request import (
     CheckRerequested,

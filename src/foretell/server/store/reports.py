@@ -13,13 +13,14 @@ The `save_*` methods check no lease. Between `acquire_lease` and `release_lease`
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, astuple, dataclass
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from uuid import UUID
 
 from foretell.forges.comment import ReportLocation
 from foretell.forges.github.checks import PublishedCheck
+from foretell.frozen import asdict, get_fields
 from foretell.model.conclusion import Conclusion
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.server.store.queue import Job, Step
@@ -68,7 +69,7 @@ class Head:
         return cls(WorkspaceId(workspace_id), *commit) if commit else None
 
     def make_report_job(self) -> Job:
-        return Job(Step.REPORT, "/".join(astuple(self)))
+        return Job(Step.REPORT, "/".join(get_fields(self).values()))
 
 
 @dataclass(frozen=True, slots=True)

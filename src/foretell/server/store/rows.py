@@ -5,11 +5,11 @@ result. Names such as `plan_columns` refer to the `-- columns:` lists in `sql/`.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 from itertools import groupby
 from operator import itemgetter
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef, DispatchContext
 from foretell.model.evidence import Evidence

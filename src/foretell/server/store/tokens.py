@@ -5,9 +5,10 @@ check both. The statements are in `sql/token.sql`.
 """
 
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime
 
+from foretell.frozen import asdict, replace
 from foretell.inventory.identity import parse_uuid
 from foretell.model.plan import Plan, WorkspaceId
 from foretell.model.roles import Role

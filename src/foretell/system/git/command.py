@@ -13,12 +13,13 @@ import base64
 import os
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
+from foretell.frozen import replace
 from foretell.system.isolation.process import (
     CompletedProcess,
     Killed,

@@ -10,11 +10,11 @@ If an earlier call may have created a run, the next call searches for a run with
 continues with it.
 """
 
-from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Final
 
 from foretell.errors import AgentRejected, AgentUnavailable
+from foretell.frozen import replace
 from foretell.model.result import Pending
 from foretell.terraform.cloud.client import CloudWorkspace, TooManyRequests
 from foretell.terraform.cloud.follow_run import cancel_run, describe_cancellation

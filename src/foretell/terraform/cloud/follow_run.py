@@ -4,11 +4,11 @@ Each call to `follow_run` polls once. Three timeouts apply: `queueTimeout` until
 plan, `runTimeout` from then on, and `DECISION_TIMEOUT` while it's paused for a person's decision.
 """
 
-from dataclasses import replace
 from datetime import timedelta
 from typing import Final, assert_never
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.result import Done, Outcome, Pending
 from foretell.terraform.cloud.client import CloudClient
 from foretell.terraform.cloud.invocation import CloudInvocation

@@ -4,9 +4,10 @@ Here, an invocation is one run in one workspace. It takes several calls to the a
 builds a new `CloudInvocation`.
 """
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 
+from foretell.frozen import replace
 from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import Key
 from foretell.model.plan import InvocationId

@@ -5,11 +5,12 @@ redacted plan doesn't, but it has fewer details, and Foretell doesn't compute a 
 it. Right after a run ends, either one may not be written yet.
 """
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.frozen import replace
 from foretell.system.http import Response
 from foretell.terraform.cloud.client import CloudClient, TooManyRequests
 from foretell.terraform.cloud.invocation import CloudInvocation

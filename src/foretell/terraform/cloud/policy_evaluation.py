@@ -10,10 +10,11 @@ fetched is reported as "unreadable" instead of raising an error.
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.errors import AgentError, InvalidRequest
+from foretell.frozen import replace
 from foretell.terraform.cloud.client import CloudClient
 from foretell.terraform.cloud.json_api import ApiDocument, ApiFields, ApiResource, parse_document
 from foretell.terraform.cloud.run import Run

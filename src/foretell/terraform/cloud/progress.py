@@ -7,12 +7,13 @@ interrupted before its state is saved.
 
 import random
 from collections import OrderedDict
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
 import msgspec
 
+from foretell.frozen import asdict
 from foretell.model.plan import InvocationId, JsonObject
 
 _MAX_CREATED_RUNS: Final = 10_000

@@ -7,11 +7,11 @@ nothing changes. With the other two, the server must confirm it.
 Text from the server can quote secrets, so notes and errors are masked before they are returned.
 """
 
-from dataclasses import replace
 from datetime import timedelta
 from typing import Final
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import Key

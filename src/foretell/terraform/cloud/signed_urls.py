@@ -11,11 +11,11 @@ which may point to another host, such as an object store. Two rules follow:
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import replace
 from functools import lru_cache
 from typing import Any, Final
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
+from foretell.frozen import replace
 from foretell.system.http import HttpClient, HttpOptions, Response, RetryPolicy
 from foretell.system.network import Network
 from foretell.text.urls import parse_url

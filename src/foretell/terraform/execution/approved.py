@@ -21,13 +21,14 @@ import posixpath
 import re
 from collections.abc import Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from msgspec import structs
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.scratch import make_staging_dir, make_tool_tmp_dir

@@ -14,13 +14,14 @@ import json
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
 from msgspec import structs
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.system.isolation.process import search_path
 from foretell.terraform.driver import AUTOMATION_ENV
 from foretell.terraform.execution.masking import Masker, find_sensitive_strings

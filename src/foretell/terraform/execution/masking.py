@@ -19,9 +19,9 @@ import re
 import textwrap
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any, Final
 
+from foretell.frozen import replace
 from foretell.secrets.masking import MASK
 from foretell.secrets.names import SecretNames
 from foretell.secrets.readable import looks_non_secret

@@ -18,11 +18,12 @@ Terms:
 
 import hmac
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.model.verdict import Verdict
 from foretell.terraform.driver import Terraform
 from foretell.terraform.execution import state

@@ -9,11 +9,11 @@ import os
 import posixpath
 import shutil
 from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 from secrets import token_hex
 from typing import Final
 
+from foretell.frozen import replace
 from foretell.terraform.driver import ERRORED_STATE, NO_WORKSPACE, CommandFailed, Terraform
 from foretell.terraform.execution.operations import RunFailed
 from foretell.terraform.execution.result import ErrorKind

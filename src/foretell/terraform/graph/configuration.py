@@ -6,9 +6,10 @@
 import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
+from foretell.frozen import replace
 from foretell.terraform.graph.expressions import Evaluator, convert_to_text, is_known
 from foretell.terraform.graph.syntax import HclBlock, convert_to_native, parse_file
 

@@ -23,11 +23,12 @@ import json
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from tree_sitter import Node
 
+from foretell.frozen import replace
 from foretell.terraform.graph.syntax import HclBlock, get_text, list_children
 from foretell.text.patterns import find_all
 

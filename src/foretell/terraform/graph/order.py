@@ -11,10 +11,11 @@ A cycle of certain links is an error. Uncertain links are guesses, so they never
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.terraform.graph.expressions import is_known, may_be_equal
 from foretell.terraform.graph.interface import StackInterface
 from foretell.terraform.graph.states import merge_output_names

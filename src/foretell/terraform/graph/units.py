@@ -19,11 +19,12 @@ Source: Terragrunt's reference, "Blocks" and "Functions".
 
 import posixpath
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from tree_sitter import Node
 
+from foretell.frozen import replace
 from foretell.terraform.graph.expressions import UNKNOWN
 from foretell.terraform.graph.states import TREE
 from foretell.terraform.graph.syntax import HclBlock, list_attributes

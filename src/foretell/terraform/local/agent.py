@@ -16,7 +16,6 @@ the plan key or the token that writes comments. There are two setups:
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -24,6 +23,7 @@ from typing import TYPE_CHECKING, Final
 from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import EQUAL_INPUTS, Agent, AgentTools
 from foretell.errors import AgentRejected, MachineFailure
+from foretell.frozen import replace
 from foretell.inventory.validation import FieldError
 from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.diagnostic import Diagnostic

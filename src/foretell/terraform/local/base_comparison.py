@@ -18,11 +18,12 @@ the head. A *unit* is a Terragrunt stack.
 import filecmp
 import posixpath
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, InvalidRequest
+from foretell.frozen import replace
 from foretell.model.context import ComparisonMode, DispatchContext, Side
 from foretell.model.digest import digest
 from foretell.system.tree import safe_join

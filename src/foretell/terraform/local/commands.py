@@ -16,12 +16,13 @@ import asyncio
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
 
 from foretell.errors import AgentError, AgentRejected, InvalidRequest
+from foretell.frozen import replace
 from foretell.model.digest import digest
 from foretell.secrets.names import SecretNames
 from foretell.system.isolation.confinement import Confinement

@@ -17,11 +17,12 @@ import posixpath
 import re
 import shutil
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import replace
 from foretell.model.context import DispatchContext
 from foretell.system.tree import safe_join
 from foretell.terraform.cli import (

@@ -7,11 +7,12 @@ The config and the stack are read again here, because another CI job may have ma
 """
 
 import asyncio
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import replace
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.digest import Key

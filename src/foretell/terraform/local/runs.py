@@ -12,9 +12,9 @@ steps, so it gets the same files, executable and variables as a plan.
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import replace
 from foretell.model.context import DispatchContext
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.local.base_comparison import BaseComparer, changes_encryption

@@ -16,10 +16,11 @@ and not "no changes".
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, MachineFailure
+from foretell.frozen import replace
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason

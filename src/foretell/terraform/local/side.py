@@ -10,13 +10,14 @@ Terraform runs code of the pull request, so this module limits the variables tha
 
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Flag, auto
 from pathlib import Path
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.context import DispatchContext, Side
 from foretell.model.secret_reference import read_secret_reference

@@ -14,13 +14,14 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.model.sides import Sides

@@ -11,12 +11,13 @@ A stack's *interface* is the address of its state, the other states that it read
 import os
 import re
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.targets.template_inputs import digest_config
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.context import DispatchContext, Side
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.graph.configuration import (

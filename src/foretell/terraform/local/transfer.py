@@ -6,7 +6,7 @@ any other output of Terraform.
 """
 
 import os
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +15,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from foretell.errors import AgentRejected
+from foretell.frozen import asdict, replace
 from foretell.model.context import DispatchContext, Version
 from foretell.model.digest import derive_key, digest
 from foretell.terraform.plan.stack_result import StackOutcome

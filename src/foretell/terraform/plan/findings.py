@@ -11,9 +11,9 @@ then: it must be an address, because addresses are replaced with masked ones at 
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
 from typing import Any, Final
 
+from foretell.frozen import replace
 from foretell.model.finding import Check, Finding, Severity, format_message_ending, sort_findings
 from foretell.secrets.masking import Secrets
 from foretell.secrets.sensitivity import normalize_flags

@@ -15,11 +15,12 @@ two resources have equal values. Changing the input or length of a digest voids 
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 import msgspec
 
+from foretell.frozen import replace
 from foretell.model.digest import digest, digest_with_key
 from foretell.secrets.sensitivity import (
     merge_flags,

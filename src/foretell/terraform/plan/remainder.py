@@ -21,11 +21,11 @@ A match isn't enough to apply: `fingerprint.find_covering_plan` checks the other
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from foretell.frozen import replace
 from foretell.model.digest import digest_with_key
 from foretell.terraform.plan.hash import Path, select_hashed_changes, serialize_change
 from foretell.terraform.plan.plan import Change, ParsedPlan

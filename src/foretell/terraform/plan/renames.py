@@ -7,9 +7,9 @@ guess, so an ambiguous pair is dropped.
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
+from foretell.frozen import replace
 from foretell.terraform.plan.ordering import group_moves
 from foretell.terraform.plan.plan import Change
 from foretell.terraform.plan.resource_types import NAME_SCOPES, UNIQUE_NAMES

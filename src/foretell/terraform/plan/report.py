@@ -2,10 +2,10 @@
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from itertools import count
 from typing import Any, Final
 
+from foretell.frozen import replace
 from foretell.model.finding import Finding
 from foretell.model.impact import is_metadata
 from foretell.report.markdown.escape import (

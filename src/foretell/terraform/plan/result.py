@@ -14,9 +14,10 @@ come from `_make_resource_changes`, which always sorts the redacted plan.
 import json
 import math
 from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, Final
 
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic

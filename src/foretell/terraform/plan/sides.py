@@ -15,10 +15,10 @@ texts, so `_expand` and `_locate` must mirror the layout of `format_sides` and `
 
 import math
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from decimal import Decimal
 from typing import Any, Final
 
+from foretell.frozen import replace
 from foretell.terraform.plan.attributes import (
     NO_DIFFERENCE_NOTE,
     Attribute,

@@ -8,9 +8,10 @@ An "upstream" is another stack whose outputs this one reads.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Final
 
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic

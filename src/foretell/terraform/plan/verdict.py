@@ -8,10 +8,11 @@ apply, but the plan lists nothing to do, its category is "needs-attention".
 import re
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from foretell.frozen import asdict
 from foretell.terraform.plan.plan import (
     FORGET_AND_CREATE_ACTIONS,
     Change,

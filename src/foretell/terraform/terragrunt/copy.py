@@ -26,11 +26,12 @@ import shutil
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import replace
 from foretell.model.digest import digest
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.tree import safe_join

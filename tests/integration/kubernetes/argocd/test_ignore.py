@@ -1,9 +1,8 @@
 """The inventory's ignore rules apply to both kinds of results."""
 
-from dataclasses import replace
-
 import pytest
 
+from foretell.frozen import replace
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.testing.agents import plan_until_done
 from tests.support.argocd.harness import (

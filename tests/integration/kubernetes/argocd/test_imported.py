@@ -1,10 +1,10 @@
 """The agent can plan what `foretell inventory import argo-cd` writes."""
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.application import read_application
 from foretell.kubernetes.argocd.inventory import build_inventory
 from foretell.model.result import Done

@@ -1,11 +1,11 @@
 """A request can't add YAML to an Application whose template is a text."""
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.server.side import configure_side
 from foretell.model.plan import WorkspaceId
 from foretell.testing.agents import agent_tools, make_side

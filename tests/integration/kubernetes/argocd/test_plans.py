@@ -2,13 +2,13 @@
 
 import asyncio
 import json
-from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
 import pytest
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.change import Action
 from foretell.testing.agents import FakeRateLimiter, make_context, make_side, plan_until_done
 from tests.support.argocd.harness import (

@@ -1,11 +1,11 @@
 """Applications that follow a branch are rendered at the proposed commit."""
 
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.model.plan import CommitRef
 from foretell.model.result import Done
 from foretell.testing.agents import plan_until_done

@@ -2,13 +2,13 @@
 
 import io
 import tarfile
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from foretell.errors import AgentRejected, ForetellError, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.source import ResolvedSource, resolve_source
 from foretell.kubernetes.argocd.translate import read_application
 from foretell.kubernetes.jsonnet.source import JsonnetSource

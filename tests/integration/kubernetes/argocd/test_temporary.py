@@ -3,7 +3,6 @@
 import asyncio
 import re
 from collections.abc import Callable
-from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -11,6 +10,7 @@ import pytest
 from prometheus_client import REGISTRY
 
 from foretell.errors import AgentRejected, AgentUnavailable
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.application import PLAN_LABEL
 from foretell.model.plan import InvocationId
 from foretell.model.result import Done, Pending

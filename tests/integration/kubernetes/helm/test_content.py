@@ -6,12 +6,12 @@ import json
 import sys
 import tarfile
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from foretell.errors import AgentRejected, AgentUnavailable
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.chart_info import read_chart

@@ -3,7 +3,6 @@
 import json
 from base64 import b64encode
 from collections.abc import AsyncIterator, Iterator
-from dataclasses import replace
 from datetime import timedelta
 from hashlib import sha256
 from pathlib import Path
@@ -15,6 +14,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, VersionNotFound
+from foretell.frozen import replace
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
 from foretell.kubernetes.helm.pull.index import IndexEntry, read_versions
 from foretell.kubernetes.helm.pull.named_sources import list_named_sources

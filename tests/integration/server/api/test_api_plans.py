@@ -3,7 +3,6 @@
 import asyncio
 import json
 from contextlib import AsyncExitStack
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -14,6 +13,7 @@ import pytest
 from pydantic import SecretStr
 
 from foretell.errors import Unavailable
+from foretell.frozen import replace
 from foretell.model.inventory import Deployment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import DeploymentId, WorkspaceId

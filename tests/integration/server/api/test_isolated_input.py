@@ -1,11 +1,11 @@
 """A server reads inventories and the selectors of requests in child processes with limits."""
 
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load import parse_inventory, parse_untrusted_inventory
 from foretell.inventory.selectors import Selectors
 from foretell.model.plan import PlanRequest

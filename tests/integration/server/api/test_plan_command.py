@@ -1,11 +1,11 @@
 """`foretell plan` with a server prints how to see the plan again."""
 
 import asyncio
-from dataclasses import replace
 
 import pytest
 
 from foretell.cli.app import run
+from foretell.frozen import replace
 from tests.support.server.api_harness import ApiHarness, serve_locally
 
 DEPLOYMENT_OPTIONS = ["-w", "shop", "-d", "web"]

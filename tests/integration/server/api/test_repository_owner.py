@@ -1,10 +1,10 @@
 """A request can show its plan only in repositories of its own workspace."""
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors
 from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.server.store.postgres import Store

@@ -1,7 +1,6 @@
 """Events of a pull request lead to plans of its newest head, in any order of arrival."""
 
 import asyncio
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -10,6 +9,7 @@ from structlog.testing import capture_logs
 from foretell.errors import Forbidden, Unavailable
 from foretell.forges.comment import ReportLocation
 from foretell.forges.github.forge import Reaction
+from foretell.frozen import replace
 from foretell.inventory.template import Templates
 from foretell.model.inventory import PlanSettings, Resource
 from foretell.model.limits import PlanLimits

@@ -2,12 +2,12 @@
 
 import re
 from collections import Counter
-from dataclasses import replace
 
 import pytest
 
 from foretell.errors import Unavailable
 from foretell.forges.github.auth import INSTALLATION_PERMISSIONS
+from foretell.frozen import replace
 from foretell.model.invocation import Status
 from foretell.model.plan import EnvironmentId, PlanReason, WebhookContext
 from foretell.model.verdict import Denial

@@ -1,13 +1,13 @@
 """The comment on a stand-in for GitHub: there's one, and it shows the newest plan."""
 
 import asyncio
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
 from foretell.errors import RateLimited, Unavailable
 from foretell.forges.comment import ReportLocation, make_marker
+from foretell.frozen import replace
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanReason, PlanRequest
 from foretell.server.reporting.plan_writer import ReporterOptions

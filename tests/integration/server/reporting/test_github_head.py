@@ -1,7 +1,7 @@
 """All plans that the webhook starts for a head share one comment and one check."""
 
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
 
@@ -10,6 +10,7 @@ import pytest
 from foretell.errors import Unavailable
 from foretell.forges.github.events import parse_event
 from foretell.forges.github.forge import GithubForge
+from foretell.frozen import replace
 from foretell.model.context import Deployed, DispatchContext, Version
 from foretell.model.inventory import Deployment, Environment
 from foretell.model.limits import PlanLimits

@@ -4,7 +4,7 @@ import asyncio
 import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +13,7 @@ import pytest
 from pydantic import SecretStr
 
 from foretell.cli.app import run
+from foretell.frozen import replace
 from foretell.model.inventory import AgentSpec, Deployment, Environment, InventoryItem, Resource
 from foretell.model.plan import (
     AgentId,

@@ -1,9 +1,8 @@
 """The parts of an agent's outcome become targets, on a server as in memory."""
 
-from dataclasses import replace
-
 import pytest
 
+from foretell.frozen import replace
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
 from foretell.model.plan_report import PlanReport

@@ -1,7 +1,6 @@
 """Wherever a server evaluates a selector, the sandbox stops one that is too expensive."""
 
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from datetime import timedelta
 from functools import reduce
 
@@ -9,6 +8,7 @@ import pytest
 
 from foretell.engine.targets.request_config import find_agents
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.inventory.load import parse_untrusted_inventory
 from foretell.inventory.repository import make_repository
 from foretell.inventory.selectors import Selectors

@@ -2,12 +2,12 @@
 
 import json
 import re
-from dataclasses import fields, replace
 from typing import Any
 
 import pytest
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
 from foretell.model.inventory import (
@@ -100,7 +100,7 @@ class ScenarioInput:
 
 
 def to_kind_result(state: ResultState) -> KindResult:
-    changes = {field.name: getattr(state, field.name) for field in fields(KindChanges)}
+    changes = {name: getattr(state, name) for name in KindChanges.__dataclass_fields__}
     changes["content_hash"] = digest("h1", state.diff)
     return KindResult(state.kind, "", "", state.has_changes, **changes)
 

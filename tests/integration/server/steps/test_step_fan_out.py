@@ -1,12 +1,12 @@
 """Step 2: the targets of a plan, their contexts and their jobs."""
 
 import asyncio
-from dataclasses import replace
 
 import pytest
 
 from foretell.engine.planned import PlanInputs
 from foretell.errors import ForetellError
+from foretell.frozen import replace
 from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.context import Checkout, Deployed, DispatchContext, Version
 from foretell.model.inventory import (

@@ -1,9 +1,8 @@
 """Agents that deployments have to enable, and outcomes with a failure."""
 
-from dataclasses import replace
-
 import pytest
 
+from foretell.frozen import replace
 from foretell.model.inventory import PlanSettings
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, PlanRequest, PlanStatus

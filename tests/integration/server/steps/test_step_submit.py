@@ -1,6 +1,5 @@
 """Step 1: a request becomes a computing plan and a job, or nothing at all."""
 
-from dataclasses import replace
 from datetime import timedelta
 from itertools import count
 from typing import Any
@@ -8,6 +7,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import InvalidRequest, OutcomeUnknown, RateLimited, Unavailable
+from foretell.frozen import replace
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import CommitRef, Plan, PlanReason, PlanRequest, PlanStatus
 from foretell.server.store.queue import Step

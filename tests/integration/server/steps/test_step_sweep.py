@@ -1,9 +1,8 @@
 """The periodic cleanup of overdue, lost and expired plans, and of what agents left behind."""
 
-from dataclasses import replace
-
 from foretell.engine.attempts import DEFAULT_PLAN_TTL
 from foretell.errors import AgentUnavailable
+from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.inventory import AgentSpec
 from foretell.model.invocation import Leftovers, Status

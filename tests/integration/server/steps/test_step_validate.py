@@ -2,12 +2,12 @@
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from foretell.errors import Unavailable
+from foretell.frozen import replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code
 from foretell.model.invocation import Status

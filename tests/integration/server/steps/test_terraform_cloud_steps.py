@@ -2,11 +2,11 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.model.inventory import PlanSettings
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest, PlanStatus

@@ -5,7 +5,6 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from datetime import timedelta
 from random import Random
 
@@ -13,6 +12,7 @@ import pytest
 import structlog
 
 from foretell.errors import AgentUnavailable, Unavailable
+from foretell.frozen import replace
 from foretell.model.context import DispatchContext
 from foretell.model.invocation import Status
 from foretell.model.limits import PlanLimits

@@ -2,11 +2,11 @@
 
 import re
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.model.roles import Role
 from foretell.server.auth.tokens import Grant, create_token
 from tests.support.server.hosted_repository import (

@@ -2,13 +2,13 @@
 
 import json
 import re
-from dataclasses import replace
 from datetime import timedelta
 from hashlib import sha256
 
 import pytest
 
 from foretell.errors import OutcomeUnknown
+from foretell.frozen import replace
 from foretell.inventory.identity import make_workspace_id
 from foretell.model.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.report.markdown.comment import format_comment

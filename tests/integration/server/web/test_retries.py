@@ -1,11 +1,11 @@
 """The button "Plan again"."""
 
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
 from foretell.forges.comment import ReportLocation
+from foretell.frozen import replace
 from foretell.model.finding import Finding, Severity
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, Plan, PlanId
 from foretell.model.result import Done, Unsupported

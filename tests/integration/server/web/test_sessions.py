@@ -1,11 +1,11 @@
 """Signing in and out, and session security."""
 
 import re
-from dataclasses import replace
 from datetime import timedelta
 
 from structlog.testing import capture_logs
 
+from foretell.frozen import replace
 from foretell.model.roles import Role
 from foretell.server.auth.sessions import LOGIN_CODE_TTL, SESSION_TTL, create_login_code
 from foretell.server.auth.tokens import Grant, create_token

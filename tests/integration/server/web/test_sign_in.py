@@ -3,7 +3,7 @@
 import base64
 import hashlib
 import html
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
 from urllib.parse import parse_qsl
@@ -15,6 +15,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.server.auth.sign_in import IdentityProvider
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.network import UNRESTRICTED

@@ -1,13 +1,13 @@
 """An unfinished plan shows everything about its finished targets."""
 
 import re
-from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import pytest
 
 from foretell.cli.options import Output
 from foretell.cli.output import write_stored_plan
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.evidence import Evidence
 from foretell.report.document.schema import DiffMode

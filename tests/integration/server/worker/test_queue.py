@@ -10,7 +10,6 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
-from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -24,6 +23,7 @@ from pgqueuer.domain.types import HealthCheckId, QueueEntrypoint, QueueManagerId
 from pgqueuer.ports.repository import EntrypointExecutionParameter
 from structlog.testing import capture_logs
 
+from foretell.frozen import replace
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
 from foretell.server.store.queue import Job, Step, enqueue

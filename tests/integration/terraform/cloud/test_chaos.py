@@ -2,7 +2,6 @@
 
 import random
 from collections import Counter
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -10,6 +9,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentUnavailable
+from foretell.frozen import replace
 from foretell.model.result import Done, Pending
 from tests.support.services.terraform_cloud.faults import Failure, Fault
 from tests.support.terraform.cloud_harness import TerraformCloudHarness, open_terraform_cloud

@@ -1,7 +1,6 @@
 """Targets wait while the organization's queue is full."""
 
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -9,6 +8,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.result import Outcome, Pending
 from foretell.terraform.cloud.agent import TerraformCloudAgent
 from foretell.terraform.cloud.run_queue import (

@@ -5,7 +5,6 @@ import io
 import json
 import tarfile
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -13,6 +12,7 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable
+from foretell.frozen import replace
 from foretell.model.change import Action
 from foretell.model.context import DispatchContext
 from foretell.model.digest import Key

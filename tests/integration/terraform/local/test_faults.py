@@ -8,7 +8,7 @@ import signal
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -17,6 +17,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, MachineFailure
+from foretell.frozen import replace
 from foretell.model.context import Checkout
 from foretell.model.inventory import CompareSettings
 from foretell.model.plan import CommitRef, InvocationId

@@ -1,13 +1,14 @@
 """In a CI job, Terraform gets neither the plan key nor the forge's token."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.model.context import Checkout
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import Done, Outcome

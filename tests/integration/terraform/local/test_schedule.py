@@ -4,7 +4,7 @@ import asyncio
 import json
 import shutil
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +12,7 @@ import pytest
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable
+from foretell.frozen import replace
 from foretell.model.context import Checkout, DispatchContext, Revisions
 from foretell.model.plan import InvocationId
 from foretell.system.settings import make_settings

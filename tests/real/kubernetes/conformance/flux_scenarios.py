@@ -1,8 +1,8 @@
 """Scenarios for Flux's Kustomizations."""
 
-from dataclasses import replace
 from typing import Any
 
+from foretell.frozen import replace
 from tests.real.kubernetes.conformance.scenario import (
     APP,
     LABEL,

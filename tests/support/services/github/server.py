@@ -4,11 +4,12 @@ import json
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from email.utils import format_datetime
 from typing import Any, cast
 from urllib.parse import parse_qsl
 
+from foretell.frozen import replace
 from foretell.system.clock import Clock
 from foretell.system.http_server import serve_app
 from foretell.testing.clock import ManualClock

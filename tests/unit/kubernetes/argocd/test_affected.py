@@ -1,11 +1,11 @@
 """Find the Applications that changed files affect."""
 
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.affected import CommitRange, find_affected_applications
 from foretell.kubernetes.argocd.application import (
     GENERATE_PATHS,

@@ -2,11 +2,11 @@
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.diff import Comparison, compare
 from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue

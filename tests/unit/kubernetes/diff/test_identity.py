@@ -2,13 +2,13 @@
 
 import json
 from collections.abc import Callable
-from dataclasses import replace
 from itertools import permutations
 from random import Random
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff import (
     CompareOptions,
     Comparison,

@@ -1,10 +1,10 @@
 """References that a change breaks, and harmless changes that look similar."""
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks

@@ -1,11 +1,11 @@
 """Read Flux objects, and the objects that they refer to."""
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.flux.references import list_paths
 from foretell.kubernetes.flux.releases import read_helm_release

@@ -1,11 +1,11 @@
 """Objects that Helm installs once and then leaves alone: `crds/` and hooks."""
 
 from collections.abc import AsyncIterator
-from dataclasses import replace
 
 import pytest
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects

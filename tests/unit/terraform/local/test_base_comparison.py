@@ -1,8 +1,8 @@
 """A change of the state's encryption is recognized, wherever its key comes from."""
 
-from dataclasses import replace
 from pathlib import Path
 
+from foretell.frozen import replace
 from foretell.terraform.local.base_comparison import _digest_encryption
 from foretell.terraform.stack_search import read_stack
 

@@ -1,10 +1,10 @@
 """What may differ between a plan whose apply has failed, and the plan that finishes it."""
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.terraform.execution.progress import LOCK_ERROR, ApplyProgress
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import Change

@@ -1,13 +1,13 @@
 import gzip
 import json
 from base64 import b64encode
-from dataclasses import replace
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.model.change import Action, Impact

@@ -9,7 +9,6 @@ A render normally deletes its own temporary Application. `abandon` covers cancel
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -17,6 +16,7 @@ from foretell.engine.agent.config import is_template_or_reference
 from foretell.engine.agent.errors import mask_errors, mask_outcome, reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable
+from foretell.frozen import replace
 from foretell.inventory.validation import FieldError
 from foretell.kubernetes.argocd.server.config import CONFIG, DEFAULT_TIMEOUT, ArgoCdConfig
 from foretell.kubernetes.argocd.server.errors import translate_errors

@@ -5,9 +5,9 @@ So a plan has a second result for the Application itself, of the kind `cr` (cust
 """
 
 import json
-from dataclasses import replace
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import compare_manifests
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests
 from foretell.kubernetes.argocd.server.models import Application

@@ -14,10 +14,11 @@ parent, and this module decides which ones to expand.
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from foretell.errors import Forbidden
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.affected import (
     AffectedApplication,
     CommitRange,

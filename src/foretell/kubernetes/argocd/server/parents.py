@@ -7,10 +7,10 @@ An app of apps is rendered like any Application: directly, or through a temporar
 
 import copy
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Any
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.definitions import Documents, index_documents
 from foretell.kubernetes.argocd.inventory import build_manifest

@@ -15,11 +15,11 @@ the texts of `DiffConfig.related` are masked in the diff too.
 import json
 import re
 from collections.abc import Sequence
-from dataclasses import replace
 
 from foretell.engine.agent.errors import mask_quoted_secrets
 from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import compare_manifests
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff
 from foretell.kubernetes.argocd.deployer import make_application_rules

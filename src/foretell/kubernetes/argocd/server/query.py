@@ -13,8 +13,9 @@ manifests takes one of two forms:
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.repository import is_pinned
 from foretell.kubernetes.argocd.server.build_variables import (
     TARGET_REVISION_VARIABLE,

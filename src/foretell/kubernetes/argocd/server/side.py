@@ -6,9 +6,10 @@ On a Foretell server, the template must also pass the checks in `untrusted.py`.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import replace
 from foretell.inventory.secrets import MaskedSecret
 from foretell.kubernetes.argocd.inventory import BASE_BRANCH
 from foretell.kubernetes.argocd.repository import is_pinned

@@ -15,7 +15,7 @@ temporary, and annotated with its creation time and its invocation, for `sweep_s
 import asyncio
 import hashlib
 from collections.abc import Iterable, Sequence, Set
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import Self
@@ -23,6 +23,7 @@ from typing import Self
 from prometheus_client import Gauge
 
 from foretell.errors import ForetellError
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.application import PLAN_LABEL
 from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.models import Application

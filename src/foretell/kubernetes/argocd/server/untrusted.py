@@ -14,11 +14,11 @@ contain the placeholder. Any other difference means that the version injected YA
 
 import re
 from collections.abc import Mapping
-from dataclasses import asdict, replace
 from typing import Any, Final
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.protected_fields import check_protected_fields
+from foretell.frozen import asdict, replace
 from foretell.kubernetes.argocd.server.config import CONFIG
 from foretell.kubernetes.argocd.server.template import JsonMap, make_template_error, parse_template
 from foretell.model.context import Side, Version

@@ -15,8 +15,9 @@ of a cause mirrors `ErrorBody` in pkg/util/validation/field/errors.go (apimachin
 import json
 import re
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
+from foretell.frozen import replace
 from foretell.kubernetes.findings.validation.dry_run import StepErrors
 from foretell.text.exact_json import parse_json_container
 from foretell.text.nested import get_field, get_maps

@@ -6,11 +6,12 @@ refusal is a mistake in the change: see `_Cause`.
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cached_property
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.kubernetes.findings.cluster import (
     ClusterInput,
     ClusterObject,

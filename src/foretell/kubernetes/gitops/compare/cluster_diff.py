@@ -8,9 +8,10 @@ separately. `comparer.py` combines the results.
 import posixpath
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.diff.chart_updates import assess_chart_updates

@@ -7,10 +7,11 @@ and `kubernetes/unrendered.py` reads, masks and compares the files in the sandbo
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import ObjectKey, format_title
 from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.gitops.compare.applications import ApplicationObjects

@@ -6,8 +6,8 @@ order in the report.
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
 from foretell.kubernetes.gitops.diagnostics.hidden_values import diagnose_hidden_values
 from foretell.kubernetes.gitops.diagnostics.render_problems import diagnose_render_problems

@@ -8,8 +8,8 @@ unequal placeholders with the same text reveal a hidden change.
 
 import re
 from collections.abc import Collection, Iterator
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.chart_versions import has_new_queries
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
 from foretell.kubernetes.gitops.pairs import Render, SourcePair

@@ -16,10 +16,10 @@ CI sets, the diagnostic is usually an assumption: the diff is shown, but needs r
 import posixpath
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from enum import Enum, auto
 
 from foretell.errors import ForetellError, MissingPath
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
 from foretell.kubernetes.gitops.git_paths import list_git_paths

@@ -7,8 +7,8 @@ below the paths that the deployer names.
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.kubernetes.argocd import named_paths as argo
 from foretell.kubernetes.flux import references as flux
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render

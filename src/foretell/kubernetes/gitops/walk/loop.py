@@ -10,10 +10,10 @@ It terminates because each of its steps is bounded (ADR 66):
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.pairs import DeployerKey, ObjectSource, Render, SourcePairs
 from foretell.kubernetes.gitops.render import render_source, run_batches
 from foretell.kubernetes.gitops.walk.cluster_facts import ClusterFacts

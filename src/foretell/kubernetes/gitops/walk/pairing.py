@@ -6,8 +6,8 @@ even if the commit points that deployer to another directory.
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.kubernetes.gitops.pairs import (
     Render,
     SourcePair,

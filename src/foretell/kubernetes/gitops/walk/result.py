@@ -6,9 +6,9 @@ This module adds the data that masking and the checks need from those files.
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from typing import Any
 
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
 from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePairs
 from foretell.kubernetes.gitops.walk.own_repositories import list_unconfirmed_repositories

@@ -16,11 +16,12 @@ its former descendants are no longer part of the tree.
 
 import posixpath
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import IntEnum, auto
 from functools import cached_property
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.clusters import add_clusters
 from foretell.kubernetes.flux.references import (
     FluxReference,

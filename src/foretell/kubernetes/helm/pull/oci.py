@@ -11,10 +11,10 @@ import hashlib
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import replace
 from urllib.parse import urlencode
 
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import replace
 from foretell.kubernetes.helm.pull.credentials import DOCKER_HUB, DOCKER_HUB_API, Credentials
 from foretell.system.download import Downloader
 from foretell.system.http import PlainTextServer, Response

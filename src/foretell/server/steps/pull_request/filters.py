@@ -6,8 +6,8 @@ passing.
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.conclusion import Conclusion
 from foretell.model.pull_request import Forks, PullRequestFilters
 from foretell.server.steps.pull_request.notices import COMMENT_HINT

@@ -11,10 +11,10 @@ A head that lacks its automatic plans gets a *notice*: a GitHub check that gives
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 from itertools import chain
 
 from foretell.forges.github.forge import Reaction
+from foretell.frozen import replace
 from foretell.model.plan import DeploymentId, PlanRequest
 from foretell.model.pull_request import InputsChanged, PlanComment, PullRequest
 from foretell.server.plans.repository_deployments import Deployments

@@ -10,12 +10,11 @@ of its pull requests, so each must pass the fork filter. If one can't be identif
 a fork, and the group isn't planned (ADR 57).
 """
 
-from dataclasses import replace
-
 import structlog
 
 from foretell.errors import Forbidden, NotFound
 from foretell.forges.github.forge import Forge
+from foretell.frozen import replace
 from foretell.model.pull_request import MergeGroupEvent
 from foretell.server.steps.pull_request.changed_files import (
     fetch_changed_files,

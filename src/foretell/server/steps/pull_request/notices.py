@@ -5,8 +5,8 @@ affected" (ADR 57). It's saved in the pull request's state, from which the `repo
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.conclusion import Conclusion
 from foretell.model.plan import Plan
 from foretell.server.plans.repository_deployments import Deployments

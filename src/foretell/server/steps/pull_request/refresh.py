@@ -5,8 +5,8 @@ authorization as for its first plan. See `server/plans/outdated.py` for the othe
 """
 
 from collections.abc import Collection
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.plan import DeploymentId, Plan, PlanRequest, Refresh
 from foretell.server.plans.repository_deployments import Deployments
 from foretell.server.steps.pull_request.changed_files import (

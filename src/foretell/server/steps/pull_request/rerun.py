@@ -1,8 +1,8 @@
 """Submit the plans of a commit again when somebody clicks "Re-run" on its GitHub check."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 
+from foretell.frozen import replace
 from foretell.model.plan import Plan, PlanRequest
 from foretell.model.pull_request import CheckRerequested, make_pr_key
 from foretell.model.revision import COMMIT_KEYS

@@ -11,13 +11,14 @@ are ordered by their own timestamps, so they count even if their event is too ol
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import Enum, auto
 
 import structlog
 
 from foretell.forges.github.forge import Reaction
+from foretell.frozen import replace
 from foretell.model.plan import DeploymentId
 from foretell.model.pull_request import Forks, InputsChanged, PlanComment, PullRequestEvent
 from foretell.server.steps.pull_request.filters import is_trigger_label

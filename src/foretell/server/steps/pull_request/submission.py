@@ -7,11 +7,12 @@ has changed, such as by a new merge base, the second plan supersedes the first.
 """
 
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass
 
 import structlog
 
 from foretell.errors import NotFound, RateLimited, Unavailable
+from foretell.frozen import asdict, replace
 from foretell.model.digest import digest
 from foretell.model.plan import (
     WEBHOOK_KEY_PREFIX,
