@@ -9,7 +9,6 @@ Results end up in comments and logs, so Terraform's plans and errors are masked 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from typing import Final
@@ -18,7 +17,7 @@ from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, fo
 from foretell.approvals.stacks import MergedRepository, MergedTarget
 from foretell.engine.agent.errors import mask_errors
 from foretell.errors import AgentError, AgentRejected, ForetellError
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.context import DispatchContext
 from foretell.model.inventory import Policy
 from foretell.model.result import Done, KindResult
@@ -52,8 +51,7 @@ _LOCK_HINT: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class StackApplier:
+class StackApplier(Frozen):
     """Applies stacks. Terraform gets the same variables as in a plan, and no others."""
 
     repository: MergedRepository

@@ -6,7 +6,6 @@ record from the same plans, and signs them together. A `limit` is a number of ch
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from foretell.approvals.records import (
@@ -17,6 +16,7 @@ from foretell.approvals.records import (
     measure_record,
 )
 from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, format_stack_name
+from foretell.frozen import Frozen
 from foretell.model.digest import abbreviate_plan_hashes, digest
 from foretell.model.pull_request_history import Vote
 from foretell.report.markdown.budget import join_lines_within_limit
@@ -43,8 +43,7 @@ _SYMBOLS: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class WaitingPlan:
+class WaitingPlan(Frozen):
     """A stack's plan that needs an approval.
 
     Attributes:

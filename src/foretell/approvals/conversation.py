@@ -6,7 +6,6 @@ plan job has signed. So `explain_why_no_vote` is the only check of who may lift 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -15,6 +14,7 @@ from foretell.approvals.contributors import find_contributors
 from foretell.approvals.decisions import select_people
 from foretell.approvals.records import RecordSigner
 from foretell.forges.pipeline import PullRequestClient, retry_request
+from foretell.frozen import Frozen
 from foretell.model.pull_request_history import (
     CommentReaction,
     PullRequestComment,
@@ -22,8 +22,7 @@ from foretell.model.pull_request_history import (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Conversation:
+class Conversation(Frozen):
     """The pull request of a plan job.
 
     Attributes:

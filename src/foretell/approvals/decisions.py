@@ -22,14 +22,14 @@ the same plan then add up. `permits` checks later whether an approval is still u
 
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from msgspec import structs
+from msgspec import field, structs
 
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.records import Approval, PlanRecord
+from foretell.frozen import Frozen
 from foretell.model.approvers import ApproverRule, TeamMembers
 from foretell.model.pull_request_history import (
     CommentReaction,
@@ -52,8 +52,7 @@ class PlanVote(NamedTuple):
     person: str
 
 
-@dataclass(frozen=True, slots=True)
-class Votes:
+class Votes(Frozen):
     """All reviews and reactions of a pull request, before any is validated.
 
     Attributes:
@@ -65,8 +64,7 @@ class Votes:
     writers: Collection[str]
 
 
-@dataclass(frozen=True, slots=True)
-class Requirements:
+class Requirements(Frozen):
     """The approver rules of each stack, all of which must be met, and the teams that they name."""
 
     rules: Mapping[str, Collection[ApproverRule]]
@@ -79,8 +77,7 @@ class Requirements:
         return [shortfall for shortfall in shortfalls if shortfall]
 
 
-@dataclass(frozen=True, slots=True)
-class Approvals:
+class Approvals(Frozen):
     """The valid decisions of people about the stacks of a pull request.
 
     Attributes:
@@ -204,8 +201,7 @@ def read_approvals(
     )
 
 
-@dataclass(frozen=True, slots=True)
-class _ReviewResult:
+class _ReviewResult(Frozen):
     """Has either the `reviewers` whose reviews count, or the reason why none does."""
 
     reviewers: list[str] = field(default_factory=list)
@@ -249,8 +245,7 @@ def _evaluate_reviews(
     return _ReviewResult(reviewers) if reviewers else _ReviewResult(objection=objection)
 
 
-@dataclass(frozen=True, slots=True)
-class _ReactionResult:
+class _ReactionResult(Frozen):
     """The effect of the reactions to posted plans. `Approvals` describes the fields."""
 
     votes: Sequence[PlanVote]

@@ -11,7 +11,6 @@ could show a harmless plan to the reviewer, and then restore the signed text (AD
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
 
 from foretell.approvals.records import (
@@ -22,6 +21,7 @@ from foretell.approvals.records import (
     PostedPlans,
     RecordSigner,
 )
+from foretell.frozen import Frozen
 from foretell.model.pull_request_history import MergedPullRequest, PullRequestComment
 
 
@@ -32,8 +32,7 @@ class SignedPlanComment(NamedTuple):
     comment: PullRequestComment
 
 
-@dataclass(frozen=True, slots=True)
-class Discussion:
+class Discussion(Frozen):
     """Foretell's comments on a merged pull request, and their verified records.
 
     Attributes:

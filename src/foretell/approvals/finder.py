@@ -15,10 +15,12 @@ or the progress of the apply (see `discussion`). This module only reads. `run` a
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property, partial
 from typing import Final
+
+from msgspec import field
 
 from foretell.approvals.contributors import find_contributors
 from foretell.approvals.decisions import (
@@ -42,6 +44,7 @@ from foretell.approvals.stacks import ComparedStacks, MergedRepository, MergedTa
 from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import BranchTip, MergeHistory
 from foretell.forges.pipeline import retry_request
+from foretell.frozen import Frozen
 from foretell.model.approvers import ApproverRule, TeamMembers
 from foretell.model.pull_request_history import CommentReaction, MergedPullRequest
 from foretell.planning.approvers import check_environments
@@ -60,8 +63,7 @@ It also reads this many of the most recently updated ones, however long ago they
 _MAX_COMMITS: Final = 100_000
 
 
-@dataclass(frozen=True, slots=True)
-class Merge:
+class Merge(Frozen):
     """An unfinished pull request. The keys of all mappings are stack names.
 
     Attributes:
@@ -98,8 +100,7 @@ class Merge:
         return name in self.targets and self.targets[name].is_removed
 
 
-@dataclass(frozen=True, slots=True)
-class _UnrecordedPulls:
+class _UnrecordedPulls(Frozen):
     """Pull requests without a record. Most change no stack, so comparing each would be wasteful.
 
     Attributes:
@@ -115,8 +116,7 @@ class _UnrecordedPulls:
         return pull in self.pulls and self.stacks <= claims.keys()
 
 
-@dataclass(frozen=True, slots=True)
-class _RequirementsReader:
+class _RequirementsReader(Frozen):
     """Combines the approver rules at the branch's `tip` with those from before a merge.
 
     A pull request could weaken the inventory's `approvers` along with the change that they guard.

@@ -3,7 +3,6 @@
 import os
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -20,7 +19,7 @@ from foretell.errors import InvalidRequest
 from foretell.forges.history import BranchTip
 from foretell.forges.pipeline import JobTrigger, RepositoryClient, retry_request
 from foretell.forges.registry import open_repository
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.planning.local import describe_scope, locate_inventory, read_origin
 from foretell.system.git.changes import list_ancestors
 from foretell.system.settings import Settings, make_agent_settings
@@ -29,16 +28,14 @@ from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.local.side import read_repository_key
 
 
-@dataclass(frozen=True, slots=True)
-class PendingMerges:
+class PendingMerges(Frozen):
     """The unfinished pull requests, newest first, and the branch whose tip is applied."""
 
     tip: BranchTip
     merges: Sequence[Merge]
 
 
-@dataclass(frozen=True, slots=True)
-class AppliedMerges:
+class AppliedMerges(Frozen):
     """The result of an apply job.
 
     Attributes:
@@ -69,8 +66,7 @@ class AppliedMerges:
         return choose_apply_exit_code(own, others)
 
 
-@dataclass(frozen=True, slots=True)
-class ApplyPipeline:
+class ApplyPipeline(Frozen):
     """Connects the forge and the clone of an apply job. Its methods raise ForetellError."""
 
     client: RepositoryClient

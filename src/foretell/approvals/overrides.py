@@ -16,14 +16,13 @@ react to the offer for one change while the report shows another.
 import textwrap
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
 from foretell.approvals.conversation import Conversation
 from foretell.approvals.records import OverrideOffer
 from foretell.forges.pipeline import PullRequestClient, retry_request
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.commit import CommitReport
 from foretell.model.digest import abbreviate_plan_hashes, digest
 from foretell.model.override import Override, PlanOverride
@@ -44,8 +43,7 @@ from foretell.text.wording import format_count
 _TOKEN_HINT: Final = "On Gitea, give the job the `token` of an administrator of the repository"
 
 
-@dataclass(frozen=True, slots=True)
-class _Blocker:
+class _Blocker(Frozen):
     """A verdict that blocks a target. `digest` also covers the changes of that target."""
 
     target_id: TargetId
@@ -60,8 +58,7 @@ class _Blocker:
         return not self.verdict.is_finding and role not in (Role.VIEWER, Role.PLANNER)
 
 
-@dataclass(frozen=True, slots=True)
-class OverrideDecision:
+class OverrideDecision(Frozen):
     """A report with its overrides, and what the job has to publish.
 
     Attributes:

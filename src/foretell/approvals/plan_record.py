@@ -14,7 +14,6 @@ reviews itself, in `decisions`.
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -35,6 +34,7 @@ from foretell.approvals.records import (
 from foretell.approvals.schedule import StackCoordinates, format_stack_name, name_stacks
 from foretell.errors import InvalidRequest
 from foretell.forges.pipeline import AttachRecord, retry_request
+from foretell.frozen import Frozen
 from foretell.model.commit import CommitReport
 from foretell.model.plan import ResultId
 from foretell.model.pull_request_history import PullRequestComment, ReviewState, Vote
@@ -49,16 +49,14 @@ _MAX_EARLIER_HEADS: Final = 20
 _MAX_NAMES: Final = 3
 
 
-@dataclass(frozen=True, slots=True)
-class SignedPlans:
+class SignedPlans(Frozen):
     """A function that adds the record to the comment, and the steps that lead to an apply."""
 
     attach: AttachRecord
     next_steps: list[str]
 
 
-@dataclass(frozen=True, slots=True)
-class _PlannedStack:
+class _PlannedStack(Frozen):
     target: TargetState
     invocation: InvocationState
 

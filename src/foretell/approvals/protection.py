@@ -12,18 +12,19 @@ each commit from `list_commits_before_merge`.
 import posixpath
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import unquote
 
+from msgspec import field
+
+from foretell.frozen import Frozen, NoRepr
 from foretell.model.approvers import ApproverRule
 from foretell.model.pull_request_history import MergedPullRequest, PullRequestCommit
 from foretell.system.git.changes import read_parents
 from foretell.terraform.graph.expressions import is_known, may_be_equal
 
 
-@dataclass(frozen=True, slots=True)
-class StackIdentity:
+class StackIdentity(Frozen):
     """A stack's environment, and where it keeps its state.
 
     Attributes:
@@ -32,12 +33,11 @@ class StackIdentity:
     """
 
     environment: str
-    address: str = field(repr=False)
-    backend_settings: str = field(default="", repr=False)
+    address: NoRepr[str]
+    backend_settings: NoRepr[str] = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Protection:
+class Protection(Frozen):
     """The approver rules of one commit, and its stacks by name."""
 
     rules: Sequence[ApproverRule]

@@ -14,7 +14,6 @@ Without the key, nothing can be signed, so nobody can override or approve anythi
 
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -28,6 +27,7 @@ from foretell.forges.pipeline import (
     retry_request,
 )
 from foretell.forges.registry import open_pull_request
+from foretell.frozen import Frozen
 from foretell.model.commit import CommitReport
 from foretell.model.conclusion import EXIT_CHANGES, EXIT_OK
 from foretell.planning.commit import LocalPlanOptions
@@ -70,8 +70,7 @@ async def publish_pull_request(
         return await publisher.publish_signed(report, agent_settings, clone)
 
 
-@dataclass(frozen=True, slots=True)
-class Publisher:
+class Publisher(Frozen):
     """Publishes the report of one job.
 
     Both `publish_*` methods return the job's exit code, and raise ForetellError if the forge fails.

@@ -22,7 +22,6 @@ import re
 import zlib
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import count
 from typing import Final, TypeVar
@@ -30,6 +29,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from foretell.approvals.schedule import StackProgress
+from foretell.frozen import Frozen, NoRepr
 from foretell.model.digest import digest_with_key
 from foretell.model.pull_request_history import PullRequestComment
 from foretell.report.markdown.escape import normalize_body
@@ -156,8 +156,7 @@ class ApplyRecord(msgspec.Struct, frozen=True, array_like=True):
 R = TypeVar("R", PlanRecord, PostedPlans, OverrideOffer, ApplyRecord)
 
 
-@dataclass(frozen=True, slots=True)
-class RecordSigner:
+class RecordSigner(Frozen):
     """Writes and reads the records of one pull request.
 
     Attributes:
@@ -166,7 +165,7 @@ class RecordSigner:
         scope: Distinguishes jobs that each plan a part of the repository, as with `--deployment`.
     """
 
-    key: bytes = field(repr=False)
+    key: NoRepr[bytes]
     repository: str
     number: int
     scope: str = ""

@@ -7,20 +7,19 @@ may have tried the apply while that one was still queued.
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
 from foretell.approvals.records import FailedApply
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import JobTrigger, retry_request
+from foretell.frozen import Frozen
 from foretell.model.pull_request_history import MergedPullRequest
 
 _APPLY_COMMAND: Final = re.compile(r"(?im)^[ `/]*+foretell apply[ `\r]*+$")
 
 
-@dataclass(frozen=True, slots=True)
-class ApplyJob:
+class ApplyJob(Frozen):
     """The CI job that runs `foretell apply`.
 
     Attributes:

@@ -33,6 +33,7 @@ from foretell.approvals.schedule import (
     sort_stacks,
 )
 from foretell.forges.pipeline import RepositoryClient
+from foretell.frozen import Frozen
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.text.wording import join_names
 
@@ -42,8 +43,7 @@ _CUT_OFF: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class _StackResult:
+class _StackResult(Frozen):
     """The outcome of a stack. `keeps_outputs` is set if it waits, but will change no output."""
 
     outcome: StackProgress

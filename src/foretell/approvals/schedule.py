@@ -7,12 +7,12 @@ than production.
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from graphlib import CycleError, TopologicalSorter
 from typing import NamedTuple
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.plan.remainder import ChangePattern
 
@@ -39,8 +39,7 @@ class StackState(StrEnum):
     GUESSED = "Skipped as a guess"
 
 
-@dataclass(frozen=True, slots=True)
-class StackProgress:
+class StackProgress(Frozen):
     """The outcome of a stack so far. Signed records store these field names.
 
     Attributes:
@@ -68,8 +67,7 @@ class StackProgress:
         return self.state in (StackState.APPLIED, StackState.UP_TO_DATE, StackState.SKIPPED)
 
 
-@dataclass(frozen=True, slots=True)
-class ShownPlan:
+class ShownPlan(Frozen):
     """A plan that needs an approval. `text` and `notes` are masked."""
 
     digests: PlanDigests

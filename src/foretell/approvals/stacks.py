@@ -5,7 +5,6 @@ which the plan job derives in the same way (`name_stacks`).
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.approvals.protection import StackIdentity
@@ -15,6 +14,7 @@ from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, load_revision, read_inventories
 from foretell.engine.in_memory import PlanRunner
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.approvers import ApproverRule
@@ -28,8 +28,7 @@ from foretell.terraform.local.stacks import read_stacks
 from foretell.terraform.local.target_stack import TargetStack
 
 
-@dataclass(frozen=True, slots=True)
-class MergedTarget:
+class MergedTarget(Frozen):
     """A stack to apply.
 
     Attributes:
@@ -58,8 +57,7 @@ class MergedTarget:
         return _locate(self.context)
 
 
-@dataclass(frozen=True, slots=True)
-class ComparedStacks:
+class ComparedStacks(Frozen):
     """The stacks of two commits, by name.
 
     Attributes:
@@ -77,8 +75,7 @@ class ComparedStacks:
     heirs: Mapping[str, str]
 
 
-@dataclass(frozen=True, slots=True)
-class MergedRepository:
+class MergedRepository(Frozen):
     """The clone at `root`.
 
     The commits are on a protected branch, so they're trusted like a user's own files.

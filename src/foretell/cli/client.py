@@ -8,7 +8,6 @@ import json
 import re
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
 from urllib.parse import quote
@@ -23,7 +22,7 @@ from foretell.errors import (
     RateLimited,
     Unavailable,
 )
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.plan import InvocationId, PlanId, ResultId
@@ -45,17 +44,15 @@ _ERRORS_BY_STATUS: Mapping[int, type[ForetellError]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class ServerEvent:
+class ServerEvent(Frozen):
     """One server-sent event; `data` is its JSON."""
 
     name: str
     id: str
-    data: Mapping[str, Any] = field(repr=False)
+    data: NoRepr[Mapping[str, Any]]
 
 
-@dataclass(frozen=True, slots=True)
-class DeploymentRef:
+class DeploymentRef(Frozen):
     """A reference to a deployment on a server, by slugs or ids."""
 
     workspace: str

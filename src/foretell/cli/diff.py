@@ -4,7 +4,6 @@
 """
 
 import asyncio
-from dataclasses import dataclass
 from enum import StrEnum
 from itertools import islice
 from typing import Annotated
@@ -16,6 +15,7 @@ from rich.text import Text
 from foretell.cli.options import CommandExit, ValidateOption
 from foretell.cli.output import write, write_json
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff import CompareOptions
 from foretell.kubernetes.file_diff.compare import (
     DiffRequest,
@@ -61,8 +61,7 @@ class DiffOutput(StrEnum):
     JSON = "json"
 
 
-@dataclass(frozen=True, slots=True)
-class DisplayOptions:
+class DisplayOptions(Frozen):
     """How to show a comparison.
 
     Attributes:

@@ -3,7 +3,6 @@
 import os
 import shutil
 import sys
-from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import StrEnum
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import Annotated, Final
 import typer
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen, NoRepr
 from foretell.text.durations import EXPECTED_DURATION, parse_duration
 
 EXIT_ERROR: Final = 1
@@ -107,12 +107,11 @@ class Output(StrEnum):
     JSON = "json"
 
 
-@dataclass(frozen=True, slots=True)
-class Server:
+class Server(Frozen):
     """A server's URL and its API token."""
 
     url: str
-    token: str = field(repr=False)
+    token: NoRepr[str]
 
 
 def require_options(*, hint: str = "", **options: str) -> None:

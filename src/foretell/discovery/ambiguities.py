@@ -1,12 +1,12 @@
 """The guesses of discovery that a person should confirm."""
 
-from dataclasses import dataclass, field
+from msgspec import field
 
 from foretell.discovery.suggestions import Suggestion
+from foretell.frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class Ambiguity:
+class Ambiguity(Frozen):
     """An uncertain guess, such as whether `values-eu.yaml` is an environment.
 
     Attributes:

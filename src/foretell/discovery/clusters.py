@@ -18,13 +18,13 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from itertools import pairwise, product
 from typing import NamedTuple
 
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.names import PathNames, is_stage, read_names
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files import RevisionTree
 from foretell.model.plan import JsonObject
 from foretell.text.nested import get_field, get_map, get_maps
@@ -123,8 +123,7 @@ def _read_deployers(revision: RevisionTree, files: Sequence[str]) -> dict[str, _
     return dict(deployers)
 
 
-@dataclass(frozen=True)
-class _MoveFinder:
+class _MoveFinder(Frozen):
     """Finds the deployers that move to a new file, but stay in their cluster.
 
     Attributes:

@@ -14,12 +14,12 @@ Walking down finds everything that a cluster deploys. Walking up finds the users
 import posixpath
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import cached_property
 
 from foretell.discovery.aliases import FLUX_SYSTEM, RepositoryAliases
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.references import GitOpsObject
+from foretell.frozen import Frozen
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.text.paths import find_reachable, join, list_parents
 
@@ -28,8 +28,7 @@ ValuesFiles = Mapping[str, Sequence[str]]
 """The values files of each chart that isn't a subchart or a library."""
 
 
-@dataclass(frozen=True, slots=True)
-class Reach:
+class Reach(Frozen):
     """Everything that is reachable from one path.
 
     Attributes:

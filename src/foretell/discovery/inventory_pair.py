@@ -5,9 +5,10 @@ Either `foretell.yaml` lists the deployments, or `add_discovered` fills them in.
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import cache
+
+from msgspec import field
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.inventory import DEPLOYMENT_KEY
@@ -17,7 +18,7 @@ from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.standalone import describe_missing_deployer
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.planned import InventoryAuthority, PlanInputs
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load import LoadedInventory, matches_any_target, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles
@@ -28,8 +29,7 @@ from foretell.system.reads import Changes
 from foretell.text.stages import rank_stage
 
 
-@dataclass(frozen=True, slots=True)
-class RevisionInventories:
+class RevisionInventories(Frozen):
     """The inventories to compare. Maps and sets use resource identifiers, such as `web/prod/eu`.
 
     Attributes:

@@ -8,9 +8,9 @@ The environment is located first. It's the name after a directory such as `overl
 """
 
 import re
-from dataclasses import dataclass
 from hashlib import sha256
 
+from foretell.frozen import Frozen
 from foretell.text.stages import STAGES
 
 _ENVIRONMENTS_DIRECTORY = re.compile(r"overlays?|envs?|environments?|clusters|stages|sites|values")
@@ -33,8 +33,7 @@ _MAX_SLUG_LENGTH = 48
 """Helm allows 53 characters, and a deployment 63. This leaves room for a suffix like `-helm`."""
 
 
-@dataclass(frozen=True, slots=True)
-class PathNames:
+class PathNames(Frozen):
     """The names in a path. Each is "" if the path has none."""
 
     deployment: str = ""

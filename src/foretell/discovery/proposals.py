@@ -14,7 +14,6 @@ those helm commands.
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence, Set
-from dataclasses import dataclass
 from typing import cast
 
 from foretell.discovery.suggestions import AppEntry, EntryOptions, EnvironmentWithOptions
@@ -22,7 +21,7 @@ from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.discovery.workflows import find_helm_commands, list_releases_of
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.model.secret_reference import find_secret_references
@@ -31,16 +30,14 @@ from foretell.text.nested import map_strings
 _ENVIRONMENT_TEMPLATE = "{{ environment.name }}"
 
 
-@dataclass(frozen=True, slots=True)
-class PathProposal:
+class PathProposal(Frozen):
     """The entry of `discovery.apps.paths` that would confirm the guesses about a path."""
 
     path: str  # relative to the repository, whose root is ""
     entry: AppEntry
 
 
-@dataclass(frozen=True, slots=True)
-class EntryProposals:
+class EntryProposals(Frozen):
     """The proposed entries of a repository, by path.
 
     Attributes:

@@ -12,10 +12,9 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.revision import is_pinned
 from foretell.text.nested import find_maps, get_maps
 from foretell.text.yaml import dump, load_documents
@@ -52,8 +51,7 @@ _MAX_NAME_DISTANCE = 1000
 """How many characters after `metadata` or `sourceRef` are searched for its `name`."""
 
 
-@dataclass(frozen=True, slots=True)
-class GitOpsObject:
+class GitOpsObject(Frozen):
     """A Flux or Argo CD object. Fields that it doesn't have are empty.
 
     Attributes:

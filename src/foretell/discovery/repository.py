@@ -12,7 +12,6 @@ as deleted and created again.
 import posixpath
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 
 from foretell.discovery.aliases import parse_url
 from foretell.discovery.ambiguities import Ambiguity
@@ -32,7 +31,7 @@ from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at, make_target
 from foretell.discovery.terraform.list_writer import format_directory_line, format_stack_list
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
 from foretell.inventory.validation import suggest
@@ -41,8 +40,7 @@ from foretell.model.names import DEFAULTS_DESTINATION, TargetNames
 from foretell.text.globs import matches_any
 
 
-@dataclass(frozen=True, slots=True)
-class RepositoryOrigin:
+class RepositoryOrigin(Frozen):
     """The URL and the default branch of a repository, each "" if unknown.
 
     `directory_name` names a repository that has no URL.
@@ -119,8 +117,7 @@ def discover_repository(
     )
 
 
-@dataclass(frozen=True, slots=True)
-class DiscoveredRepository:
+class DiscoveredRepository(Frozen):
     """The targets of all revisions, and the guesses behind them.
 
     Attributes:

@@ -11,13 +11,12 @@ Nothing here runs a tool, or opens a file outside the two checkouts and their in
 
 import os
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.discovery.inventory_pair import RevisionInventories, add_discovered
 from foretell.discovery.repository import RepositoryOrigin, discover_repository
 from foretell.errors import ForetellError, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load import InstalledAgents, LoadedInventory, load_inventory
 from foretell.inventory.load.check import find_targets
 from foretell.inventory.load.schema import DiscoveryModel
@@ -26,8 +25,7 @@ from foretell.model.config_merge import merge_config
 from foretell.text.nested import find_strings
 
 
-@dataclass(frozen=True, slots=True)
-class RepositoryRevision:
+class RepositoryRevision(Frozen):
     """The checkout of a revision.
 
     Attributes:

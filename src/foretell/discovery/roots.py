@@ -23,12 +23,12 @@ from foretell.discovery.overlays import (
     is_included_overlay,
     is_unused_base,
 )
+from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files import is_within
 from foretell.text.paths import list_parents
 
 
-@dataclass(frozen=True, slots=True)
-class Roots:
+class Roots(Frozen):
     """The roots of a repository.
 
     Attributes:

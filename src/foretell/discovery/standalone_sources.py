@@ -5,7 +5,6 @@ A source is rendered *standalone* if no regular target shows a changed file. `st
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 
 from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.inventory import describe_targets
@@ -14,7 +13,7 @@ from foretell.discovery.names import shorten
 from foretell.discovery.proposals import make_entry
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex
@@ -25,8 +24,7 @@ from foretell.model.rollup import ASSUMED
 _MAX_TARGETS = 200
 
 
-@dataclass(frozen=True, slots=True)
-class StandaloneSource:
+class StandaloneSource(Frozen):
     """A source to render on its own, in one revision.
 
     Attributes:
@@ -64,8 +62,7 @@ class StandaloneSource:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class StandaloneSources:
+class StandaloneSources(Frozen):
     """The inventory items to plan, and the reasons why other files have none.
 
     Attributes:

@@ -33,7 +33,7 @@ from foretell.discovery.overlays import read_overlay_names
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.sources.files import RepositoryFiles, RevisionIndex, is_within
@@ -59,8 +59,7 @@ def build_targets_at(
     return PathTargetBuilder(graph, settings).build(path).targets
 
 
-@dataclass(frozen=True, slots=True)
-class GuessedTargets:
+class GuessedTargets(Frozen):
     """Targets with the names from their paths, and the uncertain guesses behind them."""
 
     targets: Sequence[DiscoveredTarget]

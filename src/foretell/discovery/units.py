@@ -11,6 +11,9 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache
 
+import msgspec
+
+from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILE, UNIT_FILES, Unit, read_unit
@@ -104,14 +107,13 @@ def _read_units(
             yield cached.unit
 
 
-@dataclass(frozen=True, slots=True)
-class _CachingTree:
+class _CachingTree(Frozen):
     """Reads one revision, with a cache that all units share."""
 
     files: RepositoryFiles
     revision: RevisionTree
-    texts: dict[str, str | None] = field(default_factory=dict)
-    listings: dict[str, list[str]] = field(default_factory=dict)
+    texts: dict[str, str | None] = msgspec.field(default_factory=dict)
+    listings: dict[str, list[str]] = msgspec.field(default_factory=dict)
 
     def read_text(self, path: str) -> str | None:
         if path not in self.texts:
@@ -149,8 +151,7 @@ class _RecordingTree:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class _CachedUnit:
+class _CachedUnit(Frozen):
     unit: Unit | None  # None if the revision has no Terragrunt file in the directory
     reads: _RecordingTree
 

@@ -13,13 +13,14 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+
+from msgspec import field
 
 from foretell.discovery.names import is_stage, read_values_environment
 from foretell.discovery.references import has_field
 from foretell.discovery.target import DiscoveredTarget
 from foretell.errors import ForetellError
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.releases.ci_commands import list_helm_commands
 from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files import RepositoryFiles
@@ -34,8 +35,7 @@ _KEY = re.compile(r"""(?<![\w-])([\w-]++)["']?:""")  # in YAML or JSON
 _VALUES_SUFFIXES = (".yaml", ".yml", ".json")
 
 
-@dataclass(frozen=True, slots=True)
-class _ValuesOption:
+class _ValuesOption(Frozen):
     """The files that one `--values` may stand for. `default` is for any other environment."""
 
     default: str | None = None

@@ -10,7 +10,6 @@ An invocation can create objects on other systems, such as a temporary Argo CD A
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from foretell.bugs import BUG_NOTICE, format_stack, name_type
@@ -20,7 +19,7 @@ from foretell.engine.agent.interface import Agent, Agents, describe_missing_agen
 from foretell.engine.outcomes.baseline import add_baseline
 from foretell.engine.planned import FinalStatus
 from foretell.errors import AgentRejected, AgentUnavailable, ForetellError, MachineFailure
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.context import DispatchContext
 from foretell.model.inventory import AgentSpec
@@ -40,8 +39,7 @@ DEFAULT_PLAN_TTL = timedelta(minutes=10)
 """The default age at which a plan's leftovers, such as temporary Applications, are deleted."""
 
 
-@dataclass(frozen=True, slots=True)
-class Requeue:
+class Requeue(Frozen):
     """The agent has no result yet, and is called again after `delay`.
 
     `pending` is None if the agent was unavailable. The next call then gets the same `state` again.

@@ -10,9 +10,10 @@ separately, to plan several deployments that can depend on each other.
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
+
+from msgspec import field
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.attempts import (
@@ -39,7 +40,7 @@ from foretell.engine.planned import (
 )
 from foretell.engine.targets.builder import build_targets
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
@@ -73,8 +74,7 @@ _STALL_TIMEOUT = timedelta(seconds=10)
 _MAX_CONCURRENT_EVALUATIONS = 4
 
 
-@dataclass(frozen=True, slots=True)
-class FinishedPlan:
+class FinishedPlan(Frozen):
     """A plan's report, and the full, masked content of the results that it refers to.
 
     `invocations` omits those that ended without results.
@@ -85,8 +85,7 @@ class FinishedPlan:
     results: Mapping[ResultId, KindResult] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class PreparedPlan:
+class PreparedPlan(Frozen):
     """A plan with its targets, before any agent has run."""
 
     workspace_slug: str
@@ -99,8 +98,7 @@ class PreparedPlan:
         return [context for target in self.targets for context in target.list_contexts()]
 
 
-@dataclass(frozen=True, slots=True)
-class PlanRunner:
+class PlanRunner(Frozen):
     """Runs plans in memory. A workspace is a tenant, and not a Terraform workspace.
 
     Attributes:

@@ -8,11 +8,10 @@ Unmasked values are dropped here: only the policy rules may see them (ADR 16).
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
 from foretell.engine.outcomes.evaluation import EvaluatedResponse
 from foretell.engine.planned import FinalStatus, PlannedApplication, PlannedTarget
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.context import AgentRef
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, ResultId, TargetId
@@ -22,8 +21,7 @@ from foretell.model.verdict import Verdict
 from foretell.system.ids import new_id
 
 
-@dataclass(frozen=True, slots=True)
-class FinishedInvocation:
+class FinishedInvocation(Frozen):
     """The final state of an invocation, and of each of its applications."""
 
     state: InvocationState

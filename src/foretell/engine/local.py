@@ -8,12 +8,12 @@ import asyncio
 import os
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
 
 from foretell.engine.agent.interface import Agents, AgentTools
 from foretell.engine.agent.registry import GROUP, Registry, has_plugin_agents
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.installation_key import read_installation_key
+from foretell.frozen import Frozen
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
@@ -31,20 +31,17 @@ from foretell.system.toolchain import Toolchain
 from foretell.system.tree import make_private_directory
 
 
-@dataclass(frozen=True, slots=True)
-class TrustedFiles:
+class TrustedFiles(Frozen):
     """The user trusts the files. They're parsed in this process, and get the user's access."""
 
 
-@dataclass(frozen=True, slots=True)
-class InPipeline:
+class InPipeline(Frozen):
     """A CI job plans a pull request, whose files are untrusted and are parsed in the sandbox."""
 
     sandbox: Isolation
 
 
-@dataclass(frozen=True, slots=True)
-class OnServer:
+class OnServer(Frozen):
     """The files are untrusted, and the server's settings also restrict the inventory."""
 
     sandbox: Isolation

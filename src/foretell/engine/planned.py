@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from typing import Literal
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.model.context import (
     AgentRef,
     ApplicationResource,
@@ -94,8 +95,7 @@ class PlanInputs:
         return next((old for old in deployments if old.slug == self.deployment.slug), None)
 
 
-@dataclass(frozen=True, slots=True)
-class PlannedInvocation:
+class PlannedInvocation(Frozen):
     """An invocation before any agent has run.
 
     Attributes:
@@ -117,8 +117,7 @@ class PlannedInvocation:
     verdicts: tuple[Verdict, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class PlannedTarget:
+class PlannedTarget(Frozen):
     """A target with its invocations, before any agent has run.
 
     Attributes:
@@ -139,8 +138,7 @@ class PlannedTarget:
         return [invocation.context for invocation in self.invocations if invocation.context]
 
 
-@dataclass(frozen=True, slots=True)
-class PlannedApplication:
+class PlannedApplication(Frozen):
     """The results of an Argo CD Application or Flux Kustomization within a cluster.
 
     It becomes a target of its own, with the cluster's target as its parent.
@@ -159,8 +157,7 @@ class PlannedApplication:
         return TargetId(derive_id(parent_id, self.resource.identifier))
 
 
-@dataclass(frozen=True, slots=True)
-class FinalStatus:
+class FinalStatus(Frozen):
     """How an invocation ended. `reason` is a code such as "rejected", and `message` is text."""
 
     status: Status

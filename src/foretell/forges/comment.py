@@ -12,10 +12,10 @@ any edit voids it: otherwise someone could show reviewers a decoy and then resto
 import hashlib
 import hmac
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Protocol
 
 from foretell.errors import Forbidden, InvalidRequest, NotFound
+from foretell.frozen import Frozen
 from foretell.model.plan import DeploymentId, WorkspaceId
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.report.markdown.escape import normalize_body
@@ -25,8 +25,7 @@ SHORT_COMMENT_LIMIT = COMMENT_LIMIT // 4
 _SIGNATURE_DIGITS = 32
 
 
-@dataclass(frozen=True, slots=True)
-class ReportLocation:
+class ReportLocation(Frozen):
     """The pull request or commit on which a deployment's plans are reported.
 
     Attributes:
@@ -73,8 +72,7 @@ class Comments(Protocol):
         """Delete a comment if it exists."""
 
 
-@dataclass(frozen=True, slots=True)
-class CommentWriter:
+class CommentWriter(Frozen):
     """Writes the comment whose first line is `marker`.
 
     Attributes:

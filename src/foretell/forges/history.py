@@ -14,9 +14,9 @@ up, such as `foretell / approval used (3f9a…)`.
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 from typing import Final, Protocol
 
+from foretell.frozen import Frozen
 from foretell.model.pull_request_history import (
     CommentReaction,
     MergedPullRequest,
@@ -28,8 +28,7 @@ from foretell.model.pull_request_history import (
 MAX_MERGED: Final = 100
 
 
-@dataclass(frozen=True, slots=True)
-class BranchTip:
+class BranchTip(Frozen):
     """The newest commit of a branch. `repository` is `OWNER/NAME`."""
 
     repository: str
@@ -37,8 +36,7 @@ class BranchTip:
     commit: str
 
 
-@dataclass(frozen=True, slots=True)
-class PullRequestInfo:
+class PullRequestInfo(Frozen):
     """The account that opened a pull request, and the branch that it targets now."""
 
     author: str

@@ -8,9 +8,9 @@ hidden lines, so that a later job needs no other state:
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
+from foretell.frozen import Frozen
 from foretell.model.digest import digest
 from foretell.model.drift import DriftReport, DriftStatus
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
@@ -19,8 +19,7 @@ from foretell.report.markdown.drift import format_drift_issue
 _HASH_DIGITS = 32
 
 
-@dataclass(frozen=True, slots=True)
-class Issue:
+class Issue(Frozen):
     """An issue on a forge. `url` is its page."""
 
     number: int

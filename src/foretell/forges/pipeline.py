@@ -9,7 +9,6 @@ To support another forge, add a directory whose module `ci` has a `CiSystem` nam
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from typing import Protocol, TypeVar
@@ -19,7 +18,7 @@ from foretell.forges.check_names import make_commit_check_name
 from foretell.forges.comment import Comments, CommentWriter, ReportLocation, make_marker
 from foretell.forges.history import MergeHistory
 from foretell.forges.issue import Issues
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.plan import CommitRef, DeploymentId
@@ -40,8 +39,7 @@ AttachRecord = Callable[[FormatText, int], str]
 """Formats a comment within a length limit, and adds the signed record of its Terraform plans."""
 
 
-@dataclass(frozen=True, slots=True)
-class CiJob:
+class CiJob(Frozen):
     """The pull request that a CI job runs for.
 
     Attributes:
@@ -73,8 +71,7 @@ class CiJob:
     target_branch: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class JobTrigger:
+class JobTrigger(Frozen):
     """The event that started a job: either a comment, or an event of a commit, such as a push.
 
     Attributes:
@@ -137,8 +134,7 @@ class RepositoryClient(Protocol):
         """Return the comments of a pull request."""
 
 
-@dataclass(frozen=True, slots=True)
-class CiSystem:
+class CiSystem(Frozen):
     """The CI system of a forge, and the functions that open its clients.
 
     Attributes:

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
 from typing import Any
@@ -10,7 +9,7 @@ from typing import Any
 from pydantic.alias_generators import to_camel
 
 from foretell.errors import InvalidRequest
-from foretell.frozen import asdict, get_fields, has_fields, replace
+from foretell.frozen import Frozen, asdict, get_fields, has_fields, replace
 from foretell.model.inventory import Deployment, Inventory, InventoryItem, InventoryKind
 from foretell.model.plan import DeploymentId, PlanRequest
 from foretell.model.side_builder import list_argo_clusters
@@ -25,8 +24,7 @@ class ItemAction(StrEnum):
     DELETE = "delete"
 
 
-@dataclass(frozen=True, slots=True)
-class ItemChange:
+class ItemChange(Frozen):
     """An item that differs. `fields` are the changed keys, sorted, such as `metadata.region`."""
 
     kind: InventoryKind

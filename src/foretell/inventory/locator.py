@@ -10,13 +10,12 @@ checkout with both names is an error, and a broken inventory is still found, so 
 
 import os
 import re
-from dataclasses import dataclass
 from difflib import get_close_matches
 from pathlib import Path
 from typing import Final, Self
 
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load.schema import DEFAULT_FILE, InventoryModel
 from foretell.inventory.load.source_file import LIMITS
 from foretell.system.tree import safe_join_tree
@@ -30,8 +29,7 @@ _KEY_IN_TEXT: Final = re.compile(rf"(?m)^(?:{'|'.join(_KEYS)})\b|planValidationO
 _TYPO_SIMILARITY: Final = 0.85
 
 
-@dataclass(frozen=True, slots=True)
-class InventoryLocator:
+class InventoryLocator(Frozen):
     """The paths at which an inventory may be.
 
     Its methods raise InvalidRequest if a checkout has both default names, and AgentRejected if a

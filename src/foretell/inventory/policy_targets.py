@@ -1,7 +1,6 @@
 """Find the targets that a policy applies to, without planning them."""
 
-from dataclasses import dataclass
-
+from foretell.frozen import Frozen
 from foretell.inventory.load import make_policy_scope
 from foretell.inventory.selectors import make_matcher
 from foretell.model.inventory import Inventory, Policy
@@ -9,8 +8,7 @@ from foretell.model.plan import PlanRequest
 from foretell.model.target import select_agents, select_targets
 
 
-@dataclass(frozen=True, slots=True)
-class PolicyTargets:
+class PolicyTargets(Frozen):
     """The targets that a policy selects.
 
     Attributes:

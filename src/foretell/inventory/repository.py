@@ -10,10 +10,10 @@ SSH over port 443.
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.text.urls import Url, parse_url_or_path
 
 OWNER_LABEL: Final = "github/owner"
@@ -38,8 +38,7 @@ _ONE_EXPRESSION = re.compile(r"\s*\{\{[^{}]*\}\}\s*")
 """A template that is only one expression, such as `{{ resource.config.application }}`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Repository:
+class Repository(Frozen):
     """A repository with its parts in lower case, because GitHub ignores case.
 
     Attributes:

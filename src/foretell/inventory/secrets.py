@@ -16,11 +16,13 @@ error messages and `repr`. `engine/targets/authority.py` limits the references o
 import os
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from msgspec import field
+
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen, NoRepr
 from foretell.model.secret_reference import read_secret_reference
 from foretell.system.target_secrets import add_target_secrets
 from foretell.system.tree import is_inside_any
@@ -30,20 +32,18 @@ _ENV_VAR_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
 _MAX_FILE_BYTES = 1024 * 1024  # Kubernetes' own limit for a Secret
 
 
-@dataclass(frozen=True, slots=True)
-class MaskedSecret:
+class MaskedSecret(Frozen):
     """A secret that is replaced with a placeholder before rendering.
 
     `other_placeholder` is a second placeholder in the same format. Rendering with both shows which
     values are derived from the secret, such as checksums.
     """
 
-    value: str = field(repr=False)
+    value: NoRepr[str]
     other_placeholder: str
 
 
-@dataclass(frozen=True, slots=True)
-class ResolvedValue:
+class ResolvedValue(Frozen):
     """A value with resolved references, and the secrets that it now contains.
 
     Attributes:
@@ -52,8 +52,8 @@ class ResolvedValue:
     """
 
     value: Any
-    secrets: frozenset[str] = field(default=frozenset(), repr=False)
-    placeholders: Mapping[str, MaskedSecret] = field(default_factory=dict, repr=False)
+    secrets: NoRepr[frozenset[str]] = frozenset()
+    placeholders: NoRepr[Mapping[str, MaskedSecret]] = field(default_factory=dict)
 
 
 class SecretResolver:

@@ -25,6 +25,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 
 # Macros are CEL's loops, as in `zones.all(zone, zone != "a")`.
 _MACROS: Final = frozenset(("all", "exists", "exists_one", "existsOne", "filter", "map"))
@@ -67,8 +68,7 @@ _TOKEN: Final = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class SelectorToken:
+class SelectorToken(Frozen):
     """A token of a selector.
 
     Attributes:

@@ -5,7 +5,6 @@ pydantic finds the problems. This module describes them for people who write YAM
 
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import timedelta
 from typing import Annotated, Any, Final
 
@@ -13,6 +12,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, ValidationError
 from pydantic.alias_generators import to_camel
 from pydantic_core import ErrorDetails, PydanticCustomError
 
+from foretell.frozen import Frozen
 from foretell.text.durations import EXPECTED_DURATION, parse_duration
 from foretell.text.invalid_values import describe_invalid_value
 
@@ -49,8 +49,7 @@ It's just below 67, the score of a three-letter word with two swapped letters (`
 """
 
 
-@dataclass(frozen=True, slots=True)
-class FieldError:
+class FieldError(Frozen):
     """A validation error for the value at `path`."""
 
     path: tuple[str | int, ...]

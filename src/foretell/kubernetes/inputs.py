@@ -16,13 +16,12 @@ import json
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
 from functools import cache, cached_property, lru_cache
 from pathlib import Path
 from types import FunctionType
 from typing import TypeVar
 
-from foretell.frozen import get_fields, has_fields
+from foretell.frozen import Frozen, NoRepr, get_fields, has_fields
 from foretell.kubernetes.file_search import (
     ONLY_WORDS,
     Extractor,
@@ -46,8 +45,7 @@ _BYTES_PER_PATH = 64
 """The memory that one entry of a set needs. Sets share the paths themselves."""
 
 
-@dataclass(frozen=True, slots=True)
-class Inputs:
+class Inputs(Frozen):
     """The inputs of a source in one revision. Paths are relative to the repository.
 
     Attributes:
@@ -63,7 +61,7 @@ class Inputs:
 
     paths: frozenset[str] = frozenset()
     searched: frozenset[str] = frozenset()
-    settings: str = field(default="", repr=False)
+    settings: NoRepr[str] = ""
     has_remote_charts: bool = False
     has_remote_files: bool = False
     watched: frozenset[str] = frozenset()
@@ -207,7 +205,7 @@ class TokenIndex:
 
 
 def encode(value: object) -> str:
-    """Serialize JSON values, dataclasses and functions, for comparisons and cache keys.
+    """Serialize JSON values, data classes and functions, for comparisons and cache keys.
 
     Unlike `==`, this distinguishes 1 from True:
 

@@ -9,11 +9,11 @@ diff has no context lines, values that look secret are masked, and a file such a
 import posixpath
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff import collect_secrets
 from foretell.model.result import UNRENDERED, KindResult
 from foretell.secrets.change_notes import annotate_changes
@@ -49,8 +49,7 @@ _SECRETS_PATH = re.compile(
 _GENERATED_SECRETS: SensitiveFlags = {"secretGenerator": {"*": {"literals": {"*": True}}}}
 
 
-@dataclass(frozen=True, slots=True)
-class ChangedInputs:
+class ChangedInputs(Frozen):
     """The changed inputs of the charts and directories that couldn't be rendered.
 
     Attributes:
@@ -66,11 +65,11 @@ class ChangedInputs:
 
     roots: Sequence[Path]
     files: Collection[str]
-    settings: Mapping[str, tuple[Mapping[str, Any], Mapping[str, Any]]] = field(repr=False)
+    settings: NoRepr[Mapping[str, tuple[Mapping[str, Any], Mapping[str, Any]]]]
     names: SecretNames
-    secrets: Collection[str] = field(repr=False)
-    values: Sequence[Mapping[str, Any]] | None = field(default=None, repr=False)
-    related: str = field(default="", repr=False)
+    secrets: NoRepr[Collection[str]]
+    values: NoRepr[Sequence[Mapping[str, Any]] | None] = None
+    related: NoRepr[str] = ""
     generates_secrets: bool = False
 
     @property
@@ -84,8 +83,7 @@ class ChangedInputs:
         return sorted(self.files)[_MAX_FILES:]
 
 
-@dataclass(frozen=True, slots=True)
-class _File:
+class _File(Frozen):
     """An input in one revision.
 
     Attributes:
@@ -94,7 +92,7 @@ class _File:
         invalid_line: The line of the syntax error in a YAML file that isn't a template.
     """
 
-    content: list[Any] | str = field(repr=False)
+    content: NoRepr[list[Any] | str]
     is_shown: bool = True
     invalid_line: int | None = None
 

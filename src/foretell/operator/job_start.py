@@ -11,12 +11,10 @@ If the operator is killed before step 3, the pod never starts. A later reconcile
 (see `stuck_jobs`) and decides again.
 """
 
-from dataclasses import dataclass
-
 import structlog
 
 from foretell.errors import Forbidden, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.operator import job_spec, metrics, storage, terraform_state
 from foretell.operator.client.client import Object
 from foretell.operator.decisions.decision import ApplyReason, Decision, Snapshot
@@ -33,8 +31,7 @@ from foretell.operator.scope import Scope, encode_secret_data, make_owner_refere
 _log = structlog.get_logger()
 
 
-@dataclass(frozen=True, slots=True)
-class JobStarter:
+class JobStarter(Frozen):
     """Starts a Job, and adds it to `store` and `jobs`."""
 
     scope: Scope

@@ -19,7 +19,6 @@ The operator must never apply more than was approved, even if it's killed betwee
   point from the record.
 """
 
-from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final
 
@@ -27,7 +26,7 @@ import msgspec
 import structlog
 
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.operator import metrics, terraform_state
 from foretell.operator.client.client import Object
 from foretell.operator.decisions.decision import Decision, Snapshot, decide
@@ -76,8 +75,7 @@ async def reconcile(scope: Scope) -> timedelta:
     return await _Reconciler(scope, store, jobs, plans).run()
 
 
-@dataclass(frozen=True, slots=True)
-class _Inputs:
+class _Inputs(Frozen):
     """The inputs that the next Job can get, or only a `blocker` if they can't be built.
 
     A pool's inputs include its cluster's *exports*: the output `exports` of the cluster's module.
@@ -95,8 +93,7 @@ class _Inputs:
     blocker: Condition | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class _Reconciler:
+class _Reconciler(Frozen):
     """The steps of one reconcile. Each field keeps its objects up to date with its own writes."""
 
     scope: Scope

@@ -8,13 +8,12 @@ module.
 """
 
 import json
-from dataclasses import dataclass, field
 from typing import Any, Final, Self
 
 import msgspec
 
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.operator.client.client import Object
 from foretell.operator.decisions.history import FinishedJob, History, Outcome, RunnerJob, record_run
 from foretell.operator.decisions.inputs_hash import ModuleInputs, hash_inputs
@@ -33,26 +32,25 @@ _RECORD_KEY: Final = "record.json"
 _MAX_RECORD_BYTES: Final = 1_000_000  # a Secret holds 1 MiB
 
 
-@dataclass(frozen=True, slots=True)
-class Record:
+class Record(Frozen):
     """A target's inputs and Job history. They're saved together in one write."""
 
-    history: History = field(default_factory=History)
+    history: History = msgspec.field(default_factory=History)
     inputs: ModuleInputs | None = None
     """The inputs of the newest apply, which a destroy uses."""
     previous_inputs: ModuleInputs | None = None
     """The `inputs` from before the running apply. Restored if that apply stops without a change."""
-    applied_exports: dict[str, Any] | None = field(default=None, repr=False)
+    applied_exports: NoRepr[dict[str, Any] | None] = None
     """The cluster's output `exports`, as a pool's newest successful apply used it.
 
     The pool keeps using this value while a change of the exports waits for approval. None for a
     cluster, or if the value is unknown.
     """
-    image_digests: dict[str, str] = field(default_factory=dict)
+    image_digests: dict[str, str] = msgspec.field(default_factory=dict)
     """Maps the image of the newest successful apply to the digest that the kubelet pulled."""
     identity: str = ""
     """The name of the Secret with the credentials of the newest apply."""
-    defaults: dict[str, Any] = field(default_factory=dict, repr=False)
+    defaults: NoRepr[dict[str, Any]] = msgspec.field(default_factory=dict)
     """The settings that a pool's newest Job inherited from its cluster."""
 
     def add_run(self, run: FinishedJob) -> Self:

@@ -4,13 +4,13 @@ import asyncio
 import json
 import socket
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
 from typing import Final
 
 import structlog
 from fastapi import FastAPI, HTTPException, Request, Response
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
+from foretell.frozen import Frozen
 from foretell.operator.certificate import Certificate
 from foretell.operator.client.client import Object, connect
 from foretell.operator.client.config import Context
@@ -27,8 +27,7 @@ _log = structlog.get_logger()
 _MAX_REVIEW_BYTES: Final = 7 * 1024**2  # two objects of the largest size that Kubernetes accepts
 
 
-@dataclass(frozen=True, slots=True)
-class OperatorOptions:
+class OperatorOptions(Frozen):
     """The flags of `foretell operator`."""
 
     namespace: str

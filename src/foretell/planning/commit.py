@@ -8,12 +8,11 @@ callers use `plan_commit`. To change a policy's verdict, a round must plan the t
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.engine.local import Trust, open_runner
 from foretell.errors import InvalidRequest, ToolUnusable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.commit import CommitReport
 from foretell.model.inventory import Policy
 from foretell.model.invocation import Invocation
@@ -38,8 +37,7 @@ ResultsCallback = Callable[
 ]
 
 
-@dataclass(frozen=True, slots=True)
-class LocalPlanOptions:
+class LocalPlanOptions(Frozen):
     """The options of a plan on this machine.
 
     Attributes:
@@ -64,8 +62,7 @@ class LocalPlanOptions:
     validates: bool = True
 
 
-@dataclass(frozen=True, slots=True)
-class PlanObserver:
+class PlanObserver(Frozen):
     """Receives the output of a running plan.
 
     Attributes:

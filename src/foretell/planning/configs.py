@@ -11,7 +11,6 @@ head's config were planned, a pull request could hide a change:
 
 import posixpath
 from collections.abc import Hashable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 
 from foretell.discovery.inventory_pair import RevisionInventories, add_discovered
 from foretell.discovery.repository import (
@@ -21,7 +20,7 @@ from foretell.discovery.repository import (
 )
 from foretell.discovery.revisions import differ_in_more_than_stacks, pair_listed_inventories
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.changes import compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
@@ -39,8 +38,7 @@ _MARKER_FILES: dict[Tool, Sequence[str]] = {
 """Without one of these files, a directory is no longer such a target."""
 
 
-@dataclass(frozen=True, slots=True)
-class PullRequestConfigs:
+class PullRequestConfigs(Frozen):
     """The configs to plan. Each holds the targets of *both* revisions' files.
 
     Attributes:

@@ -8,15 +8,14 @@ A plan with changes shows best what Foretell does, so the order of preference is
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.frozen import Frozen
 from foretell.system.git.command import run_git
 
 
-@dataclass(frozen=True, slots=True)
-class ExampleChange:
+class ExampleChange(Frozen):
     """A revision to compare the work tree with.
 
     Attributes:

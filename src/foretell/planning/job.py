@@ -10,7 +10,6 @@ and passes the directory with the plans to the job that comments.
 
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
@@ -21,7 +20,7 @@ from foretell.engine.local import InPipeline
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.forges.pipeline import CiJob
 from foretell.forges.registry import open_pull_request, read_job
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.context import Revisions
 from foretell.model.digest import digest
@@ -51,8 +50,7 @@ from foretell.terraform.local.settings import TerraformSettings
 from foretell.text.wording import pluralize
 
 
-@dataclass(frozen=True, slots=True)
-class _JobChange:
+class _JobChange(Frozen):
     """The pull request of a CI job.
 
     Attributes:

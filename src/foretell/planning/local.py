@@ -14,7 +14,6 @@ variant for an untrusted head.
 import asyncio
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.discovery.inventory_pair import RevisionInventories
@@ -26,7 +25,7 @@ from foretell.discovery.revisions import (
 )
 from foretell.engine.local import TrustedFiles, find_installed_agents
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import DEFAULT_NAMES, OLD_FILE, InventoryLocator
 from foretell.model.commit import CommitReport
@@ -139,8 +138,7 @@ async def read_local_change(
     )
 
 
-@dataclass(frozen=True, slots=True)
-class _InventoryFiles:
+class _InventoryFiles(Frozen):
     """The inventory file of each revision, or None if it has none.
 
     Attributes:

@@ -1,10 +1,10 @@
 """Resolve and check out the revisions of a local plan, in the user's clone at `root`."""
 
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import Frozen
 from foretell.inventory.load import load_inventory
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.context import Checkout
@@ -18,8 +18,7 @@ from foretell.system.git.checkouts import RevisionNotFound
 from foretell.system.tree import WORKTREE
 
 
-@dataclass(frozen=True, slots=True)
-class LocalCheckout:
+class LocalCheckout(Frozen):
     """A directory with the repository's files at one revision.
 
     Attributes:
@@ -32,8 +31,7 @@ class LocalCheckout:
     checkout: Checkout
 
 
-@dataclass(frozen=True, slots=True)
-class ChosenBase:
+class ChosenBase(Frozen):
     """A base revision, and the end of the sentence "Comparing your files with ..."."""
 
     revision: str

@@ -13,12 +13,11 @@ are untrusted, so call `read_pull_request` only in the sandbox.
 
 import filecmp
 from collections.abc import Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass
 
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, list_load_warnings, load_revision
 from foretell.engine.planned import PlanInputs
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.changes import ItemAction, compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
@@ -44,8 +43,7 @@ _NOUNS = {
 _VERBS = {ItemAction.ADD: "added", ItemAction.MODIFY: "changed", ItemAction.DELETE: "deleted"}
 
 
-@dataclass(frozen=True, slots=True)
-class PullRequestFiles:
+class PullRequestFiles(Frozen):
     """The checkouts of a pull request."""
 
     base: Checkout

@@ -5,13 +5,12 @@ Each target is planned as if it were new, so its objects are rendered and masked
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import ForetellError, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import KubernetesAgent
 from foretell.kubernetes.agent.manifests import MANIFEST
 from foretell.kubernetes.sources.objects import parse_objects
@@ -28,8 +27,7 @@ from foretell.text.wording import join_names
 _MAX_LISTED_NAMES = 20
 
 
-@dataclass(frozen=True, slots=True)
-class RenderedTarget:
+class RenderedTarget(Frozen):
     """The render of a cluster, or of one Flux or Argo CD application in it.
 
     Attributes:

@@ -13,12 +13,11 @@ have recreated the object in between, so the blocking finding becomes a note ins
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.engine.planned import PlanInputs
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.change import Action
 from foretell.model.context import Checkout
 from foretell.model.diagnostic import is_unknown
@@ -46,8 +45,7 @@ _SHALLOW_HINT = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class _Refusal:
+class _Refusal(Frozen):
     """A blocking finding about an immutable field, and the target that has it."""
 
     target_ref: str

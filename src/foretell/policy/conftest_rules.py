@@ -16,10 +16,10 @@ import json
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.errors import ForetellError
+from foretell.frozen import Frozen
 from foretell.model.change import Action
 from foretell.model.digest import digest
 from foretell.model.plan import JsonObject
@@ -59,8 +59,7 @@ _UNSUPPORTED: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class _CompiledDirectory:
+class _CompiledDirectory(Frozen):
     """The modules of a directory, or else the errors, each with its file and line."""
 
     modules: Sequence[Module] = ()

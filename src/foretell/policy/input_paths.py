@@ -20,11 +20,11 @@ only if a `deny` or `warn` rule requires it and has no fallback.
 
 import difflib
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from functools import cache
 from itertools import chain
 from typing import Any
 
+from foretell.frozen import Frozen
 from foretell.inventory.validation import suggest
 from foretell.model.change import Action, ResourceChange
 from foretell.model.context import AgentRef, DispatchContext, Version
@@ -63,8 +63,7 @@ _CONFTEST_KEYS = (*_OBJECT_KEYS, *_PLAN_KEYS)
 """Top-level keys of a Kubernetes object or a Terraform plan."""
 
 
-@dataclass(frozen=True, slots=True)
-class UndefinedPath:
+class UndefinedPath(Frozen):
     """A reference to a field that no built-in agent produces.
 
     Attributes:

@@ -17,10 +17,10 @@ undefined, and without documents, nothing is evaluated.
 import asyncio
 import json
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest, Problem, ToolUnusable
+from foretell.frozen import Frozen
 from foretell.model.plan import JsonObject
 from foretell.model.verdict import Rule, Verdict, make_errored_verdicts
 from foretell.policy.conftest_rules import ConftestRules
@@ -48,8 +48,7 @@ _MAX_CACHED_RULES: Final = 1_000
 _MAX_FAILED_SOURCES: Final = 1_000
 
 
-@dataclass(frozen=True, slots=True)
-class Inspection:
+class Inspection(Frozen):
     """The result of checking a module. `module` is None if it doesn't compile."""
 
     module: Module | None

@@ -5,10 +5,10 @@ Each invocation that completed with results has one policy input.
 
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import Conflict, InvalidRequest
+from foretell.frozen import Frozen
 from foretell.model.invocation import Status
 from foretell.model.plan import InvocationId
 from foretell.model.plan_report import PlanReport
@@ -20,8 +20,7 @@ ReadInput = Callable[[InvocationId], Awaitable[Mapping[str, Any]]]
 """Returns an invocation's policy input. Raises Conflict or InvalidRequest if there is none."""
 
 
-@dataclass(frozen=True, slots=True)
-class PolicyInput:
+class PolicyInput(Frozen):
     """The policy input of one invocation.
 
     Attributes:
@@ -37,8 +36,7 @@ class PolicyInput:
     document: Mapping[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
-class UnavailableInput:
+class UnavailableInput(Frozen):
     """An invocation whose policy input couldn't be read."""
 
     target_name: str

@@ -7,10 +7,11 @@ is a tuple of segments: `input.a[_]` is `("input", "a", ANY_INDEX)`.
 import json
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import Final
 
-from foretell.frozen import replace
+from msgspec import field
+
+from foretell.frozen import Frozen, replace
 
 Segment = str | int | None
 """One step of a path: the key for `.name`, `ANY_INDEX` for `[_]` or `[3]`, and None for `[x]`."""
@@ -31,8 +32,7 @@ _PACKAGE: Final = re.compile(r"\A(?>\s|#[^\n]*\n)*+package\s+")
 """The start of a module up to its package name. Only whitespace and comments may come before."""
 
 
-@dataclass(frozen=True, slots=True)
-class Reference:
+class Reference(Frozen):
     """A reference in a rule, such as `change.after`.
 
     The examples assume that the rule also has `some change in input.manifest.changes`.
@@ -49,8 +49,7 @@ class Reference:
     variable_path_length: int
 
 
-@dataclass(frozen=True, slots=True)
-class Definition:
+class Definition(Frozen):
     """One definition or `else` branch of a rule or function, and the values that it requires.
 
     It doesn't require a value that may be undefined: one after `not`, or the key of `object.get`.
@@ -70,8 +69,7 @@ class Definition:
     is_partial: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Module:
+class Module(Frozen):
     """A parsed Rego module.
 
     Attributes:

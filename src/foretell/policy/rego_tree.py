@@ -15,10 +15,9 @@ This module reduces that to the *path* `("input", "a", ANY_INDEX)`.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.policy.rego import ANY_INDEX, Definition, Module, Reference, RefPath, Segment
 
 _UNKNOWN_PATH: Final[RefPath] = ()
@@ -27,8 +26,7 @@ _Bindings = Mapping[str, RefPath]
 """The variables in scope, each with the path of its value."""
 
 
-@dataclass(frozen=True, slots=True)
-class _VariableDeclaration:
+class _VariableDeclaration(Frozen):
     """Local variables that a function's arguments, `every`, `some` or `:=` declare.
 
     Attributes:

@@ -6,9 +6,9 @@ fields. Everything else is an error of the rule, because guessing could lose a d
 
 import json
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
+from foretell.frozen import Frozen
 from foretell.model.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.text.nested import describe_type
 
@@ -21,8 +21,7 @@ class InvalidRuleValue(Exception):
     """A rule's value has the wrong type, or is too large."""
 
 
-@dataclass(frozen=True, slots=True)
-class RuleResult:
+class RuleResult(Frozen):
     """The denials and warnings of one module, or its `error`."""
 
     denials: tuple[Denial, ...] = ()

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from foretell.errors import ForetellError
+from foretell.frozen import Frozen
 from foretell.system.isolation.process import Limits, MemoryExceeded, ProcessError, TimedOut, run
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.memory_cache import MemoryCache
@@ -132,8 +133,7 @@ def _parse_errors(output: str) -> Sequence[RegoError]:
     return [RegoError(0, output.strip() or "unknown error")]
 
 
-@dataclass(frozen=True, slots=True)
-class Dialect:
+class Dialect(Frozen):
     """How OPA reads and evaluates modules.
 
     Attributes:

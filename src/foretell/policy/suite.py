@@ -1,10 +1,10 @@
 """Run the tests of rules. `suite_files.py` describes their files."""
 
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.model.verdict import Rule, VerdictStatus
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import EvaluationFailed
@@ -20,8 +20,7 @@ from foretell.policy.suite_files import (
 from foretell.system.isolation.process import ProcessError
 
 
-@dataclass(frozen=True, slots=True)
-class TestResult:
+class TestResult(Frozen):
     """The result of one test. `failure` is empty if it passed."""
 
     file: str

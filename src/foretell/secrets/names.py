@@ -14,12 +14,12 @@ Most patterns here apply to normalized names. `DB-PASSWORD` and `dbPassword` bot
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import Enum, auto
 from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from foretell.frozen import Frozen
 from foretell.model.inventory import CompareSettings
 from foretell.secrets.search import PatternSet
 
@@ -156,8 +156,7 @@ class NameOverride(Enum):
     MASK = auto()
 
 
-@dataclass(frozen=True)
-class SecretNames:
+class SecretNames(Frozen):
     """The built-in rules for secret names, with the user's overrides.
 
     Attributes:

@@ -8,7 +8,6 @@ import asyncio
 import gc
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import structlog
@@ -22,7 +21,7 @@ from foretell.forges.github.client import Github
 from foretell.forges.github.connection import find_github_host, open_github
 from foretell.forges.github.forge import GithubForge
 from foretell.forges.github.redelivery import keep_redelivering
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.model.digest import digest_with_key
@@ -57,8 +56,7 @@ API_CONNECTIONS = 10
 _log = structlog.get_logger()
 
 
-@dataclass(frozen=True, slots=True)
-class Backend:
+class Backend(Frozen):
     """The store, the agents and the queue's steps, started and connected.
 
     Attributes:

@@ -5,10 +5,10 @@ settings list.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from foretell.frozen import Frozen
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.cache import CacheLimit
 from foretell.system.git import Checkouts
@@ -17,8 +17,7 @@ from foretell.system.tree import is_inside_any
 from foretell.text.urls import Url, UrlOrPath
 
 
-@dataclass(frozen=True, slots=True)
-class AllowedLocations:
+class AllowedLocations(Frozen):
     """The directories and URLs that an agent may read, recursively. None allows all."""
 
     entries: Sequence[UrlOrPath] | None

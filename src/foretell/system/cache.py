@@ -5,7 +5,6 @@ import json
 import os
 import time
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Final, NamedTuple, Self
@@ -13,6 +12,7 @@ from typing import Final, NamedTuple, Self
 import msgspec
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.system import tree
 from foretell.system.agent_settings import AgentSettings
 
@@ -34,8 +34,7 @@ class _Entry(NamedTuple):
     path: Path
 
 
-@dataclass(frozen=True, slots=True)
-class CacheLimit:
+class CacheLimit(Frozen):
     """The size limit of `cache_dir`. If `max_bytes` is None, there is no limit.
 
     The limit is checked before an entry is written, so new entries can push the cache over it.

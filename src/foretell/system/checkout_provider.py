@@ -15,11 +15,11 @@ The `path` inside a repository isn't checked until `CheckoutTree.resolve` is cal
 """
 
 import asyncio
-from dataclasses import dataclass
 from pathlib import Path
 from typing import overload
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.model.context import Checkout, DispatchContext, Side
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.allowed_locations import AllowedLocations
@@ -31,8 +31,7 @@ from foretell.system.tree import safe_join, safe_join_tree
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
 
 
-@dataclass(frozen=True, slots=True)
-class CheckoutTree:
+class CheckoutTree(Frozen):
     """A directory whose files never change, and the `path` in it that an agent's config refers to.
 
     Attributes:

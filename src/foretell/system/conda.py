@@ -20,7 +20,6 @@ import tarfile
 import zipfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
@@ -30,6 +29,7 @@ from packageurl import PackageURL
 from packageurl.contrib.purl2url import get_download_url
 
 from foretell.errors import AgentError, InvalidRequest, Unavailable
+from foretell.frozen import Frozen, NoRepr
 from foretell.system.download import Downloader
 from foretell.system.network import Network
 from foretell.text.urls import Url, parse_url
@@ -64,15 +64,14 @@ class _Index(msgspec.Struct):
     conda_packages: dict[str, msgspec.Raw] = msgspec.field(default={}, name="packages.conda")
 
 
-@dataclass(frozen=True, slots=True)
-class Channel:
+class Channel(Frozen):
     """A channel's name, or the URL of a mirror. No conda configuration is read.
 
     Methods raise Unavailable. Its message has no URL, because a mirror's path can contain a token.
     """
 
-    location: str = field(repr=False)
-    _indexes: dict[str, bytes] = field(default_factory=dict, repr=False)
+    location: NoRepr[str]
+    _indexes: NoRepr[dict[str, bytes]] = msgspec.field(default_factory=dict)
 
     async def find_builds(self, platform: str, name: str, version: str) -> dict[str, IndexRecord]:
         """Return the builds of a version by file name. Downloads each platform's index once."""

@@ -8,13 +8,14 @@ and port) of the requested URL.
 import asyncio
 import os
 import ssl
-from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import lru_cache
 from urllib.parse import urljoin
 
+from msgspec import field
+
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.system.http import (
     UNAVAILABLE_STATUSES,
     HttpClient,
@@ -32,8 +33,7 @@ _RETRIES = RetryPolicy(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Downloader:
+class Downloader(Frozen):
     """Follows redirects, and retries temporary errors.
 
     Attributes:
@@ -43,7 +43,7 @@ class Downloader:
 
     network: Network
     max_bytes: int
-    authorization: str = field(default="", repr=False)
+    authorization: NoRepr[str] = ""
     tls: TlsFiles = field(default_factory=TlsFiles)
     timeout: timedelta = timedelta(minutes=2)
 

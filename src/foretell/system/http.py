@@ -27,7 +27,7 @@ import httpx
 import msgspec
 
 from foretell.errors import InvalidRequest, Unavailable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.secrets.masking import MASK, mask_credentials
 from foretell.system.network import Network
 from foretell.system.output import tail
@@ -44,8 +44,7 @@ _MAX_DOUBLINGS = 20
 """Keeps the backoff from overflowing after many attempts."""
 
 
-@dataclass(frozen=True, slots=True)
-class RetryPolicy:
+class RetryPolicy(Frozen):
     """Timeouts and retries.
 
     Attributes:
@@ -75,13 +74,12 @@ class RetryPolicy:
         return self.compute_delay(attempt.index, retry_after)
 
 
-@dataclass(frozen=True, slots=True)
-class Response:
+class Response(Frozen):
     """A response with any status. Header names are in lower case."""
 
     status: int
     headers: Mapping[str, str]
-    body: bytes = field(repr=False)
+    body: NoRepr[bytes]
 
     def json(self) -> Any:
         """Return the parsed body. Raises InvalidRequest with an excerpt if it isn't JSON."""
@@ -124,7 +122,7 @@ class HttpOptions:
     secrets: frozenset[str] = field(default=frozenset(), repr=False)
     ca_file: str = ""
     tls: ssl.SSLContext | None = None
-    retry_policy: RetryPolicy = RetryPolicy()
+    retry_policy: RetryPolicy = field(default_factory=RetryPolicy)
     throttle: Callable[[str, str], Awaitable[None]] = _skip_rate_limit
     max_bytes: int = 256 * 1024 * 1024
     network: Network = field(kw_only=True)

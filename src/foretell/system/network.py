@@ -20,13 +20,12 @@ import socket
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import InvalidRequest, Unavailable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.isolation import limits_child
 from foretell.system.isolation.process import CompletedProcess, Limits, run
@@ -44,8 +43,7 @@ _METADATA_NETWORKS: Final = [
 """Metadata services of Azure and Oracle Cloud, which look like public addresses."""
 
 
-@dataclass(frozen=True, slots=True)
-class TlsFiles:
+class TlsFiles(Frozen):
     """The TLS settings for a server. Each string is the path of a file, or "" for none.
 
     Attributes:
@@ -60,8 +58,7 @@ class TlsFiles:
     skips_verification: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Network:
+class Network(Frozen):
     """Decides which servers can be reached.
 
     Attributes:

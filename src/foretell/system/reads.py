@@ -17,11 +17,11 @@ import posixpath
 import re
 import sys
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
 from typing import Self
 
+from foretell.frozen import Frozen
 from foretell.system.tree import list_entries
 
 _MAX_LINKS = 40
@@ -236,8 +236,7 @@ class Reads:
         return [file for file in self.list_files(directory) if file.startswith(real_prefix)]
 
 
-@dataclass(frozen=True, slots=True)
-class Changes:
+class Changes(Frozen):
     """The differences between the checkouts `base` and `head`.
 
     Attributes:

@@ -2,16 +2,16 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 import tenacity
 
+from foretell.frozen import Frozen
+
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
-class Attempt(Generic[T]):
+class Attempt(Frozen, Generic[T]):
     """A finished call, which has either a `result` or an `error`. The first `index` is 0."""
 
     index: int

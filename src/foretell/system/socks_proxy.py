@@ -12,10 +12,10 @@ import ipaddress
 from asyncio import StreamReader, StreamWriter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
 from typing import Final
 
 from foretell.errors import InvalidRequest, Unavailable
+from foretell.frozen import Frozen
 
 _VERSION: Final = 5
 _METHOD_NO_AUTHENTICATION: Final = 0
@@ -30,8 +30,7 @@ Resolver = Callable[[str], Awaitable[str]]
 """Returns an allowed IP address of a host, or raises InvalidRequest or Unavailable."""
 
 
-@dataclass(frozen=True, slots=True)
-class SocksProxy:
+class SocksProxy(Frozen):
     """A running proxy.
 
     Attributes:

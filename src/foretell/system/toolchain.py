@@ -11,7 +11,6 @@ import os
 import platform
 import sys
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import timedelta
 from functools import cached_property
 from pathlib import Path
@@ -21,6 +20,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from foretell.errors import ToolUnusable, Unavailable
+from foretell.frozen import Frozen
 from foretell.system.isolation.process import Limits, ProcessError, run, search_path
 from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.quiet import IS_QUIET, get_log
@@ -53,8 +53,7 @@ _SHIM_LIMITS: Final = Limits(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class ExternalTool:
+class ExternalTool(Frozen):
     """A third-party executable.
 
     Attributes:
@@ -86,8 +85,7 @@ KUBE_APISERVER: Final = ExternalTool(
 ETCD: Final = ExternalTool("etcd", _ENVTEST_ADVICE, directory_variable="KUBEBUILDER_ASSETS")
 
 
-@dataclass(frozen=True, slots=True)
-class PackageFile:
+class PackageFile(Frozen):
     """The file of a package for one platform, such as `osx-arm64`.
 
     Attributes:
@@ -110,8 +108,7 @@ class PackageFile:
         return channel.locate(self.platform, self.file) if self.is_in_channel else self.file
 
 
-@dataclass(frozen=True, slots=True)
-class Pin:
+class Pin(Frozen):
     """One version of a package."""
 
     package: str

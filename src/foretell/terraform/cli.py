@@ -2,12 +2,12 @@
 
 import posixpath
 import re
-from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import AgentRejected, ToolUnusable
+from foretell.frozen import Frozen
 from foretell.system.isolation.process import (
     CompletedProcess,
     Limits,
@@ -27,8 +27,7 @@ _MIN_VERSION: Final = (1, 0)
 _VERSION: Final = re.compile(r"(?<!\d)(\d++)\.(\d++)\.\S+")
 
 
-@dataclass(frozen=True, slots=True)
-class TerraformCli:
+class TerraformCli(Frozen):
     """An installed `terraform`, `tofu` or `terragrunt`.
 
     The `version` is "" for conda-forge's build of Terragrunt, which doesn't report one.

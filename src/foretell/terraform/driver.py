@@ -15,7 +15,7 @@ from pathlib import Path
 from time import monotonic
 from typing import Final
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.process import (
     CompletedProcess,
@@ -98,8 +98,7 @@ class CommandFailed(Exception):
         self.incomplete_plan = incomplete_plan
 
 
-@dataclass(frozen=True, slots=True)
-class FinishedStep:
+class FinishedStep(Frozen):
     """A step is one command, under the name that logs and results show, such as `show-json`."""
 
     name: str
@@ -111,7 +110,7 @@ class FinishedStep:
 class Terraform:
     """Runs `command` in the root module `directory`. A step that fails raises CommandFailed.
 
-    A copy made with `dataclasses.replace` shares `steps`, `warnings` and the timeout with the
+    A copy made with `replace` shares `steps`, `warnings` and the timeout with the
     original, so a run can change its limits between two steps.
 
     Attributes:

@@ -11,7 +11,6 @@ because the hash itself would approve even a denied plan.
 import hmac
 import time
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Final
@@ -25,7 +24,6 @@ from foretell.terraform.plan.fingerprint import Fingerprint
 _RETENTION: Final = timedelta(days=30)
 
 
-@dataclass(frozen=True, slots=True)
 class _SignedFingerprint(Fingerprint):
     signature: str = ""
 

@@ -5,13 +5,12 @@ list, and only commits on their branches and tags. The repository is checked bef
 and the commit before its files are checked out.
 """
 
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.context import Checkout, DispatchContext, Side
 from foretell.model.digest import digest
 from foretell.model.plan import CommitRef
@@ -35,16 +34,14 @@ LOCAL_REPOSITORY: Final = "."
 _REF_SEPARATOR: Final = "?ref="
 
 
-@dataclass(frozen=True, slots=True)
-class RepositoryLocation:
+class RepositoryLocation(Frozen):
     """A config's `repository`. `url` may end in `?ref=REVISION`, `token` is for https."""
 
     url: str
-    token: str = field(default="", repr=False)
+    token: NoRepr[str] = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Repositories:
+class Repositories(Frozen):
     """Find commits and check them out, once for all targets of a plan.
 
     A server never plans a commit of a fork, or a URL from a request.

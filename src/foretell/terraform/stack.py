@@ -10,13 +10,14 @@ import posixpath
 import re
 import stat
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
+from msgspec import field
+
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.system.reads import Reads
 from foretell.system.tree import copy_entries, list_entries, safe_join
 from foretell.terraform.graph.configuration import (
@@ -42,8 +43,7 @@ DIRECTORY_DIGEST: Final = "folder"
 """Approvals cover this text; see `digest_entry`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Stack:
+class Stack(Frozen):
     """A stack in the checkout `tree`. All other paths are relative to that.
 
     Attributes:
@@ -66,8 +66,8 @@ class Stack:
     unit: Unit | None = None
     read_paths: frozenset[str] = frozenset()
     backend_files: tuple[str, ...] = ()
-    backend_config: Mapping[str, Any] = field(default_factory=dict, repr=False)
-    inputs: Mapping[str, str] = field(default_factory=dict, repr=False)
+    backend_config: NoRepr[Mapping[str, Any]] = field(default_factory=dict)
+    inputs: NoRepr[Mapping[str, str]] = field(default_factory=dict)
 
     @property
     def scope(self) -> Scope:
@@ -155,8 +155,7 @@ def find_version_files(tree: Path, module: str) -> Iterator[str]:
         yield from islice(filter(DiskTree(tree).find_file, paths), 1)
 
 
-@dataclass(frozen=True, slots=True)
-class DiskTree:
+class DiskTree(Frozen):
     """Reads the files of a checkout. A path that leads out of `root` counts as missing."""
 
     root: Path

@@ -16,12 +16,13 @@ UNKNOWN marks a part of a path that only Terraform can compute.
 import os
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from msgspec import field
+
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.system.reads import Reads
 from foretell.system.tree import is_empty_directory, safe_join
 from foretell.terraform.graph.configuration import (
@@ -162,8 +163,7 @@ def _is_copied(path: Path) -> bool:
     return os.path.islink(path) or os.path.isfile(path) or is_empty_directory(path)
 
 
-@dataclass(frozen=True, slots=True)
-class _StackSearch:
+class _StackSearch(Frozen):
     """Records in `reads` the paths that the root module `module` may read.
 
     Attributes:

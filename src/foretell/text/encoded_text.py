@@ -10,10 +10,10 @@ import re
 import zlib
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
+from foretell.frozen import Frozen
 from foretell.text.exact_json import parse_json_container
 
 _BASE64 = re.compile(r"[A-Za-z0-9+/\n]{6,}+={0,2}\n*")
@@ -51,8 +51,7 @@ This limit keeps a small input from flooding a report.
 _URL_SAFE_CHARACTERS: Final = "/:=,;+"
 
 
-@dataclass(frozen=True, slots=True)
-class EncodedText:
+class EncodedText(Frozen):
     """The decoded text. `prefix` is the start of a `data:` URL, or "" for plain base64."""
 
     text: str

@@ -6,13 +6,12 @@ same parsed value, so they can't interpret it differently.
 
 import re
 from contextlib import suppress
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 
 HTTP_SCHEMES: Final = frozenset({"http", "https"})
 DEFAULT_PORTS: Final = {"http": 80, "https": 443, "oci": 443, "ssh": 22, "git": 9418}
@@ -34,8 +33,7 @@ _INVALID_URL_OR_PATH_MESSAGE: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Url:
+class Url(Frozen):
     """A parsed URL. `host` is lowercase, and `path` includes the query.
 
     The path of `user@host:path` has no leading slash, because it's relative to the user's home
@@ -47,8 +45,8 @@ class Url:
     host: str
     path: str
     port: int | None = None
-    user: str = field(default="", repr=False)
-    password: str = field(default="", repr=False)
+    user: NoRepr[str] = ""
+    password: NoRepr[str] = ""
 
     def __str__(self) -> str:
         user = f"{self.user}@" if self.user and self.scheme == "ssh" else ""

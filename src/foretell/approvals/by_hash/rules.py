@@ -12,7 +12,6 @@ none, the rules of all the directory's targets apply: other options must not byp
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from posixpath import join, normpath
 
@@ -24,6 +23,7 @@ from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.planned import make_plan
 from foretell.engine.targets.builder import build_targets
 from foretell.errors import AgentError, InvalidRequest
+from foretell.frozen import Frozen
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.context import AgentRef, Checkout, DispatchContext, Side, Version
@@ -40,8 +40,7 @@ from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
 from foretell.terraform.stack import Stack
 
 
-@dataclass(frozen=True, slots=True)
-class StackTarget:
+class StackTarget(Frozen):
     """A target that plans the stack. `config` has no secrets, and is None if it's invalid."""
 
     context: DispatchContext
@@ -62,8 +61,7 @@ class StackTarget:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class StackRules:
+class StackRules(Frozen):
     """The targets of one stack, and the inventory's policies. `gate` is None if there are none."""
 
     targets: Sequence[StackTarget] = ()

@@ -14,13 +14,14 @@ come from `foretell plan`, or it's a Terragrunt unit.
 import os
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Self
 
+from msgspec import field
+
 from foretell.approvals.by_hash.rules import StackRules, open_stack_rules
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import InventoryLocator
 from foretell.system.git import Checkouts
@@ -34,8 +35,7 @@ from foretell.terraform.stack_search import read_stack
 from foretell.text.wording import join_names
 
 
-@dataclass(frozen=True, slots=True)
-class ApplySource:
+class ApplySource(Frozen):
     """The files and the input variables of an apply, and the rules for it.
 
     Attributes:

@@ -1,6 +1,5 @@
 """`foretell apply` without a hash: apply the merged pull requests of this CI job's branch."""
 
-from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
@@ -11,12 +10,12 @@ from foretell.approvals.merged import AppliedMerges, open_apply_pipeline
 from foretell.cli.log import show_warnings
 from foretell.cli.signals import make_stop_event
 from foretell.cli.terraform.runs import log
+from foretell.frozen import Frozen
 from foretell.system.settings import read_settings
 from foretell.terraform.execution.operations import RunControl
 
 
-@dataclass(frozen=True, slots=True)
-class MergedApplyOptions:
+class MergedApplyOptions(Frozen):
     """The options of the command. `inventory` and `deployment` are those of the job that plans."""
 
     inventory: Path | None

@@ -5,12 +5,12 @@ The stack is optional, so its files and its part of the inventory are in `files/
 """
 
 import shutil
-from dataclasses import dataclass
 from importlib.resources import as_file, files
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.system.git.command import run_git
 from foretell.system.output import tail
 
@@ -28,8 +28,7 @@ _GIT_AUTHOR_ENV: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class DemoRepository:
+class DemoRepository(Frozen):
     """The demo's git repository, with the full commit ids of its two releases.
 
     `base` has the tag `BASE_TAG`. `head` has the tag `HEAD_TAG`, and is the tip of `main`.

@@ -4,13 +4,13 @@
 """
 
 import shutil
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.cli.demo.tools import find_demo_helm
 from foretell.cli.options import get_command_name
+from foretell.frozen import Frozen, NoRepr
 from foretell.inventory.changes import index_items
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import LoadedInventory, load_inventory
@@ -30,8 +30,7 @@ _SLUG_LINE: Final = "    slug: storefront\n"
 _CHART_LINE: Final = "      chart: charts/storefront\n"
 
 
-@dataclass(frozen=True, slots=True)
-class _DemoAccess:
+class _DemoAccess(Frozen):
     """The user's credentials for the demo workspace.
 
     Attributes:
@@ -39,8 +38,8 @@ class _DemoAccess:
         login_path: A URL path that signs the user in once, and opens the plan.
     """
 
-    token: str = field(repr=False)
-    login_path: str = field(repr=False)
+    token: NoRepr[str]
+    login_path: NoRepr[str]
 
 
 async def prepare_demo_settings(settings: Settings) -> Settings:

@@ -5,7 +5,6 @@ loads only what it needs.
 """
 
 import asyncio
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -27,6 +26,7 @@ from foretell.cli.options import (
     require_options,
 )
 from foretell.cli.plan.modes import PlanMode, select_mode
+from foretell.frozen import Frozen
 from foretell.system.tree import WORKTREE
 
 if TYPE_CHECKING:
@@ -217,8 +217,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     raise CommandExit(exit_code)
 
 
-@dataclass(frozen=True, slots=True)
-class _ReportPrinter:
+class _ReportPrinter(Frozen):
     """Prints a report and chooses the exit code, as the command's options specify."""
 
     output: Output

@@ -1,6 +1,5 @@
 """`foretell plan --workspace`: request a plan from a server, and wait for its report."""
 
-from dataclasses import dataclass
 from typing import Any
 
 from foretell.cli.client import ApiClient, DeploymentRef, open_client
@@ -8,6 +7,7 @@ from foretell.cli.options import Server
 from foretell.cli.progress import ProgressCallback
 from foretell.cli.stored_plan import apply_context_lines
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.model.commit import CommitReport
 from foretell.model.plan import CommitRef
 from foretell.model.plan_report import PlanReport
@@ -17,8 +17,7 @@ FIRST_WAIT_SECONDS = 5
 """How long the first request waits. Plans with fast agents finish within this time."""
 
 
-@dataclass(frozen=True, slots=True)
-class RemotePlanOptions:
+class RemotePlanOptions(Frozen):
     """The options of a plan on a server.
 
     Attributes:

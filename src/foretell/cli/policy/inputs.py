@@ -1,12 +1,12 @@
 """Fetch the input that rules got in a plan that is stored on a server."""
 
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
 from functools import partial
 
 from foretell.cli.client import DeploymentRef, open_client
 from foretell.cli.options import Server
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.model.plan import PlanId
 from foretell.policy.plan_inputs import (
     PolicyInput,
@@ -17,8 +17,7 @@ from foretell.policy.plan_inputs import (
 from foretell.report.document.schema import DiffMode
 
 
-@dataclass(frozen=True, slots=True)
-class PlanRef:
+class PlanRef(Frozen):
     """A plan on a server; `target` is an id or `environment/resource`, "" for all targets."""
 
     deployment: DeploymentRef

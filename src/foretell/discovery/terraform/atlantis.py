@@ -20,7 +20,6 @@ import re
 import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
 
 import msgspec
@@ -32,7 +31,7 @@ from foretell.discovery.terraform.variants import (
     StackVariant,
 )
 from foretell.errors import InvalidRequest, NotRenderable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd.patterns import matches_path
 from foretell.kubernetes.sources.files import RevisionTree
 from foretell.model.secret_reference import read_secret_reference
@@ -80,8 +79,7 @@ class _Flag(NamedTuple):
     argument: str
 
 
-@dataclass(frozen=True, slots=True)
-class AtlantisProject:
+class AtlantisProject(Frozen):
     """A project, with the settings from its workflow.
 
     Attributes:
@@ -142,8 +140,7 @@ class AtlantisProject:
         return variant
 
 
-@dataclass(frozen=True, slots=True)
-class AtlantisConfig:
+class AtlantisConfig(Frozen):
     """The projects by directory. An invalid file has an `error`, and no projects."""
 
     projects: dict[str, list[AtlantisProject]]

@@ -15,10 +15,10 @@ import posixpath
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
 
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.names import is_stage, read_stack_names
+from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.terraform.graph.configuration import (
     AUTO_VAR_FILE,
@@ -46,8 +46,7 @@ _ASSIGNED = re.compile(r'(?m)^(?:([\w-]++) *+=|[ \t{]{1,4}"([\w-]++)" *+:)')
 _DECLARED = re.compile(r'(?m)^variable ++"?([\w-]++)')
 
 
-@dataclass(frozen=True, slots=True)
-class StackFile:
+class StackFile(Frozen):
     """A file that may be passed to a root module. An empty `environment` means all of them.
 
     A file such as `backend.tfvars` can be for the backend and set variables too.

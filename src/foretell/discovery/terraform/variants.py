@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from foretell.discovery.names import PathNames
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 
 OptionName = Literal["workspace", "varFiles", "vars", "backendFiles", "backendConfig"]
@@ -21,8 +21,7 @@ VARIABLE_OPTIONS: tuple[OptionName, ...] = ("vars", "varFiles")
 """The options that declare a stack's variables, even if they are empty."""
 
 
-@dataclass(frozen=True, slots=True)
-class StackAmbiguity:
+class StackAmbiguity(Frozen):
     """A question that the user must resolve before a stack is planned.
 
     Setting any of the options in `keys` under `discovery.overrides` resolves it.
@@ -92,8 +91,7 @@ class StackVariant:
         }
 
 
-@dataclass(frozen=True, slots=True)
-class FoundStack:
+class FoundStack(Frozen):
     """A variant of the root module or Terragrunt unit in `directory`, with its names in reports."""
 
     directory: str

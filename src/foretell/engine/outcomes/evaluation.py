@@ -8,12 +8,11 @@ Local plans and the server both use this module, so they reach the same verdicts
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from foretell.engine.outcomes.assumptions import apply_assumption
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.planned import FinalStatus, PlannedApplication
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.context import ApplicationResource, DispatchContext
 from foretell.model.finding import Amendment, sort_findings
 from foretell.model.inventory import Policy
@@ -24,8 +23,7 @@ from foretell.model.verdict import Verdict, evaluate_findings
 from foretell.system.ids import derive_id
 
 
-@dataclass(frozen=True, slots=True)
-class EvaluatedResponse:
+class EvaluatedResponse(Frozen):
     """A response that is ready to save. `verdicts` doesn't include those of the applications."""
 
     response: Done | FinalStatus

@@ -9,12 +9,11 @@ in the same process, and their messages are masked here.
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from foretell.engine.outcomes.rule_selection import make_skipped_verdicts, select_rules
 from foretell.engine.planned import FinalStatus, PlannedApplication
 from foretell.errors import ForetellError
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import ComparisonMode, DispatchContext, Side, TargetIdentity
 from foretell.model.inventory import Policy
@@ -41,8 +40,7 @@ _MAX_ERROR_CHARACTERS = 1_000
 _MAX_CONCURRENT_EVALUATIONS = 4
 
 
-@dataclass(frozen=True, slots=True)
-class PolicyGate:
+class PolicyGate(Frozen):
     """Evaluates policies on the results for one target, such as `web` on the cluster `prod-eu`.
 
     Attributes:

@@ -5,7 +5,6 @@ Targets are built in a sandbox that has no `Agent` objects, so it receives this 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import timedelta
 
 from foretell.engine.agent.interface import Agent, Agents, describe_missing_agent
@@ -14,13 +13,13 @@ from foretell.engine.targets.authority import AgentKeys
 from foretell.engine.targets.request_config import check_request_config
 from foretell.engine.targets.snapshots import SnapshotKeys, collect_snapshot_keys
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.model.config_merge import merge_config
 from foretell.model.inventory import AgentSpec, Deployment
 from foretell.model.plan import Plan, PlanRequest
 
 
-@dataclass(frozen=True, slots=True)
-class AgentCheck:
+class AgentCheck(Frozen):
     """Whether and how one job agent may run in a plan.
 
     Attributes:

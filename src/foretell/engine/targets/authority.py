@@ -17,11 +17,10 @@ import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
 from foretell.engine.targets.template_inputs import ANY_VERSION, with_template_inputs
 from foretell.errors import InvalidRequest
-from foretell.frozen import asdict, replace
+from foretell.frozen import Frozen, asdict, replace
 from foretell.model.context import Side
 from foretell.model.digest import digest
 from foretell.model.inventory import AgentSpec, Inventory
@@ -41,8 +40,7 @@ _SIMPLE_TEMPLATE = re.compile(r"(?>[^{]|\{\{ *+[.a-zA-Z0-9_]++ *+\}\})*+")
 _DIRECTORY_NAME = re.compile(r"\w[\w.-]*")
 
 
-@dataclass(frozen=True, slots=True)
-class AgentKeys:
+class AgentKeys(Frozen):
     """Which of an agent's config keys a pull request may change. By default, none.
 
     An agent sets `repository_keys` if it only renders files, or `code_keys` if it runs them.

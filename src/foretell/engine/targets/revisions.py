@@ -4,9 +4,9 @@ A commit can add, remove or reconfigure a target, so each revision has its own d
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from foretell.engine.targets.template_inputs import ANY_VERSION, digest_config
+from foretell.frozen import Frozen
 from foretell.model.agent_pairs import AgentPair, pair_agents
 from foretell.model.context import Checkout
 from foretell.model.inventory import AgentSpec, Deployment, Inventory
@@ -19,8 +19,7 @@ TargetKey = tuple[str, str]
 """`Target.key`: the environment's name and the resource's identifier."""
 
 
-@dataclass(frozen=True, slots=True)
-class RevisionTarget:
+class RevisionTarget(Frozen):
     """A target as one revision defines it.
 
     Attributes:

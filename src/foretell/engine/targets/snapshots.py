@@ -18,13 +18,12 @@ If more than a secret reference differs in a setting with a credential, the resu
 
 import re
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.targets.revisions import InventoryRevision, RevisionTarget
 from foretell.engine.targets.template_inputs import with_template_inputs
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.agent_pairs import pair_agents
 from foretell.model.config_merge import merge_config
 from foretell.model.context import Deployed, InventorySnapshot, Side
@@ -51,8 +50,7 @@ REPLACE_RECORD_HINT = (
 _USERINFO = re.compile(r"(?i)(?:https?|oci)://[^/]*@")
 
 
-@dataclass(frozen=True, slots=True)
-class SnapshotKeys:
+class SnapshotKeys(Frozen):
     """An agent's declarations, as plain data for the sandbox.
 
     Attributes:

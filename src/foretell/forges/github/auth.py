@@ -27,6 +27,7 @@ from urllib.parse import parse_qsl
 from foretell.errors import Forbidden, NotFound, Unavailable
 from foretell.forges.errors import CredentialsRejected
 from foretell.forges.github.app_keys import sign_jwt, split_pem_keys
+from foretell.frozen import Frozen
 from foretell.system.clock import Clock
 from foretell.system.http import HttpClient, Response
 
@@ -41,8 +42,7 @@ _RENEWAL_MARGIN = timedelta(minutes=5)
 NEXT_PAGE_LINK = re.compile(r'<([^<>]+)>;\s*rel="next"')
 
 
-@dataclass(frozen=True, slots=True)
-class GithubRepository:
+class GithubRepository(Frozen):
     """A repository by owner and name, which are case-insensitive."""
 
     owner: str
@@ -54,8 +54,7 @@ class GithubRepository:
         return f"repos/{self.owner}/{self.name}"
 
 
-@dataclass(frozen=True, slots=True)
-class Author:
+class Author(Frozen):
     """The account that Foretell writes as. `app_id` is set for a GitHub App."""
 
     login: str

@@ -14,13 +14,12 @@ After a failed request, the digest is `UNCONFIRMED`, and `is_open` describes the
 
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from foretell.errors import NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.conclusion import Conclusion
 from foretell.model.digest import digest
 from foretell.report.markdown.annotations import Annotation
@@ -51,8 +50,7 @@ UNCONFIRMED = "unconfirmed"
 """Replaces the stored digest if GitHub may or may not have received a write."""
 
 
-@dataclass(frozen=True, slots=True)
-class PublishedCheck:
+class PublishedCheck(Frozen):
     """A check run or commit status.
 
     Attributes:
@@ -86,8 +84,7 @@ def make_check_writer(github: Github, repository: GithubRepository) -> CheckWrit
     return CommitStatusWriter(github, repository)
 
 
-@dataclass(frozen=True, slots=True)
-class CheckRunWriter:
+class CheckRunWriter(Frozen):
     """Writes check runs (REST docs, "Check runs")."""
 
     github: Github
@@ -161,8 +158,7 @@ class CheckRunWriter:
         return None
 
 
-@dataclass(frozen=True, slots=True)
-class CommitStatusWriter:
+class CommitStatusWriter(Frozen):
     """Writes commit statuses (REST docs, "Commit statuses").
 
     GitHub allows 1,000 statuses with the same name on one commit.

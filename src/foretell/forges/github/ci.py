@@ -9,7 +9,6 @@ Source: GitHub Actions docs, "Variables reference" and "Events that trigger work
 import json
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +26,7 @@ from foretell.forges.github.history import GithubHistory, read_login
 from foretell.forges.github.issues import GithubIssues
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import CiJob, CiSystem, JobTrigger, require_env
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.plan import CommitRef
 from foretell.report.markdown.check import CheckContent
 from foretell.system.clock import SystemClock
@@ -35,8 +34,7 @@ from foretell.system.rate_limit import InMemoryRateLimiter
 from foretell.system.settings import Settings
 
 
-@dataclass(frozen=True, slots=True)
-class GithubRepositoryClient:
+class GithubRepositoryClient(Frozen):
     """Implements `RepositoryClient` for GitHub, Gitea and Forgejo."""
 
     github: Github

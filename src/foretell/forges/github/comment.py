@@ -1,15 +1,14 @@
 """Read and write the comments of a pull request (REST docs, "Issue comments")."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from foretell.forges.github.auth import Author, GithubRepository
 from foretell.forges.github.client import Github
+from foretell.frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class GithubComments:
+class GithubComments(Frozen):
     """Implements `Comments` for a pull request on GitHub."""
 
     github: Github

@@ -10,11 +10,11 @@ take a dotted path, such as `head.sha`, and raise InvalidRequest with that path.
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
 from foretell.errors import InvalidRequest, Problem
+from foretell.frozen import Frozen
 from foretell.model.pull_request import (
     CheckRerequested,
     Event,
@@ -52,8 +52,7 @@ _DEPLOYMENT_OPTION = re.compile(rf"(?:-d|--deployment)[ =]\s*({_DEPLOYMENT})")
 _MAX_COMMAND_LENGTH = 2000
 
 
-@dataclass(frozen=True, slots=True)
-class Command:
+class Command(Frozen):
     """The command `foretell plan [-d NAME]…` of a comment. Without `-d`, `deployments` is empty."""
 
     deployments: tuple[str, ...] = ()

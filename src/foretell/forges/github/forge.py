@@ -6,7 +6,6 @@
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Protocol
 from urllib.parse import quote
@@ -16,6 +15,7 @@ from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
 from foretell.forges.github.events import parse_pull_request, parse_queue_branch
 from foretell.forges.github.history import has_write_access
+from foretell.frozen import Frozen
 from foretell.model.context import TargetBranch
 from foretell.model.digest import digest
 from foretell.model.plan import CommitRef
@@ -173,8 +173,7 @@ def _digest_changed_files(comparison: Mapping[str, Any]) -> str | None:
     return digest("files1", entries)
 
 
-@dataclass(frozen=True, slots=True)
-class HeadCommit:
+class HeadCommit(Frozen):
     """The commit and pull request that a plan is shown on.
 
     `pr_number` is None for a commit without a pull request. `is_superseded` is true if the pull

@@ -1,17 +1,16 @@
 """Read and write the issues of a repository (REST docs, "Issues")."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import is_written_by
 from foretell.forges.issue import Issue
+from foretell.frozen import Frozen
 
 
-@dataclass(frozen=True, slots=True)
-class GithubIssues:
+class GithubIssues(Frozen):
     """Implements `Issues` for GitHub, Gitea and Forgejo."""
 
     github: Github

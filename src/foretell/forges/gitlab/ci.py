@@ -5,7 +5,6 @@ Source: GitLab docs, "Predefined CI/CD variables", "Commits API" and "External S
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
 
 from foretell.errors import InvalidRequest
@@ -14,6 +13,7 @@ from foretell.forges.gitlab.client import TOKEN_HINT, Gitlab, GitlabIssues, Note
 from foretell.forges.gitlab.history import GitlabHistory
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import CiJob, CiSystem, JobTrigger, require_env
+from foretell.frozen import Frozen
 from foretell.model.conclusion import Conclusion
 from foretell.model.plan import CommitRef
 from foretell.report.markdown.check import CheckContent
@@ -24,8 +24,7 @@ from foretell.system.settings import Settings
 _PASSING_CONCLUSIONS = (Conclusion.SUCCESS, Conclusion.NEUTRAL, Conclusion.SKIPPED)
 
 
-@dataclass(frozen=True, slots=True)
-class GitlabProject:
+class GitlabProject(Frozen):
     """Implements `RepositoryClient`. `path` is `projects/ID`."""
 
     gitlab: Gitlab

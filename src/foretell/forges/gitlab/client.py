@@ -2,13 +2,13 @@
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
 from foretell.errors import ForetellError, NotFound, RateLimited, Unavailable
 from foretell.forges.errors import make_status_error
 from foretell.forges.issue import Issue
+from foretell.frozen import Frozen
 from foretell.report.markdown.escape import escape_quick_actions
 from foretell.system.http import HttpClient, Response
 
@@ -68,8 +68,7 @@ class Gitlab:
             page = response.headers.get("x-next-page", "")
 
 
-@dataclass(frozen=True, slots=True)
-class Notes:
+class Notes(Frozen):
     """Implements `Comments`. `path` is `projects/ID/merge_requests/IID/notes`.
 
     GitLab runs lines such as `/merge` as commands ("quick actions"), so every text is escaped.
@@ -106,8 +105,7 @@ class Notes:
             await self.gitlab.send("DELETE", f"{self.path}/{comment_id}")
 
 
-@dataclass(frozen=True, slots=True)
-class GitlabIssues:
+class GitlabIssues(Frozen):
     """Implements `Issues`. `path` is `projects/ID/issues`."""
 
     gitlab: Gitlab

@@ -8,7 +8,6 @@ Source: GitLab docs, "Merge requests API", "Merge request approvals API", "Proje
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 from urllib.parse import quote
@@ -16,6 +15,7 @@ from urllib.parse import quote
 from foretell.errors import Forbidden, NotFound
 from foretell.forges.gitlab.client import Gitlab, Notes
 from foretell.forges.history import MAX_MERGED, BranchTip, PullRequestInfo
+from foretell.frozen import Frozen
 from foretell.model.pull_request_history import (
     CommentReaction,
     MergedPullRequest,
@@ -41,8 +41,7 @@ query($id: MergeRequestID!, $after: String) {
 """
 
 
-@dataclass(frozen=True, slots=True)
-class GitlabHistory:
+class GitlabHistory(Frozen):
     """Implements `MergeHistory`. `path` is `projects/ID`."""
 
     gitlab: Gitlab

@@ -10,10 +10,10 @@ A server parses the YAML in a child process that has no agents, so the check has
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
 from foretell.errors import Problem
+from foretell.frozen import Frozen
 from foretell.inventory.load.check import TargetsBySlug
 from foretell.inventory.load.parsed import ParsedInventory, get_slug
 from foretell.inventory.load.source_file import KeyPath, SourceFile
@@ -50,8 +50,7 @@ class SupportsConfigCheck(Protocol):
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]: ...
 
 
-@dataclass(frozen=True, slots=True)
-class ConfigProblem:
+class ConfigProblem(Frozen):
     """A problem whose line number hasn't been looked up yet."""
 
     file: str
@@ -59,8 +58,7 @@ class ConfigProblem:
     message: str
 
 
-@dataclass(frozen=True, slots=True)
-class _JobAgent:
+class _JobAgent(Frozen):
     """A job agent, with its file and its path in that file."""
 
     file: str
@@ -68,8 +66,7 @@ class _JobAgent:
     spec: AgentSpec
 
 
-@dataclass(frozen=True, slots=True)
-class _DeploymentConfig:
+class _DeploymentConfig(Frozen):
     """A deployment's `jobAgentConfig`, with its location and the job agents that it applies to."""
 
     file: str
@@ -78,8 +75,7 @@ class _DeploymentConfig:
     selected_agents: Sequence[AgentSpec]
 
 
-@dataclass(frozen=True, slots=True)
-class AgentConfigs:
+class AgentConfigs(Frozen):
     """The configs that agents have to check."""
 
     job_agents: Sequence[_JobAgent]

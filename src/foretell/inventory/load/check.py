@@ -7,10 +7,10 @@ Selectors are evaluated in this process, without limits: see `inventory/selector
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import InvalidRequest, Problem
+from foretell.frozen import Frozen
 from foretell.inventory.load.parsed import ParsedInventory, get_slug
 from foretell.inventory.selectors import (
     KEYS_BY_VARIABLE,
@@ -24,8 +24,7 @@ from foretell.model.target import PART_OF, SelectorMatcher, Target, select_agent
 _VERSION_KEYS = frozenset(("tag", "name", "config", "metadata"))
 
 
-@dataclass(frozen=True, slots=True)
-class DeploymentTargets:
+class DeploymentTargets(Frozen):
     """The targets of a deployment, and the agents that plan any of them, sorted by name."""
 
     targets: tuple[Target, ...]

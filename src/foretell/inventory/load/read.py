@@ -11,12 +11,13 @@ repository (see `with_discovered_items`). The package's docstring lists the load
 import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Self
 
+from msgspec import field
+
 from foretell.errors import InvalidRequest, Problem
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load.agent_checks import (
     AgentConfigs,
     InstalledAgents,
@@ -48,8 +49,7 @@ _MAX_PROBLEMS = 1_000
 _OLD_VARIABLE = re.compile(rf"(?<![\w./]){OLD_DIRECTORY_VARIABLE}\.(?:name|path)\b")
 
 
-@dataclass(frozen=True, slots=True)
-class PackedDiscovery:
+class PackedDiscovery(Frozen):
     """The `discovery` settings in a form that can leave the sandbox, unlike a pydantic model."""
 
     _fields: Mapping[str, object] = field(default_factory=dict)
@@ -71,8 +71,7 @@ class PackedDiscovery:
         return type(self)(fields)
 
 
-@dataclass(frozen=True, slots=True)
-class LoadedInventory:
+class LoadedInventory(Frozen):
     """An inventory with its workspace and the results of its checks.
 
     The defaults describe a repository without an inventory.
@@ -107,8 +106,7 @@ class LoadedInventory:
         return self.packed_discovery.unpack()
 
 
-@dataclass(frozen=True, slots=True)
-class DiscoveredItems:
+class DiscoveredItems(Frozen):
     """The deployments, environments, resources and job agents that discovery has generated.
 
     Attributes:

@@ -9,11 +9,11 @@ server uses `FilesInMemory`, which never reads the disk.
 import posixpath
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.inventory.load.files import read_any_file
 from foretell.system.tree import is_inside_any
 
@@ -38,8 +38,7 @@ class RuleFiles(Protocol):
         """Return the paths of the files at any depth below a directory."""
 
 
-@dataclass(frozen=True, slots=True)
-class FilesOnDisk:
+class FilesOnDisk(Frozen):
     """Implements `RuleFiles` for the files below `roots`."""
 
     roots: Sequence[Path]
@@ -65,8 +64,7 @@ class FilesOnDisk:
             )
 
 
-@dataclass(frozen=True, slots=True)
-class FilesInMemory:
+class FilesInMemory(Frozen):
     """Implements `RuleFiles` for an inventory that was sent to a server."""
 
     texts: Mapping[str, str]

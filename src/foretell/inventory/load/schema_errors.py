@@ -1,11 +1,11 @@
 """Validate inventory files against `schema.py`, with advice for keys in the wrong place."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from pydantic import ValidationError
 
 from foretell.errors import Problem
+from foretell.frozen import Frozen
 from foretell.inventory.load.parsed import ParsedInventory
 from foretell.inventory.load.schema import InventoryModel
 from foretell.inventory.load.source_file import SourceFile
@@ -20,8 +20,7 @@ _AGENT_KEYS = frozenset(
 """The keys of agents' configs that people tend to write elsewhere."""
 
 
-@dataclass(frozen=True, slots=True)
-class ValidatedFiles:
+class ValidatedFiles(Frozen):
     """The items of the valid files, and the problems of all files.
 
     Attributes:

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from foretell.frozen import asdict, replace
+from foretell.frozen import Frozen, asdict, replace
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.helm_objects import remove_objects
 from foretell.kubernetes.diff.identity import Identity, ObjectKey
@@ -128,8 +128,7 @@ class DiffConfig:
     outside_git: tuple[str, ...] | None = field(default=None, repr=False)
 
 
-@dataclass(frozen=True, slots=True)
-class ManifestDiff:
+class ManifestDiff(Frozen):
     """The result of comparing two renders, and notes for the report."""
 
     result: KindResult

@@ -10,10 +10,10 @@ Plans that render without a server make this choice in `gitops/walk/`.
 import posixpath
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import partial
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.application_files import (
     UnknownPaths,
@@ -37,8 +37,7 @@ _SIMPLE_GLOB = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class CommitRange:
+class CommitRange(Frozen):
     """The difference between the base and the head of a pull request.
 
     Attributes:
@@ -52,8 +51,7 @@ class CommitRange:
     branch: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class AffectedApplication:
+class AffectedApplication(Frozen):
     """An Application that the change can affect, and why."""
 
     application: ApplicationSummary

@@ -15,11 +15,11 @@ configuration file of a Kustomize transformer or generator are missed.
 import posixpath
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from itertools import product
 from typing import Any
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.kubernetes.argocd.application import GENERATE_PATHS, ApplicationSummary
 from foretell.kubernetes.argocd.repository import FileTree
 from foretell.kubernetes.argocd.spec import (
@@ -42,8 +42,7 @@ _MAX_PATHS = 10_000
 _APP_NAME_VARIABLE = re.compile(r"\$ARGOCD_APP_NAME\b")  # but not $ARGOCD_APP_NAMESPACE
 
 
-@dataclass(frozen=True, slots=True)
-class UnknownPaths:
+class UnknownPaths(Frozen):
     """The Application may read any file. The reason is shown to the user."""
 
     reason: str

@@ -7,9 +7,10 @@ this module applies the difference to the Applications that are on the server no
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
 
-from foretell.frozen import replace
+from msgspec import field
+
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd.application import (
     ApplicationSummary,
     NamespacedName,
@@ -20,8 +21,7 @@ from foretell.model.plan import JsonObject
 Documents = Mapping[NamespacedName, JsonObject]
 
 
-@dataclass(frozen=True, slots=True)
-class ChildDefinitions:
+class ChildDefinitions(Frozen):
     """The Applications or ApplicationSets that a parent defines before and after the commit."""
 
     parent: str

@@ -12,12 +12,11 @@ in list.go, matrix.go and merge.go next to it (Argo CD 3.5.13).
 
 import json
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd.clusters import generate_from_clusters
 from foretell.kubernetes.argocd.git_generator import generate_from_git
 from foretell.kubernetes.argocd.parameters import (
@@ -45,8 +44,7 @@ def list_kinds(generator: Fields) -> list[str]:
     ]
 
 
-@dataclass(frozen=True, slots=True)
-class GeneratorRunner:
+class GeneratorRunner(Frozen):
     """Generates the parameters of Applications. `depth` counts the enclosing generators."""
 
     templates: SetTemplates

@@ -16,11 +16,11 @@ Mirrors `init` and `Replace` in applicationset/utils/utils.go (Argo CD 3.5.13).
 import re
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import Frozen
 from foretell.kubernetes.sources.specs import MissingKey
 from foretell.text.nested import get_map
 
@@ -78,8 +78,7 @@ _FIELD_ACCESS = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class _Action:
+class _Action(Frozen):
     """One `{{ ... }}`. `body_start` and `end` are the offsets just after its two delimiters."""
 
     tokens: list[str]
@@ -88,8 +87,7 @@ class _Action:
     end: int
 
 
-@dataclass(frozen=True, slots=True)
-class _Operand:
+class _Operand(Frozen):
     """A word or a pipeline in parentheses, and the fields to look up in it.
 
     `$cluster.name` has the base `$cluster`, and `.name` has an empty base.

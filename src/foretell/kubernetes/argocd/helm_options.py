@@ -15,11 +15,12 @@ Mirrors `helmTemplate` in reposerver/repository/repository.go (Argo CD 3.5.13).
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
 from typing import Any
 
+from msgspec import field
+
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.patterns import WILDCARD, list_candidates, matches_path
 from foretell.kubernetes.argocd.repository import is_pinned
@@ -42,8 +43,7 @@ from foretell.text.urls import HTTP_SCHEMES
 _UNESCAPED_COMMA = re.compile(r"(?<!\\),")
 
 
-@dataclass(frozen=True, slots=True)
-class _PackedFile:
+class _PackedFile(Frozen):
     """A file inside the archive of a chart from a chart repository or registry."""
 
     path: str
@@ -52,8 +52,7 @@ class _PackedFile:
 HelmFile = GitPath | RemoteFile | _PackedFile
 
 
-@dataclass(frozen=True, slots=True)
-class HelmOptions:
+class HelmOptions(Frozen):
     """The `helm` field of one source.
 
     Attributes:
@@ -64,7 +63,7 @@ class HelmOptions:
     source: ArgoSource
     options: Fields
     environment: BuildEnvironment
-    packed_files: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    packed_files: NoRepr[Mapping[str, bytes]] = field(default_factory=dict)
 
     def read_release(self, chart: GitPath | RemoteChart) -> Release:
         """Return the release that Argo CD renders with `helm template`."""

@@ -12,11 +12,11 @@ Mirrors `RenderTemplateParams` and `Replace` in applicationset/utils/utils.go (A
 import json
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.kubernetes.argocd.go_template_rewriter import uses_missing_key
 from foretell.kubernetes.argocd.go_templates import read_missing_key_option
 from foretell.kubernetes.sources.fields import Fields
@@ -31,8 +31,7 @@ _POSITIONAL_EXPONENTS = range(-4, 6)
 """Go's `%v` uses scientific notation for a float with any other decimal exponent."""
 
 
-@dataclass(frozen=True, slots=True)
-class SetTemplates:
+class SetTemplates(Frozen):
     """Renders the templates of the ApplicationSet with this `spec`."""
 
     spec: Fields

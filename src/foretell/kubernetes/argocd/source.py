@@ -12,11 +12,10 @@ automatic discovery of plug-ins. This module runs in the sandbox: see `sources/s
 
 import posixpath
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.argocd.allow_lists import SOURCE, describe_undeclared
 from foretell.kubernetes.argocd.directory import read_directory
 from foretell.kubernetes.argocd.environment import UNKNOWN_REVISION, BuildEnvironment
@@ -51,8 +50,7 @@ _UNKNOWN_REVISION_PROBLEM = RenderProblem(
 _FREE_FORM = AllowList()
 
 
-@dataclass(frozen=True, slots=True)
-class ResolvedSource:
+class ResolvedSource(Frozen):
     """A source of an Application, translated for the renderers of the individual tools.
 
     Attributes:
@@ -68,8 +66,7 @@ class ResolvedSource:
     uses_planned_commit: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class _GitSourceFiles:
+class _GitSourceFiles(Frozen):
     """A directory in a git checkout."""
 
     location: GitPath
@@ -87,12 +84,11 @@ class _GitSourceFiles:
         return self.reader.read(path) if path.is_file() else None
 
 
-@dataclass(frozen=True, slots=True)
-class _ChartSourceFiles:
+class _ChartSourceFiles(Frozen):
     """The archive of a chart from a chart repository or registry."""
 
     location: RemoteChart
-    contents: Mapping[str, bytes] = field(repr=False)
+    contents: NoRepr[Mapping[str, bytes]]
 
     @property
     def revision(self) -> str:
@@ -249,8 +245,7 @@ def _choose_tool(options: Fields, files: _SourceFiles) -> str:
     return "helm" if is_chart(directory) else "directory"
 
 
-@dataclass(frozen=True, slots=True)
-class _ToolResolver:
+class _ToolResolver(Frozen):
     context: StepContext
     source: ArgoSource
     files: _SourceFiles

@@ -9,11 +9,10 @@ name its Go methods, such as `GetSources`.
 import posixpath
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.plan import JsonObject
 from foretell.text.nested import get_field, get_map, get_maps
 
@@ -43,11 +42,10 @@ class SourceType(StrEnum):
 _TOOLS = SourceType.HELM, SourceType.KUSTOMIZE, SourceType.DIRECTORY, SourceType.PLUGIN
 
 
-@dataclass(frozen=True, slots=True)
-class ApplicationSource:
+class ApplicationSource(Frozen):
     """`spec.source`, or one entry of `spec.sources`."""
 
-    fields: JsonObject = field(repr=False)
+    fields: NoRepr[JsonObject]
 
     @property
     def repo_url(self) -> str:
@@ -159,11 +157,10 @@ class Destination(NamedTuple):
         return any(mine and theirs and mine != theirs for mine, theirs in pairs)
 
 
-@dataclass(frozen=True, slots=True)
-class ApplicationSpec:
+class ApplicationSpec(Frozen):
     """An Application's sources, destination and project. `fields` is the unmodified `spec`."""
 
-    fields: JsonObject = field(repr=False)
+    fields: NoRepr[JsonObject]
 
     @property
     def project(self) -> str:

@@ -13,10 +13,9 @@ different secrets can have the same mask, so the unmasked form decides whether t
 
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
 from typing import Literal
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
 from foretell.kubernetes.diff.identity import (
     KUSTOMIZE_HASH,
@@ -53,8 +52,7 @@ _CIPHERTEXT = re.compile(r"ENC\[AES256_GCM,|Ag[A-D][A-Za-z0-9+/]{680}")
 """The start of a SOPS value, or of a Sealed Secrets value that is encrypted with a 4096-bit key."""
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectDiff:
+class ObjectDiff(Frozen):
     """The result of comparing one object.
 
     Attributes:
@@ -69,11 +67,11 @@ class ObjectDiff:
     identity: Identity
     old_yaml: str
     new_yaml: str
-    unmasked: Pair = field(repr=False)
+    unmasked: NoRepr[Pair]
     change: ResourceChange | None = None
     exposes_secret: bool = False
     is_approximate: bool = False
-    original: Pair | None = field(default=None, repr=False)
+    original: NoRepr[Pair | None] = None
 
     @property
     def deployed(self) -> Pair:
@@ -91,8 +89,7 @@ class ObjectDiff:
         return bool(self.new_yaml)
 
 
-@dataclass(frozen=True, slots=True)
-class _MaskedPair:
+class _MaskedPair(Frozen):
     """Both versions of an object, safe to show."""
 
     old: KubeObject | None
@@ -101,8 +98,7 @@ class _MaskedPair:
     new_yaml: str
 
 
-@dataclass(frozen=True, slots=True)
-class _Display:
+class _Display(Frozen):
     """A masked object, prepared for a readable diff.
 
     Attributes:

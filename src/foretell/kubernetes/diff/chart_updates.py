@@ -10,8 +10,8 @@ it looks for such a cause, and reports a diagnostic.
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.chart_versions import ChartVersion, ValueDependency, ValuesFingerprint
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.identity import format_title
@@ -30,8 +30,7 @@ _DIGEST = re.compile(r"(?:sha256:)?[0-9a-f]{64}")
 _WORD = re.compile(r"\w+")
 
 
-@dataclass(frozen=True, slots=True)
-class ChartUpdates:
+class ChartUpdates(Frozen):
     """The assessment of one or more charts.
 
     Attributes:

@@ -9,12 +9,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
+from foretell.frozen import Frozen, NoRepr
+
 ClusterRead = Literal["lookup", "APIs", "version"]
 """A template's use of `lookup`, `.Capabilities.APIVersions` or `.Capabilities.KubeVersion`."""
 
 
-@dataclass(frozen=True, slots=True)
-class UnreadValue:
+class UnreadValue(Frozen):
     """A Helm value that is set, although no template refers to it.
 
     Attributes:
@@ -49,8 +50,7 @@ class ValueDependency:
     branch_values: Mapping[str, str] = field(repr=False, compare=False)
 
 
-@dataclass(frozen=True, slots=True)
-class ValuesFingerprint:
+class ValuesFingerprint(Frozen):
     """Helm values, in a form that separates version updates from other edits. Never show it.
 
     Attributes:
@@ -59,8 +59,8 @@ class ValuesFingerprint:
             the versions at the same index belong to the same key.
     """
 
-    digest: str = field(default="", repr=False)
-    versions: tuple[str, ...] = field(default=(), repr=False)
+    digest: NoRepr[str] = ""
+    versions: NoRepr[tuple[str, ...]] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,9 +1,9 @@
 """Find the objects that Kubernetes deletes together with their Namespace or CRD."""
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from typing import Self
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import (
     CLUSTER_SCOPED,
     CRD,
@@ -17,8 +17,7 @@ from foretell.kubernetes.diff.identity import (
 from foretell.model.change import Effect
 
 
-@dataclass(frozen=True, slots=True)
-class DeletedScope:
+class DeletedScope(Frozen):
     """A deleted Namespace or CRD.
 
     Attributes:

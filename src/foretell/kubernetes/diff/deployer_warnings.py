@@ -6,8 +6,8 @@ suspended.
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.changes import ObjectDiff
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction, waits_for_deployer
@@ -23,8 +23,7 @@ from foretell.model.change import Impact
 from foretell.text.wording import join_names
 
 
-@dataclass(frozen=True, slots=True)
-class PredictedObject:
+class PredictedObject(Frozen):
     """The input and result of `decide_effect` for one object, and the diff that shows them."""
 
     case: ObjectCase

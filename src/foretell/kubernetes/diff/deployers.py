@@ -9,11 +9,10 @@ Namespaces and CRDs are deleted.
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 
 from msgspec import structs
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.changes import Differ, ObjectDiff
 from foretell.kubernetes.diff.claims import ObjectClaims, find_claims
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope, find_scope
@@ -46,8 +45,7 @@ from foretell.text.wording import join_names
 _ACTIONS = {Effect.DELETED: Action.DELETE, Effect.RECREATED: Action.REPLACE}
 
 
-@dataclass(frozen=True, slots=True)
-class _Update:
+class _Update(Frozen):
     """The rest of an object's update after its deployer's ignore rules.
 
     Attributes:
@@ -61,8 +59,7 @@ class _Update:
     is_ignored: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class _ComparedObject:
+class _ComparedObject(Frozen):
     """An object, with the facts that don't depend on other objects.
 
     Attributes:

@@ -7,12 +7,12 @@ docs/adr/0038-accept-only-yaml-that-all-tools-parse-alike.md.
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 import yaml
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.options import ManifestInput
 from foretell.text.nested import FieldPath, describe_type, get_at, get_map, replace_at
@@ -37,16 +37,14 @@ _MAX_LISTED_FIELDS = 4
 _MAX_LISTED_FIELD_LENGTH = 39
 
 
-@dataclass(frozen=True, slots=True)
-class LocatedObject:
+class LocatedObject(Frozen):
     """An object, and its location for messages, such as `document 2 of web.yaml (line 14)`."""
 
     value: KubeObject
     location: str
 
 
-@dataclass(frozen=True, slots=True)
-class ParsedObjects:
+class ParsedObjects(Frozen):
     """The objects of one input, in their order. Each has an `apiVersion` and a `kind`."""
 
     objects: list[LocatedObject]

@@ -12,8 +12,8 @@ A deployer's `hold` is the reason why the change doesn't reach it, such as a sus
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.identity import KubeObject, ObjectKey, format_title
@@ -27,15 +27,13 @@ _SELECTIVE_SYNC = "ApplyOutOfSyncOnly=true"
 """Makes a sync skip unchanged objects. See `filterOutOfSyncTasks` (gitops-engine c9c369e)."""
 
 
-@dataclass(frozen=True, slots=True)
-class DeployerMove:
+class DeployerMove(Frozen):
     """An object leaves its deployer for another. `old` is None for a direct deployment."""
 
     old: ObjectKey | None
 
 
-@dataclass(frozen=True, slots=True)
-class Prediction:
+class Prediction(Frozen):
     """The effect on an object.
 
     Attributes:
@@ -48,8 +46,7 @@ class Prediction:
     move: DeployerMove | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Claim:
+class Claim(Frozen):
     """Records that a deployer renders an object at one revision.
 
     Attributes:
@@ -67,8 +64,7 @@ class Claim:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectCase:
+class ObjectCase(Frozen):
     """Everything that the effect on one object depends on.
 
     Attributes:
@@ -82,8 +78,8 @@ class ObjectCase:
         scope: The object's Namespace or CRD, if that is deleted.
     """
 
-    old: KubeObject | None = field(repr=False)
-    new: KubeObject | None = field(repr=False)
+    old: NoRepr[KubeObject | None]
+    new: NoRepr[KubeObject | None]
     old_claims: Sequence[Claim]
     new_claims: Sequence[Claim]
     is_changed: bool = True

@@ -6,9 +6,9 @@ The hook rules mirror `execHook` and `deleteHookByPolicy` in pkg/action/hooks.go
 
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import ReleaseObjects
@@ -22,8 +22,7 @@ _UPGRADE_PHASES = frozenset({"pre-upgrade", "post-upgrade"})
 _DOCUMENT_START = re.compile(r"^(?=---(?:\s|$))", re.MULTILINE)
 
 
-@dataclass(frozen=True, slots=True)
-class HelmObject:
+class HelmObject(Frozen):
     """An object in helm's output. `is_disabled` means that the upgrade runs without hooks."""
 
     key: ObjectKey
@@ -65,8 +64,7 @@ class HelmObject:
         return {word.strip().lower() for word in text.split(",")} - {""}
 
 
-@dataclass(frozen=True, slots=True)
-class HelmDocument:
+class HelmDocument(Frozen):
     """One document of helm's output. `namespace` is that of the release."""
 
     text: str

@@ -11,8 +11,8 @@ A rule with a `transform`, such as a jq expression, removes its fields even if t
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.kubernetes.diff.options import IgnoreRule
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -30,8 +30,7 @@ from foretell.text.nested import (
 SUPPRESSED = "<suppressed>"
 
 
-@dataclass(frozen=True, slots=True)
-class FilteredPair:
+class FilteredPair(Frozen):
     """Both versions of an object without their ignored differences."""
 
     old: KubeObject | None

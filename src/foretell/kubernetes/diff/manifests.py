@@ -4,11 +4,10 @@ A *render* is the YAML output of a tool such as `helm template`. Start at `parse
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.documents import (
     LocatedObject,
     ObjectParser,
@@ -29,8 +28,7 @@ from foretell.kubernetes.diff.options import ManifestInput
 from foretell.text.nested import describe_type
 
 
-@dataclass(frozen=True, slots=True)
-class RawRender:
+class RawRender(Frozen):
     """The output of a renderer. `source` names it in messages."""
 
     content: ManifestInput
@@ -38,8 +36,7 @@ class RawRender:
     default_namespace: str
 
 
-@dataclass(frozen=True, slots=True)
-class Manifest:
+class Manifest(Frozen):
     """One object. Never change `value` in place: equal documents share it."""
 
     identity: Identity
@@ -52,8 +49,7 @@ class Manifest:
         return bool(self.identity.namespace) and not self.value["metadata"].get("namespace")
 
 
-@dataclass(frozen=True, slots=True)
-class ParsedRender:
+class ParsedRender(Frozen):
     """The objects of one render, in order, except that hooks and `generateName` objects are last.
 
     If an object is defined several times, `manifests` has the last definition and `overridden` has

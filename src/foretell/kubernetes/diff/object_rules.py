@@ -6,10 +6,9 @@ each tool's annotations to the same `ObjectRules`, which effects.py evaluates.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
 from foretell.kubernetes.diff.releases import CrdPolicy, DeployerRules, DeployTool
 from foretell.text.nested import get_map
@@ -20,8 +19,7 @@ _SYNC_OPTIONS = "argocd.argoproj.io/sync-options"
 _KEEP = "resource-policy: keep"
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectRules:
+class ObjectRules(Frozen):
     """The rules for one object.
 
     A string is "" if the rule is off, and otherwise the explanation that reports show.
@@ -178,8 +176,7 @@ def _find_marker(manifest: KubeObject, prefix: str, key: str, value: str) -> str
     return ""
 
 
-@dataclass(frozen=True, slots=True)
-class _SyncOptions:
+class _SyncOptions(Frozen):
     """Argo CD's sync options, such as `Prune=false`."""
 
     of_object: Sequence[str]

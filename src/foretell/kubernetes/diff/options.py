@@ -1,10 +1,12 @@
 """The options for comparing the current manifests with the proposed ones."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any
 
+from msgspec import field
+
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.secrets.names import DEFAULT_NAMES, SecretNames
 
@@ -12,8 +14,7 @@ ManifestInput = str | bytes | Sequence[tuple[str | bytes, str]]
 """One YAML stream, or several as (text, name), such as the files of a directory."""
 
 
-@dataclass(frozen=True, slots=True)
-class IgnoreRule:
+class IgnoreRule(Frozen):
     """Fields whose differences don't count as changes.
 
     Attributes:
@@ -41,8 +42,7 @@ class IgnoreRule:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class CompareOptions:
+class CompareOptions(Frozen):
     """Options for `compare`.
 
     Attributes:
@@ -73,7 +73,7 @@ class CompareOptions:
     proposed_second_render: ManifestInput | None = None
     current_variants: str = ""
     proposed_variants: str = ""
-    parsed: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    parsed: NoRepr[Mapping[str, Any]] = field(default_factory=dict)
     live: bool = False
     context: int = 3
     without_context: frozenset[str] = frozenset()

@@ -14,8 +14,8 @@ Each rule uses dictionary lookups, so the time grows almost linearly with the nu
 import re
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Set
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import (
     KUSTOMIZE_HASH,
     Identity,
@@ -48,8 +48,7 @@ _MIN_RENAME_SIMILARITY = 0.6
 _LinesByIdentity = dict[Identity, Lines]
 
 
-@dataclass(frozen=True, slots=True)
-class Pair:
+class Pair(Frozen):
     """The old and new version of an object. `old` or `new` is None if it doesn't exist.
 
     Kubernetes can't rename an object, so a rename from `a` to `b` is a deletion and an addition:

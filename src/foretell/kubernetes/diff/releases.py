@@ -15,10 +15,12 @@ them. For example, a Kustomization with `prune: false` becomes:
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Literal
 
+from msgspec import field
+
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.identity import Identity, ObjectKey
 
@@ -49,8 +51,7 @@ class CrdPolicy(StrEnum):
     CREATE_REPLACE = "CreateReplace"
 
 
-@dataclass(frozen=True, slots=True)
-class IgnoredFields:
+class IgnoredFields(Frozen):
     """An entry of Argo CD's `ignoreDifferences`, or of a Flux Kustomization's `ignore`.
 
     Attributes:
@@ -67,8 +68,7 @@ class IgnoredFields:
     annotations: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class DeployerRules:
+class DeployerRules(Frozen):
     """The settings of a deployer. The defaults describe `helm upgrade --install`.
 
     The rules from `suspension` to `force` are off if they are "". Otherwise, they hold the
@@ -132,8 +132,7 @@ HELM = DeployerRules()
 APPLY = DeployerRules(DeployTool.APPLY)
 
 
-@dataclass(frozen=True, slots=True)
-class ReleaseObjects:
+class ReleaseObjects(Frozen):
     """A deployer with its objects at one revision. It needn't be a Helm release.
 
     Attributes:
@@ -156,12 +155,12 @@ class ReleaseObjects:
     """
 
     deployer_rules: DeployerRules
-    text: str = field(default="", repr=False)
-    crds_directory: str = field(default="", repr=False)
+    text: NoRepr[str] = ""
+    crds_directory: NoRepr[str] = ""
     namespace: str = ""
     helm_release: tuple[str, str] | None = None
     deployer: ObjectKey | None = None
-    members: tuple[Identity, ...] | None = field(default=None, repr=False)
+    members: NoRepr[tuple[Identity, ...] | None] = None
     storage_namespace: str = ""
     chart: ChartVersion = _NO_CHART
     charts: tuple[ChartVersion, ...] = ()

@@ -10,8 +10,8 @@ objects whose comparison is uncertain, and the definitions that policy rules mus
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.hidden_changes import find_hidden_change
 from foretell.kubernetes.diff.identity import Identity, KubeObject, Objects
 from foretell.kubernetes.diff.live import select_applied_objects, warn_about_untracked_fields
@@ -25,8 +25,7 @@ from foretell.secrets.masking import Secrets
 from foretell.text.nested import format_path, is_equal
 
 
-@dataclass(frozen=True, slots=True)
-class PreparedObjects:
+class PreparedObjects(Frozen):
     """The objects of both revisions. They aren't masked yet.
 
     Attributes:
@@ -52,8 +51,7 @@ class PreparedObjects:
     implicit_namespaces: frozenset[Identity]
 
 
-@dataclass(frozen=True, slots=True)
-class _RenderedRevision:
+class _RenderedRevision(Frozen):
     """The base or the head, before its renders are merged.
 
     Attributes:

@@ -8,9 +8,9 @@ Callers identify objects by sortable keys. If two matches are equally good, the 
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import TypeVar
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import RANDOM, Identity, KubeObject, read_hook_phases
 from foretell.kubernetes.diff.manifests import Manifest
 from foretell.text.yaml import dump
@@ -94,8 +94,7 @@ def extract_indented_lines(text: str) -> Lines:
 # Objects with random or duplicate names, which are paired even if they are dissimilar
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectContent:
+class ObjectContent(Frozen):
     """An object without its name.
 
     Attributes:

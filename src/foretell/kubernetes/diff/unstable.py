@@ -13,8 +13,8 @@ Start at `find_unstable_values`. `random_text.py` decides how much of a string i
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import (
     RANDOM,
     GroupKind,
@@ -49,8 +49,7 @@ _KINDS_WITH_POD_TEMPLATE: frozenset[GroupKind] = frozenset(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class UnstableValues:
+class UnstableValues(Frozen):
     """The differences between two renders of the same revision.
 
     Attributes:

@@ -16,10 +16,9 @@ pkg/kube/client.go (Helm 3.19.0). Hooks use server-side apply in pkg/action/hook
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from enum import Enum, auto
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.helm_objects import (
     CRD_KIND,
     HelmDocument,
@@ -41,8 +40,7 @@ class MoveOutcome(Enum):
     UPDATED_BY_HOOK = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class ReleaseMoves:
+class ReleaseMoves(Frozen):
     """The objects that an upgrade turns from managed into unmanaged, or the reverse.
 
     Attributes:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import InvalidRequest, NotFound
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff import CompareOptions, Comparison, compare
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.kubernetes.file_diff.sides import STDIN, DiffSide, read_revision, read_side
@@ -24,16 +24,14 @@ from foretell.system.toolchain import Toolchain
 from foretell.system.tree import find_work_tree
 
 
-@dataclass(frozen=True, slots=True)
-class TwoPaths:
+class TwoPaths(Frozen):
     """Two files or directories. One of them can be `STDIN`."""
 
     before: str
     after: str
 
 
-@dataclass(frozen=True, slots=True)
-class TwoRevisions:
+class TwoRevisions(Frozen):
     """One file or directory at two git revisions."""
 
     path: str
@@ -60,8 +58,7 @@ class DiffRequest:
     validates: bool
 
 
-@dataclass(frozen=True, slots=True)
-class FileDiff:
+class FileDiff(Frozen):
     """The result of a comparison, with display names for its sides."""
 
     report: TargetReport

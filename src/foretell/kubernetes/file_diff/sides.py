@@ -7,11 +7,11 @@ import codecs
 import os
 import sys
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
 from foretell.errors import InvalidRequest, NotFound
+from foretell.frozen import Frozen
 from foretell.secrets.masking import mask_credentials
 from foretell.system.git import Checkouts
 from foretell.system.tree import WORKTREE, find_work_tree, remove_read_only, safe_join
@@ -28,8 +28,7 @@ _BOMS = (codecs.BOM_UTF8, codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE, codecs.BOM_U
          codecs.BOM_UTF16_BE)  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
-class DiffSide:
+class DiffSide(Frozen):
     """One side of a comparison. `files` are (content, name) pairs. Names appear in messages."""
 
     name: str
@@ -74,8 +73,7 @@ def _read_in_checkout(tree: Path, relative_path: str, revision: str) -> DiffSide
     return _read_file_or_directory(path, relative_path, checkout)
 
 
-@dataclass(frozen=True, slots=True)
-class _Checkout:
+class _Checkout(Frozen):
     """A git checkout. `name_suffix`, such as ` at main`, follows file names in messages."""
 
     tree: Path

@@ -16,6 +16,7 @@ from enum import Enum, auto
 from functools import cached_property
 from typing import NamedTuple, Self
 
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.identity import (
     CLUSTER_SCOPED,
     GENERATED_SUFFIX,
@@ -90,8 +91,7 @@ class ComparedApplication:
         return by_member
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterInput:
+class ClusterInput(Frozen):
     """Everything that a plan has rendered for one cluster.
 
     Attributes:
@@ -110,14 +110,14 @@ class ClusterInput:
 
     applications: Sequence[ComparedApplication]
     settings: CompareSettings = COMPARE_ALL
-    related_objects: Sequence[KubeObject] = field(default=(), repr=False)
+    related_objects: NoRepr[Sequence[KubeObject]] = ()
     has_render_problems: bool = False
     lacks_related_sources: bool = False
     kube_version: str = ""
     placeholders: frozenset[str] = frozenset()
     rendered_deployers: Collection[ObjectKey | None] = ()
-    argo_objects: Sequence[KubeObject] = field(default=(), repr=False)
-    catalog_crds: Sequence[KubeObject] = field(default=(), repr=False)
+    argo_objects: NoRepr[Sequence[KubeObject]] = ()
+    catalog_crds: NoRepr[Sequence[KubeObject]] = ()
 
 
 class Address(NamedTuple):
@@ -316,8 +316,7 @@ class ClusterState:
         ]
 
 
-@dataclass(frozen=True, slots=True)
-class RawFinding:
+class RawFinding(Frozen):
     """A finding that isn't masked yet. `table.py` turns it into a `Finding`.
 
     Attributes:

@@ -8,12 +8,11 @@ The functions passed to it must be at module level, with picklable arguments and
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
 
-from msgspec import structs
+from msgspec import field, structs
 
 from foretell.errors import InvalidRequest, Unavailable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.transition import Transition
@@ -34,8 +33,7 @@ from foretell.system.tool_log import explain_tools
 _MAX_SCHEMAS = 50
 
 
-@dataclass(frozen=True, slots=True)
-class Review:
+class Review(Frozen):
     """The result of checking one cluster.
 
     Attributes:

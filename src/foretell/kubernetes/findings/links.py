@@ -13,12 +13,11 @@ cert-manager, External Secrets, KEDA, MetalLB and Traefik.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from itertools import zip_longest
 from typing import Any, NamedTuple
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.identity import GroupKind, KubeObject
 from foretell.kubernetes.findings.cluster import Address, ClusterObject
 from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved, list_containers
@@ -45,8 +44,7 @@ class LinkVerb(StrEnum):
     GETS_DNS_NAMES_FROM = "gets its DNS names from"
 
 
-@dataclass(frozen=True, slots=True)
-class Link:
+class Link(Frozen):
     """A reference to the object `target`, or to one part of it.
 
     Attributes:

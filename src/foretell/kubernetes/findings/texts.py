@@ -6,11 +6,11 @@ import re
 import tomllib
 import warnings
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import StrEnum
 
 import yaml
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.findings.cluster import RawFinding
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
@@ -41,8 +41,7 @@ _STRICT_LANGUAGES = (_Language.YAML, _Language.TOML)
 """The others get a note: applications may accept comments in JSON, or run a newer Python."""
 
 
-@dataclass(frozen=True, slots=True)
-class _ParseFailure:
+class _ParseFailure(Frozen):
     """A syntax error, without the parser's message, which may quote a secret."""
 
     line_number: str | None

@@ -6,9 +6,9 @@ the cluster. It's still in `Transition.head`, so no check reports the pods that 
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from functools import cached_property
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.findings.cluster import (
     ClusterInput,
@@ -22,8 +22,7 @@ from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectChange:
+class ObjectChange(Frozen):
     """The change of one object.
 
     Attributes:

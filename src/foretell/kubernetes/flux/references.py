@@ -9,13 +9,12 @@ instead.
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from itertools import product
 from pathlib import PurePosixPath
 from typing import Any, Self
 
 from foretell.errors import ForetellError
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.flux.resolver import (
     BOOTSTRAP_REPOSITORY,
     ReferenceResolver,
@@ -52,8 +51,7 @@ def can_be_referenced(candidate: RenderedObject) -> bool:
     return is_data or candidate.group.startswith("source.")
 
 
-@dataclass(frozen=True, slots=True)
-class FluxReference:
+class FluxReference(Frozen):
     """Identifies an object that a Flux object in the same cluster refers to."""
 
     cluster: str

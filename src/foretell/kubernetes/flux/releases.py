@@ -4,10 +4,9 @@ Upstream describes the fields in docs/spec/v2/helmreleases.md (helm-controller 1
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.releases import CrdPolicy
 from foretell.kubernetes.flux.deployer import read_crd_policies, read_release_name
 from foretell.kubernetes.flux.fields import read_spec
@@ -19,8 +18,7 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, RemoteChart
 
 
-@dataclass(frozen=True, slots=True)
-class _ChartSource:
+class _ChartSource(Frozen):
     """The chart of a HelmRelease.
 
     Attributes:

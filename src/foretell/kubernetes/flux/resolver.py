@@ -9,11 +9,10 @@ Follows docs/spec/v1/gitrepositories.md (source-controller 1.10.3).
 
 import posixpath
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from typing import Self
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.flux.fields import read_spec
 from foretell.kubernetes.helm.config import OciChoice
 from foretell.kubernetes.sources.fields import Fields
@@ -28,11 +27,10 @@ _PLANNED_REPOSITORY_SPEC = Fields({})
 _MAX_INCLUDES = 20
 
 
-@dataclass(frozen=True, slots=True)
-class ReferenceResolver:
+class ReferenceResolver(Frozen):
     """Finds the objects that an object in `namespace` refers to."""
 
-    objects: Sequence[RenderedObject] = field(repr=False)
+    objects: NoRepr[Sequence[RenderedObject]]
     namespace: str
 
     def enter(self, reference: Fields) -> Self:

@@ -15,6 +15,7 @@ from enum import Enum, auto
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import Frozen
 from foretell.kubernetes.flux.data import UNREADABLE_PREFIX, ObjectData, read_data
 from foretell.kubernetes.flux.resolver import ReferenceResolver
 from foretell.kubernetes.helm.values import check_value_count, merge_values
@@ -51,8 +52,7 @@ class _EntryType(Enum):
     VALUES_FILE = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class _Entry:
+class _Entry(Frozen):
     """An entry of `valuesFrom`, with the ConfigMap or Secret that it names."""
 
     reference: Fields

@@ -9,14 +9,13 @@ both sides of a plan. `ComparisonMode` defines where the sides come from:
 
 from abc import abstractmethod
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import TypeVar
 
 from pydantic import BaseModel
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
@@ -55,8 +54,7 @@ _MAX_FINDERS = 4
 """A worker plans only a few commits at a time."""
 
 
-@dataclass(frozen=True, slots=True)
-class OpenSide:
+class OpenSide(Frozen):
     """One side whose files are checked out.
 
     Attributes:

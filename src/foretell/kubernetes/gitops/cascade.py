@@ -18,9 +18,8 @@ these fields of each deployer's `ReleaseObjects` (ADR 27), each with a reason fo
 """
 
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.deployer_changes import DeployerChange, pair_deployers
@@ -45,8 +44,7 @@ Longer chains aren't followed.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Cascade:
+class Cascade(Frozen):
     """The effects of a change on all deployers of a target.
 
     Attributes:
@@ -65,8 +63,7 @@ class Cascade:
     installs: frozenset[DeployerKey]
 
 
-@dataclass(frozen=True, slots=True)
-class _ChangedInput:
+class _ChangedInput(Frozen):
     """A change of a deployer's manifest, of its files, or of an object that it refers to.
 
     Attributes:

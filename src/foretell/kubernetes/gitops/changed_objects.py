@@ -8,8 +8,8 @@ takes its objects with it.
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope, find_scope
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction, decide_effect
@@ -31,8 +31,7 @@ from foretell.text.nested import is_equal
 _ObjectKey = tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class CascadeState:
+class CascadeState(Frozen):
     """The predictions so far. `deleted_scopes` is by cluster."""
 
     deployers: Mapping[DeployerKey, DeployerChange]

@@ -7,10 +7,10 @@ deleted. So they're left out, and a diagnostic makes the result Unknown.
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, ObjectKey
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.problem_changes import (
@@ -25,8 +25,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 
 
-@dataclass(frozen=True, slots=True)
-class LeftOut:
+class LeftOut(Frozen):
     """The incomparable objects of each revision."""
 
     base: frozenset[RenderedObject] = frozenset()

@@ -10,7 +10,9 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, Self
 
-from foretell.frozen import replace
+import msgspec
+
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.identity import ObjectKey, format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
@@ -90,8 +92,7 @@ class ObjectSource:
         return None
 
 
-@dataclass(frozen=True, slots=True)
-class Render:
+class Render(Frozen):
     """The output of one source in one revision. A skipped source has no objects.
 
     Attributes:
@@ -117,11 +118,11 @@ class Render:
     variants: Sequence[RenderedObject] = ()
     problems: tuple[RenderProblem, ...] = ()
     notes: tuple[Diagnostic, ...] = ()
-    values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
+    values: NoRepr[tuple[Mapping[str, Any], ...]] = ()
     charts: tuple[ChartVersion, ...] = ()
     remotes: frozenset[RemoteVersion] = frozenset()
     generators: tuple[str, ...] = ()
-    variable_sources: Mapping[str, str] = field(default_factory=dict)
+    variable_sources: Mapping[str, str] = msgspec.field(default_factory=dict)
     replaced_by: str = ""
     has_origins: bool = False
 

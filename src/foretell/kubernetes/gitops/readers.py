@@ -7,7 +7,6 @@ A deployer that can't be read gets a `RenderProblem` as its spec, so the others 
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 
 from foretell.errors import (
     AgentRejected,
@@ -16,7 +15,7 @@ from foretell.errors import (
     NotRenderable,
     VersionNotFound,
 )
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.diff.chart_updates import APIS_SUGGESTION
@@ -92,8 +91,7 @@ _RULE_READERS = {kind: read_rules for (_, kind), (_, read_rules) in _SUPPORTED.i
 """By kind alone, so the unsupported HelmRelease of `helm.fluxcd.io` gets Flux's rules too."""
 
 
-@dataclass(frozen=True, slots=True)
-class DeployerReading:
+class DeployerReading(Frozen):
     """The result of reading one deployer. `references` are the objects that it refers to."""
 
     spec: DeploySpec | RenderProblem

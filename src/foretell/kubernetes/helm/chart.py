@@ -1,10 +1,10 @@
 """Open a chart in a repository, and add its missing dependencies so that helm can render it."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.helm.dependencies import (
@@ -19,8 +19,7 @@ from foretell.system.isolation.sandbox import Isolation
 _ARCHIVE_SUFFIXES = (".tgz", ".tar.gz")
 
 
-@dataclass(frozen=True, slots=True)
-class Chart:
+class Chart(Frozen):
     """A chart with all its dependencies.
 
     Attributes:
@@ -42,8 +41,7 @@ class Chart:
     may_deploy_other_dependencies: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ChartLoader:
+class ChartLoader(Frozen):
     """Opens the charts of a checkout.
 
     The author of a pull request can name any host as a dependency in Chart.yaml. So on a server,

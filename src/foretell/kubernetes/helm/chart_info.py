@@ -4,11 +4,11 @@ import hashlib
 import os
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.chart_versions import ValuesFingerprint
 from foretell.kubernetes.helm.apis import list_asked_apis
 from foretell.kubernetes.helm.archives import ChartReader
@@ -33,8 +33,7 @@ from foretell.kubernetes.helm.values import list_repeated_keys
 from foretell.kubernetes.helm.version_ranges import EXACT_VERSION
 
 
-@dataclass(frozen=True, slots=True)
-class ChartInfo:
+class ChartInfo(Frozen):
     """The properties of a chart that Foretell reads from its files.
 
     Attributes:

@@ -2,11 +2,11 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from rapidfuzz.distance import OSA
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.chart_versions import ChartVersion, ClusterRead, UnreadValue
 from foretell.kubernetes.helm.cluster_queries import find_value_queries
 from foretell.kubernetes.helm.fingerprint import fingerprint_values
@@ -21,8 +21,7 @@ _MIN_TYPO_LENGTH = 5
 """A key of this length may differ from its suggestion by one edit, a shorter one only in case."""
 
 
-@dataclass(frozen=True, slots=True)
-class _CheckedValues:
+class _CheckedValues(Frozen):
     """The formatted `paths` of all values that were checked, and the `unread` ones among them."""
 
     paths: tuple[str, ...]

@@ -4,7 +4,6 @@ import re
 import signal
 import sys
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from foretell.errors import (
     ToolUnusable,
     Unavailable,
 )
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.system.isolation.process import (
     CompletedProcess,
     Limits,
@@ -47,8 +46,7 @@ for `*abc` and would miss `abc`, so this error text is replaced."""
 _VERSION = re.compile(r"v?(\d+)\.(\d+)\.(\d+\S*)")
 
 
-@dataclass(frozen=True, slots=True)
-class HelmBinary:
+class HelmBinary(Frozen):
     """An installed helm with its version, such as 4.3.1."""
 
     path: Path
@@ -85,8 +83,7 @@ async def inspect_helm(path: Path) -> HelmBinary:
     return HelmBinary(path, version[0].removeprefix("v"))
 
 
-@dataclass(frozen=True, slots=True)
-class HelmClient:
+class HelmClient(Frozen):
     """Runs helm commands in the scratch directory `directory`.
 
     `network` decides which hosts helm may connect to. If it's None, helm has no network access.
@@ -97,7 +94,7 @@ class HelmClient:
     directory: Path
     timeout: timedelta = RENDER_TIMEOUT
     network: Network | None = None
-    credentials: bytes | None = field(default=None, repr=False)
+    credentials: NoRepr[bytes | None] = None
 
     async def run(self, *arguments: str, stdin: bytes | None = None) -> CompletedProcess:
         """Run helm and return the result, whatever its exit status.

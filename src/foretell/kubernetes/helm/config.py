@@ -1,7 +1,6 @@
 """The configuration of the `helm` agent, and references to the remote charts that it can name."""
 
 import re
-from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -10,7 +9,7 @@ from pydantic import BaseModel, Field
 
 from foretell.engine.agent.config import ConfigReader
 from foretell.engine.agent.field_types import OneLine, UrlOrPathText, make_pattern_validator
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.validation import STRICT, Duration
 from foretell.model.evidence import RemoteVersion
 from foretell.text.urls import HTTP_SCHEMES, Url, UrlOrPath, parse_url_or_path
@@ -84,8 +83,7 @@ CONFIG: Final = ConfigReader(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class OciChoice:
+class OciChoice(Frozen):
     """Selects a tag and a layer in an OCI repository. Flux can override Helm's defaults.
 
     Attributes:
@@ -99,8 +97,7 @@ class OciChoice:
     media_type: str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip"
 
 
-@dataclass(frozen=True, slots=True)
-class ChartReference:
+class ChartReference(Frozen):
     """A chart to pull.
 
     For a chart repository, `url` is the repository's URL and `chart` is the chart's name. For an
@@ -130,8 +127,7 @@ class ChartReference:
         return RemoteVersion(str(url), version, follows)
 
 
-@dataclass(frozen=True, slots=True)
-class PulledChart:
+class PulledChart(Frozen):
     """An archive in the cache."""
 
     path: Path

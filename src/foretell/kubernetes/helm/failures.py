@@ -5,7 +5,8 @@ The formats are those of `cleanupParseError` and `cleanupExecError` in pkg/engin
 """
 
 import re
-from dataclasses import dataclass, field
+
+from foretell.frozen import Frozen, NoRepr
 
 _POSITION = re.compile(
     r'(?<![^\s(])[^/\s():"]++/(?P<file>[^\s():]*templates/[^\s():]++)(?::(?P<line>\d{1,6}))?'
@@ -16,8 +17,7 @@ _SYNTAX_ERROR = "parse error at ("
 _SCHEMA_ERROR = "values don't meet the specifications of the schema"
 
 
-@dataclass(frozen=True, slots=True)
-class TemplateFailure:
+class TemplateFailure(Frozen):
     """The details in an error message of helm.
 
     Attributes:
@@ -33,7 +33,7 @@ class TemplateFailure:
     nil_path: tuple[str, ...] = ()
     is_refusal: bool = False
     is_syntax_error: bool = False
-    schema_words: frozenset[str] = field(default=frozenset(), repr=False)
+    schema_words: NoRepr[frozenset[str]] = frozenset()
 
 
 def read_failure(message: str) -> TemplateFailure:

@@ -9,9 +9,9 @@ diff/chart_updates.py compares the fingerprints.
 import hashlib
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.chart_versions import ValuesFingerprint
 from foretell.kubernetes.helm.actions import remove_comments
 from foretell.kubernetes.helm.cluster_queries import find_queries, find_querying_helpers
@@ -39,8 +39,7 @@ _VERSION_KEY = re.compile(r"(?i)(?:version|tag|revision|digest|sha|sha256)\Z")
 _FULL_VERSION = re.compile(r"v?\d++\.\d++\.\d++(?:[-+@]\S*+)?", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True)
-class ChartFingerprint:
+class ChartFingerprint(Frozen):
     """Digests of a chart and its dependencies, without their values.
 
     Attributes:
@@ -56,8 +55,7 @@ class ChartFingerprint:
     cluster_queries: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class _ChartFile:
+class _ChartFile(Frozen):
     """A file of the chart or of a dependency, such as `charts/redis-1.2.3.tgz/templates/a.yaml`.
 
     Attributes:

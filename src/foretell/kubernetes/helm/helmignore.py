@@ -7,10 +7,10 @@ Go's `filepath.Match`, which this module translates to regular expressions.
 import os
 import re
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.text.patterns import make_matcher
 
 HELMIGNORE = ".helmignore"
@@ -34,8 +34,7 @@ _GO_SPACES = "".join(_PYTHON_SPACES - set("\x1c\x1d\x1e\x1f"))
 _WILDCARDS = {"*": "[^/]*", "?": "[^/]"}
 
 
-@dataclass(frozen=True, slots=True)
-class _Pattern:
+class _Pattern(Frozen):
     """A line of `.helmignore`."""
 
     matches_name: Callable[[str], bool]

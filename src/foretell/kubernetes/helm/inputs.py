@@ -5,11 +5,10 @@ to the repository's root, or None if the path leads out of the repository.
 """
 
 import posixpath
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helm.data_files import find_unused_data_files
 from foretell.kubernetes.helm.helmignore import HELMIGNORE, make_ignore_check
@@ -18,8 +17,7 @@ from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.system.reads import Reads
 
 
-@dataclass(frozen=True, slots=True)
-class _ChartScan:
+class _ChartScan(Frozen):
     has_remote_dependencies: bool
     unused_data_files: frozenset[str]
 

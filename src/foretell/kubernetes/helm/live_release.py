@@ -2,13 +2,12 @@
 
 import json
 import tempfile
-from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected, AgentUnavailable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.helm.client import MAKE_RELATIVE, HelmBinary, HelmClient, format_helm_error
 from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.values import parse_single_map
@@ -23,15 +22,14 @@ _PERMANENT_ERRORS = ("unauthorized", "forbidden", "invalid configuration", "x509
 """Parts of helm's messages for errors that a retry doesn't fix."""
 
 
-@dataclass(frozen=True, slots=True)
-class LiveRelease:
+class LiveRelease(Frozen):
     """Manifests, hooks and values of the deployed revision.
 
     `note` is a warning if the latest revision isn't deployed, for example because it failed.
     """
 
-    text: str = field(repr=False)
-    values: dict[str, Any] = field(repr=False)
+    text: NoRepr[str]
+    values: NoRepr[dict[str, Any]]
     note: str = ""
 
 

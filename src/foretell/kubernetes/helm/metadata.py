@@ -9,10 +9,10 @@ pkg/chart/loader/load.go (Helm 3.19.0), which applies requirements.yaml over Cha
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import Frozen
 from foretell.kubernetes.helm.values import MAX_VALUES_BYTES, check_value_count
 from foretell.kubernetes.helm.version_ranges import is_in_range
 from foretell.text.nested import get_map, get_maps
@@ -34,8 +34,7 @@ Definitions = Mapping[str, Mapping[str, Any]]
 """Each parsed Chart.yaml by its directory: "" for the chart, `charts/redis/` for a dependency."""
 
 
-@dataclass(frozen=True, slots=True)
-class Dependency:
+class Dependency(Frozen):
     """An entry of `dependencies` in Chart.yaml.
 
     `version` comes from Chart.lock. If that file is missing or out of date, `version` comes from

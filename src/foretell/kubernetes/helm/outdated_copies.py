@@ -10,11 +10,11 @@ import functools
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.kubernetes.helm.archives import ChartReader, read_chart_files
 from foretell.kubernetes.helm.dependencies import find_local_chart
 from foretell.kubernetes.helm.helmignore import list_chart_files
@@ -31,8 +31,7 @@ from foretell.text.yaml.scalar import Scalar, format_json_key
 _CHANGED_BY_PACKING = re.compile(r"(?:Chart|requirements)\.(?:yaml|lock)|charts/.*")
 
 
-@dataclass(frozen=True, slots=True)
-class _ChartContent:
+class _ChartContent(Frozen):
     """The parts of a chart that are equal in its directory and in its packed copy."""
 
     name: str

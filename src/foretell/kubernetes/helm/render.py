@@ -15,13 +15,12 @@ import tarfile
 import tempfile
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from pathlib import Path
 
 from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.diff.source_comments import correct_source_comments, split_crds_directory
 from foretell.kubernetes.helm.apis import APIS_NOTE
 from foretell.kubernetes.helm.client import (
@@ -73,17 +72,15 @@ class ChartError(RendererError):
     failure = TemplateFailure()
 
 
-@dataclass(frozen=True, slots=True)
-class HelmOutput:
+class HelmOutput(Frozen):
     """The output of helm. `second_render` is set if the chart may render random values."""
 
-    text: str = field(repr=False)
-    second_render: str | None = field(default=None, repr=False)
+    text: NoRepr[str]
+    second_render: NoRepr[str | None] = None
     notes: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class _Run:
+class _Run(Frozen):
     """What one helm process renders. `revision` is the number for `.Release.Revision`."""
 
     binary: HelmBinary

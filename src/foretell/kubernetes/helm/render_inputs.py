@@ -2,11 +2,11 @@
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.helm.apis import list_built_in_apis
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.client import RENDER_TIMEOUT, HelmBinary
@@ -30,8 +30,7 @@ _RELEASE_STATE_IN_VALUE = re.compile(r"(?:IsUpgrade|IsInstall|\.Revision)\b")
 """Matches a value for `tpl` such as `job-{{ .Release.Revision }}`, but not the word "Revision"."""
 
 
-@dataclass(frozen=True, slots=True)
-class HelmInputs:
+class HelmInputs(Frozen):
     """Everything that a render depends on. A field that affects the output belongs in `digest`.
 
     Attributes:
@@ -47,7 +46,7 @@ class HelmInputs:
     namespace: str
     kube_version: str | None
     api_versions: tuple[str, ...]
-    values: dict[str, Any] = field(repr=False)
+    values: NoRepr[dict[str, Any]]
     timeout: timedelta = RENDER_TIMEOUT
     skips_schema_validation: bool = False
     is_upgrade: bool = False
@@ -111,11 +110,10 @@ class HelmInputs:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class ValuesFile:
+class ValuesFile(Frozen):
     """One layer of values. `repeated_keys` has (file name, path) for each duplicate key."""
 
-    values: dict[str, Any] = field(repr=False)
+    values: NoRepr[dict[str, Any]]
     repeated_keys: tuple[tuple[str, str], ...] = ()
 
 

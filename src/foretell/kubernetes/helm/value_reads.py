@@ -12,9 +12,9 @@ import posixpath
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import NamedTuple
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.helm.metadata import Definitions, find_chart_directory
 from foretell.text.nested import find_strings, get_maps
 
@@ -26,8 +26,7 @@ _PLAIN_CONDITION = re.compile(rb"if [$.\w ]{1,200}+-?\}\}")
 """An `if` without strings, pipes or parentheses, which is assumed not to look into a map."""
 
 
-@dataclass(frozen=True, slots=True)
-class ValueReads:
+class ValueReads(Frozen):
     """The paths that a chart and its dependencies read, as the chart's user writes them.
 
     Attributes:

@@ -14,10 +14,10 @@ Throughout, `paths` are the values to look for, and `name` is a template's path 
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import product
 from typing import Any
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.chart_versions import ValueDependency
 from foretell.kubernetes.helm.actions import ACTION, remove_comments, separate_strings
 from foretell.kubernetes.helm.archives import read_loaded_files
@@ -56,8 +56,7 @@ _MANIFEST_TEMPLATE = re.compile(r"(?:^|/)templates/(?:.*/)?(?!_|NOTES\.txt\Z)[^/
 """Matches `templates/a.yaml`, but not `templates/_helpers.tpl`, which renders no objects."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Use:
+class _Use(Frozen):
     """One `{{ … }}` action that reads some of the values."""
 
     action: bytes

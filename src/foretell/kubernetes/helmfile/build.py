@@ -16,9 +16,10 @@ import tempfile
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from copy import deepcopy
-from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
+
+from msgspec import field
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import (
@@ -28,7 +29,7 @@ from foretell.errors import (
     NotRenderable,
     Unavailable,
 )
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helmfile.command import BuildCommand, find_binary
@@ -90,8 +91,7 @@ _MAX_ERROR_LENGTH = 1000
 _MAX_EDITED_BYTES = 1024**2
 
 
-@dataclass(frozen=True, slots=True)
-class Build:
+class Build(Frozen):
     """The result of `helmfile build`. Paths are relative to the repository.
 
     Attributes:
@@ -107,7 +107,7 @@ class Build:
 
     states: Sequence[State] = ()
     opened: frozenset[str] = frozenset()
-    edited: Mapping[str, EditedFile] = field(default_factory=dict, repr=False)
+    edited: NoRepr[Mapping[str, EditedFile]] = field(default_factory=dict)
     failure: str | None = None
     is_error: bool = False
     has_hidden_variable: bool = False
@@ -124,8 +124,7 @@ class Build:
         return bool(self.opened) and not self.features
 
 
-@dataclass(frozen=True, slots=True)
-class _CheckoutCopy:
+class _CheckoutCopy(Frozen):
     """An edited checkout. Paths are relative to `root`, which is "" among the `directories`.
 
     Attributes:
@@ -134,11 +133,10 @@ class _CheckoutCopy:
 
     root: Path
     directories: Sequence[str]
-    edited: Mapping[str, EditedFile] = field(repr=False)
+    edited: NoRepr[Mapping[str, EditedFile]]
 
 
-@dataclass(frozen=True, slots=True)
-class _Runs:
+class _Runs(Frozen):
     """The plain run, and the one with embedded values. If the first one fails, it's also `last`."""
 
     command: BuildCommand

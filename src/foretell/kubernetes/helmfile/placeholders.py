@@ -12,8 +12,8 @@ The template functions are Sprig's, and those of `createFuncMap` in pkg/tmpl (he
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
 
 SECRET = f"{PLACEHOLDER_PREFIX}secret"
@@ -95,8 +95,7 @@ _LISTS = re.compile(rf"(?m)^( ++){_LIST}(?:((?>\n\1\w++: \w.*+)*+)\n\1{_LIST})?"
 _ITEM = re.compile(r"\n *+- ")
 
 
-@dataclass(frozen=True, slots=True)
-class EditedFile:
+class EditedFile(Frozen):
     """A file's new text, and what a plan can't evaluate in it.
 
     Attributes:

@@ -1,10 +1,11 @@
 """The releases that one environment of a helmfile has in one revision."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import Any, Self
 
-from foretell.frozen import replace
+from msgspec import field
+
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
 from foretell.kubernetes.sources.objects import RenderedObject
@@ -17,8 +18,7 @@ NO_RELEASE = RenderProblem(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class UnevaluatedStep:
+class UnevaluatedStep(Frozen):
     """A step of the real deployment that a plan can't evaluate, such as a hook.
 
     Attributes:
@@ -30,8 +30,7 @@ class UnevaluatedStep:
     paths: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class HelmfileRelease:
+class HelmfileRelease(Frozen):
     """A release that helmfile installs or uninstalls.
 
     Attributes:
@@ -44,7 +43,7 @@ class HelmfileRelease:
     kube_context: str
     deployer_rules: DeployerRules
     spec: DeploySpec | UnevaluatedStep | None = None
-    settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    settings: NoRepr[Mapping[str, Any]] = field(default_factory=dict)
     unevaluated_steps: tuple[UnevaluatedStep, ...] = ()
 
     @property
@@ -68,8 +67,7 @@ class HelmfileRelease:
         return replace(self, deployer_rules=deployer_rules, unevaluated_steps=())
 
 
-@dataclass(frozen=True, slots=True)
-class ReleaseSet:
+class ReleaseSet(Frozen):
     """The result of evaluating a helmfile.
 
     Attributes:
@@ -86,5 +84,5 @@ class ReleaseSet:
     opened: frozenset[str] = frozenset()
     features: frozenset[str] = frozenset()
     failure: RenderProblem | None = None
-    hidden_uses: frozenset[str] = field(default=frozenset(), repr=False)
+    hidden_uses: NoRepr[frozenset[str]] = frozenset()
     is_version_0: bool = False

@@ -5,9 +5,8 @@ Like any source, it's reported only if its settings or its files change.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide
 from foretell.kubernetes.gitops.pairs import ObjectSource
@@ -27,8 +26,7 @@ from foretell.system.reads import Reads
 from foretell.text.wording import join_names
 
 
-@dataclass(frozen=True, slots=True)
-class HelmfileSources:
+class HelmfileSources(Frozen):
     """The sources of one revision.
 
     Attributes:

@@ -12,12 +12,11 @@ import os
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.releases import HELM, DeployerRules
 from foretell.kubernetes.gitops.readers import make_problem
 from foretell.kubernetes.helm.config import split_oci_tag
@@ -128,8 +127,7 @@ def read_releases(
     )
 
 
-@dataclass(frozen=True, slots=True)
-class _Translator:
+class _Translator(Frozen):
     """Translates the releases of one state.
 
     Attributes:

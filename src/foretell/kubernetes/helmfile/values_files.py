@@ -19,11 +19,11 @@ import os
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
+from foretell.frozen import Frozen
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
@@ -53,16 +53,14 @@ _WRAPPER = """\
 use the same file, and must get its real values."""
 
 
-@dataclass(frozen=True, slots=True)
-class State:
+class State(Frozen):
     """One helmfile, with its bases merged and its templates evaluated."""
 
     file: str
     fields: Fields
 
 
-@dataclass(frozen=True, slots=True)
-class UnreadableValues:
+class UnreadableValues(Frozen):
     """Why a release's values can't be read, their `files`, and a `digest` of their content."""
 
     error: NotRenderable | InvalidRequest

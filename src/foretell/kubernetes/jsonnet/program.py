@@ -9,10 +9,10 @@ import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from pathlib import Path
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.jsonnet import tanka
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
 from foretell.kubernetes.sources.directories import RepositoryReader
@@ -33,8 +33,7 @@ Mistakes are safe: a match in a comment only adds an input, and a missed import 
 _RELATIVE_PATH = re.compile(r"""["'](\.\.?/[^"'\s]{1,1000})["']""")
 
 
-@dataclass(frozen=True, slots=True)
-class JsonnetProgram:
+class JsonnetProgram(Frozen):
     """The input of one evaluation. Paths are relative to `root`.
 
     Attributes:
@@ -51,7 +50,7 @@ class JsonnetProgram:
     root: Path
     file: str
     imports: Mapping[str, Mapping[str, str | None]]
-    variables: Sequence[JsonnetVariable] = field(repr=False)
+    variables: NoRepr[Sequence[JsonnetVariable]]
     tanka_project: tanka.TankaProject | None
     missing_import_hint: str | None
 

@@ -1,22 +1,19 @@
 """Describe a Jsonnet file to render."""
 
-from dataclasses import dataclass, field
-
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.sources.specs import GitPath
 
 
-@dataclass(frozen=True, slots=True)
-class JsonnetVariable:
+class JsonnetVariable(Frozen):
     """An external variable, or an argument of the top-level function. Its value is text or code."""
 
     name: str
-    value: str = field(repr=False)
+    value: NoRepr[str]
     is_code: bool = False
     is_argument: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class JsonnetSource:
+class JsonnetSource(Frozen):
     """A Jsonnet file, and the options to evaluate it with.
 
     Attributes:

@@ -15,11 +15,11 @@ The upstream functions named below are those of Tanka 0.38.0.
 import json
 import posixpath
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any, NamedTuple
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import Frozen
 from foretell.kubernetes.jsonnet.source import JsonnetVariable
 from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
@@ -50,8 +50,7 @@ class JsonnetObject(NamedTuple):
     cluster: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class TankaProject:
+class TankaProject(Frozen):
     """The project around one entry point. Paths are relative to the repository, whose root is "".
 
     Attributes:

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.kustomize.deployer_patches import DeployerPatches
 from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -22,8 +22,7 @@ ROOT_DIRECTORY = "k0"
 ROOT_FILE = f"{ROOT_DIRECTORY}/kustomization.yaml"
 
 
-@dataclass(frozen=True, slots=True)
-class BuildChart:
+class BuildChart(Frozen):
     """A chart whose output kustomize reads. Only an entry of `helmCharts` has `namespaces`."""
 
     release: Release

@@ -11,10 +11,9 @@ accept. Refusing a patch here is always safe: it only costs a run of kustomize.
 import re
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass, field
 
 from foretell.errors import ForetellError
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.specs import Directory
@@ -25,12 +24,11 @@ _NAME_KEYS = frozenset({"group", "version", "kind", "name", "namespace"})
 _SELECTOR_KEYS = frozenset({"labelSelector", "annotationSelector"})
 
 
-@dataclass(frozen=True, slots=True)
-class DeployerPatches:
+class DeployerPatches(Frozen):
     """The `kinds` that a deployer's patches select, and the kustomization.yaml without them."""
 
     kinds: frozenset[str]
-    unpatched: bytes = field(repr=False)
+    unpatched: NoRepr[bytes]
 
     def select_any(self, documents: Iterable[YamlDocument]) -> bool:
         """Return whether a patch may apply to one of the objects that the unpatched build has."""

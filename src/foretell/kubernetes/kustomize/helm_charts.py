@@ -7,11 +7,10 @@ kyaml's `merge2`, and we merge it as Helm merges values files.
 
 import posixpath
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.kustomize.kustomization import KustomizationDirectory
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import GitPath, Release, RemoteChart
@@ -24,8 +23,7 @@ _CASE_CHECKED_FIELDS = (
 )  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
-class ChartNamespaces:
+class ChartNamespaces(Frozen):
     """The `namespace` of a chart's kustomization, and that of the nearest one above it."""
 
     own: str

@@ -13,9 +13,9 @@ import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
+from foretell.frozen import Frozen, NoRepr
 from foretell.text.paths import join
 
 _COMMENT_LINE = re.compile(r"(?m)^[ \t]*+#.*+")
@@ -84,8 +84,7 @@ _OPTIONS_WITH_VALUE = frozenset(
 """The common ones of `helm upgrade` (Helm 3.19.0). Any other option is read as a switch."""
 
 
-@dataclass(frozen=True, slots=True)
-class HelmCommand:
+class HelmCommand(Frozen):
     """A helm command.
 
     Attributes:
@@ -96,7 +95,7 @@ class HelmCommand:
 
     release: str
     chart: str
-    options: Mapping[str, Sequence[str]] = field(repr=False)
+    options: NoRepr[Mapping[str, Sequence[str]]]
     may_be_test: bool = False
     is_in_task_file: bool = False
 

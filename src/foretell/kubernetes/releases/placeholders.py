@@ -12,10 +12,9 @@ and the head.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import Any
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.releases import HELM
 from foretell.kubernetes.helm.render import ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
@@ -38,8 +37,7 @@ from foretell.text.wording import join_names
 _MAX_PLACEHOLDERS = 100
 
 
-@dataclass(frozen=True, slots=True)
-class ChartRender:
+class ChartRender(Frozen):
     """The result of rendering a chart.
 
     Attributes:

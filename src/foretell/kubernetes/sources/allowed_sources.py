@@ -11,11 +11,10 @@ refused URL raises NotRenderable.
 """
 
 import re
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import NotRenderable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.remotes import (
@@ -35,8 +34,7 @@ from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_synt
 _NAME = r"\w[\w.-]*"
 
 
-@dataclass(frozen=True, slots=True)
-class AllowedChart:
+class AllowedChart(Frozen):
     """A chart that may be pulled. If it `is_listed`, this machine's credentials may be used."""
 
     reference: ChartReference

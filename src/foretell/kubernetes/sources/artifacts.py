@@ -14,11 +14,11 @@ import os
 import posixpath
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.sources.specs import Artifact
 from foretell.system.reads import Reads
@@ -131,8 +131,7 @@ def is_ignored_by_git(reads: Reads, path: str) -> bool:
     return False
 
 
-@dataclass(frozen=True, slots=True)
-class _Rule:
+class _Rule(Frozen):
     """A line in the syntax of `.gitignore`. The `globs` of `/apps/*.md` are "", `apps`, `*.md`."""
 
     globs: Sequence[str]

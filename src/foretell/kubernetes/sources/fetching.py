@@ -17,6 +17,7 @@ from typing import TypeVar
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, NotRenderable
+from foretell.frozen import Frozen
 from foretell.kubernetes.helm.cache import unpack_artifact
 from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
@@ -50,8 +51,7 @@ MAX_REMOTES = 50
 F = TypeVar("F", Path, bytes, PulledChart)
 
 
-@dataclass(frozen=True, slots=True)
-class _FailedFetch:
+class _FailedFetch(Frozen):
     message: str
 
 

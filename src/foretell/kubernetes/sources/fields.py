@@ -1,24 +1,23 @@
 """Read fields of YAML that no schema has checked."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.frozen import Frozen, NoRepr
 from foretell.text.yaml import load_plain_values
 
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
-class Fields:
+class Fields(Frozen):
     """Typed access to a YAML map.
 
     A missing field reads as an empty value, such as "" or False. A field of the wrong type raises
     AgentRejected. Error messages show `prefix`, such as `spec.source.`, before the key.
     """
 
-    value: Mapping[str, Any] = field(repr=False)
+    value: NoRepr[Mapping[str, Any]]
     prefix: str = ""
 
     @classmethod

@@ -8,11 +8,10 @@ hides a change. So where the exact files are unknown, this module records all *p
 import posixpath
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import TypeVar
 
 from foretell.errors import ForetellError, NotRenderable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.sources.artifacts import IGNORE_FILE
 from foretell.kubernetes.sources.includes import find_includes
@@ -25,8 +24,7 @@ from foretell.system.tree import list_entries
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
-class SourceInspector:
+class SourceInspector(Frozen):
     """Finds the inputs of the sources that `context` would render."""
 
     finder: InputFinder

@@ -9,11 +9,10 @@ fingerprint shows whether the pull request changes that document.
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from typing import Any
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.sources.objects import parse_objects
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem, UnreadableDeployers
 from foretell.model.digest import digest
@@ -25,8 +24,7 @@ _DOCUMENT_START = re.compile(r"(?m)^(?=---[ \t]*+$)")
 _MAX_MALFORMED_DOCUMENTS = 20
 
 
-@dataclass(frozen=True, slots=True)
-class SplitStream:
+class SplitStream(Frozen):
     """A YAML stream without its malformed documents.
 
     Attributes:
@@ -35,9 +33,9 @@ class SplitStream:
         values: One possible reading of the removed documents, so that their secrets can be masked.
     """
 
-    text: str = field(repr=False)
+    text: NoRepr[str]
     problems: tuple[RenderProblem, ...] = ()
-    values: tuple[dict[str, Any], ...] = field(default=(), repr=False)
+    values: NoRepr[tuple[dict[str, Any], ...]] = ()
 
 
 def split_off_malformed_documents(

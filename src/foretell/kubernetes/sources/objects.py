@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Self
 
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.identity import Identity, KubeObject, ObjectKey, format_title
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
@@ -49,8 +50,7 @@ class YamlDocument:
         return cls(dump(value), file, is_in_crds, value)
 
 
-@dataclass(frozen=True, slots=True)
-class RenderResult:
+class RenderResult(Frozen):
     """The output of one directory, Helm release or ApplicationSet.
 
     Attributes:
@@ -68,7 +68,7 @@ class RenderResult:
     documents: tuple[YamlDocument, ...] = ()
     second_render: tuple[YamlDocument, ...] | None = None
     problems: tuple[RenderProblem, ...] = ()
-    values: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
+    values: NoRepr[tuple[Mapping[str, Any], ...]] = ()
     generators: tuple[str, ...] = ()
     name_affixes: tuple[str, ...] = ()
     notes: tuple[Diagnostic, ...] = ()

@@ -24,6 +24,7 @@ from enum import StrEnum
 from typing import Any, Self
 
 from foretell.errors import ForetellError, NotRenderable
+from foretell.frozen import Frozen
 from foretell.kubernetes.sources.error_messages import strip_positions
 from foretell.reasons import Reason
 
@@ -65,8 +66,7 @@ class ValueOrigin(StrEnum):
     """There is none, so its name may be a typo."""
 
 
-@dataclass(frozen=True, slots=True)
-class MissingValue:
+class MissingValue(Frozen):
     """A Helm value that isn't in git got a placeholder. `path` is like `("image", "tag")`."""
 
     path: tuple[str, ...]
@@ -76,15 +76,13 @@ class MissingValue:
         return ".".join(self.path)
 
 
-@dataclass(frozen=True, slots=True)
-class MissingFile:
+class MissingFile(Frozen):
     """A Kustomize generator reads a file that isn't in git. `path` is its repository path."""
 
     path: str
 
 
-@dataclass(frozen=True, slots=True)
-class PlaceholderFailed:
+class PlaceholderFailed(Frozen):
     """The placeholder for a `MissingValue` didn't help, and no CI command sets that value.
 
     The chart has no objects then. This problem is recorded in addition to the `MissingValue`.

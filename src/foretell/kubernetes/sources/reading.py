@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.identity import (
     CLUSTER_SCOPED,
     GroupKind,
@@ -48,8 +48,7 @@ class SourceObjects:
     variable_sources: Mapping[str, str] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class _Substituted:
+class _Substituted(Frozen):
     """A document after variable substitution, with the placeholders left for hidden values."""
 
     document: YamlDocument

@@ -37,7 +37,7 @@ _MAX_SOURCES = 4000
 
 @dataclass(slots=True)
 class RenderContext(SourceFetcher):
-    """Renders the sources of one revision. Use `dataclasses.replace` to vary a setting.
+    """Renders the sources of one revision. Use `replace` to vary a setting.
 
     It inherits `root` (the checkout), `config`, `tools`, `_fetched` and more from `fetching.py`.
 

@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem
@@ -25,8 +25,7 @@ from foretell.text.yaml import LoadedDocument, load_plain_documents
 _KUSTOMIZE_ANNOTATIONS = ("config.kubernetes.io/", "config.k8s.io/")
 
 
-@dataclass(frozen=True, slots=True)
-class ManifestScan:
+class ManifestScan(Frozen):
     """The result of a scan.
 
     Attributes:

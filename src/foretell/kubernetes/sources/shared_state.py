@@ -3,9 +3,11 @@
 import asyncio
 import os
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from typing import Any, Protocol
 
+from msgspec import field
+
+from foretell.frozen import Frozen
 from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderResult
@@ -27,8 +29,7 @@ class _Renderer(Protocol):
     async def render(self, context: Any, source: SourceSpec) -> RenderResult: ...
 
 
-@dataclass(frozen=True, slots=True)
-class SharedRenderState:
+class SharedRenderState(Frozen):
     """State that lives as long as the agent, across clusters and plans.
 
     Attributes:

@@ -14,6 +14,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal, Protocol, Self
 
+import msgspec
+
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.releases import APPLY, DeployerRules
 from foretell.kubernetes.helm.config import ChartReference, OciChoice
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -27,15 +30,13 @@ MissingKey = Literal["default", "invalid", "zero", "error"]
 """The values of Go's `missingkey` option. "invalid" is the same as "default"."""
 
 
-@dataclass(frozen=True, slots=True)
-class RemoteFile:
+class RemoteFile(Frozen):
     """A file on a web server."""
 
-    url: str = field(repr=False)
+    url: NoRepr[str]
 
 
-@dataclass(frozen=True, slots=True)
-class Artifact:
+class Artifact(Frozen):
     """The settings of a Flux GitRepository that decide which files Flux sees.
 
     `includes` has pairs of a directory in the artifact and the path that is copied there.
@@ -47,14 +48,13 @@ class Artifact:
     has_submodules: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class RemoteChart:
+class RemoteChart(Frozen):
     """A chart in a chart repository, or a chart or other artifact in an OCI registry."""
 
-    url: str = field(repr=False)
+    url: NoRepr[str]
     name: str
     version: str
-    choice: OciChoice = field(default_factory=OciChoice)
+    choice: OciChoice = msgspec.field(default_factory=OciChoice)
 
     @classmethod
     def from_reference(cls, reference: ChartReference) -> Self:
@@ -66,8 +66,7 @@ class RemoteChart:
         return cls(url, name, reference.version)
 
 
-@dataclass(frozen=True, slots=True)
-class GitPath:
+class GitPath(Frozen):
     """A path in a git repository, or in an OCI artifact that is used in place of one.
 
     Attributes:
@@ -77,7 +76,7 @@ class GitPath:
     """
 
     path: str
-    url: str = field(default=PLANNED_REPOSITORY, repr=False)
+    url: NoRepr[str] = PLANNED_REPOSITORY
     revision: str = ""
     artifact: Artifact | None = None
     archive: RemoteChart | None = None
@@ -91,24 +90,21 @@ class SourceSpec(Protocol):
         """Where its files are."""
 
 
-@dataclass(frozen=True, slots=True)
-class Assignment:
+class Assignment(Frozen):
     """An argument of `helm --set` or `--set-string`. `source` names it in errors."""
 
-    text: str = field(repr=False)
+    text: NoRepr[str]
     source: str
     force_string: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class EncryptedValues:
+class EncryptedValues(Frozen):
     """A values file that SOPS has encrypted. A plan reads its keys, with placeholders as values."""
 
     file: GitPath
 
 
-@dataclass(frozen=True, slots=True)
-class Release:
+class Release(Frozen):
     """A Helm release.
 
     Attributes:
@@ -132,9 +128,7 @@ class Release:
     chart: GitPath | RemoteChart
     name: str
     namespace: str
-    values: tuple[GitPath | EncryptedValues | Mapping[str, Any], ...] = field(
-        default=(), repr=False
-    )
+    values: NoRepr[tuple[GitPath | EncryptedValues | Mapping[str, Any], ...]] = ()
     assignments: tuple[Assignment, ...] = ()
     default_values: tuple[str, ...] = ()
     ignores_missing_files: bool = False
@@ -142,11 +136,11 @@ class Release:
     includes_crds: bool = True
     skips_hooks: bool = False
     skips_tests: bool = True
-    post_renderers: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
+    post_renderers: NoRepr[tuple[Mapping[str, Any], ...]] = ()
     post_renders_hooks: bool = True
     goes_through_kustomize: bool = False
     is_marked_for_kustomize: bool = False
-    capabilities: Mapping[str, Any] = field(default_factory=dict)
+    capabilities: Mapping[str, Any] = msgspec.field(default_factory=dict)
     deployer_rules: DeployerRules = APPLY
     is_install: bool = False
     has_variants: bool = False
@@ -166,8 +160,7 @@ class Release:
         return [layer for layer in layers if isinstance(layer, GitPath)]
 
 
-@dataclass(frozen=True, slots=True)
-class Directory:
+class Directory(Frozen):
     """A directory to render: with kustomize if it has a kustomization, or else as plain manifests.
 
     Attributes:
@@ -178,15 +171,14 @@ class Directory:
     """
 
     location: GitPath
-    overrides: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    overrides: NoRepr[Mapping[str, Any]] = msgspec.field(default_factory=dict)
     needs_kustomization: bool = False
     exclude: tuple[str, ...] = ()
     ignores_missing_components: bool = False
-    capabilities: Mapping[str, Any] = field(default_factory=dict)
+    capabilities: Mapping[str, Any] = msgspec.field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class ArgoSource:
+class ArgoSource(Frozen):
     """One source of an Argo CD Application. Its files decide which tool renders it.
 
     Attributes:
@@ -200,20 +192,19 @@ class ArgoSource:
     """
 
     location: GitPath | RemoteChart
-    options: Mapping[str, Any] = field(repr=False)
+    options: NoRepr[Mapping[str, Any]]
     prefix: str
     application: str
     application_namespace: str
     project: str
     namespace: str
-    refs: Mapping[str, GitPath | RemoteChart] = field(default_factory=dict)
+    refs: Mapping[str, GitPath | RemoteChart] = msgspec.field(default_factory=dict)
     watched_paths: tuple[str, ...] = _EVERY_PATH
-    plugins: Mapping[str, Mapping[str, Any]] = field(default_factory=dict, repr=False)
-    plugin_variables: Mapping[str, str] = field(default_factory=dict)
+    plugins: NoRepr[Mapping[str, Mapping[str, Any]]] = msgspec.field(default_factory=dict)
+    plugin_variables: Mapping[str, str] = msgspec.field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class ArgoCluster:
+class ArgoCluster(Frozen):
     """A cluster that Argo CD deploys to, as its cluster Secret or the inventory describes it.
 
     Attributes:
@@ -226,8 +217,8 @@ class ArgoCluster:
     name: str
     server: str
     project: str = ""
-    labels: Mapping[str, str] = field(default_factory=dict)
-    annotations: Mapping[str, str] = field(default_factory=dict, repr=False)
+    labels: Mapping[str, str] = msgspec.field(default_factory=dict)
+    annotations: NoRepr[Mapping[str, str]] = msgspec.field(default_factory=dict)
     namespace: str = "default"
     host: str | None = None
 
@@ -242,25 +233,23 @@ class ArgoCluster:
         return self.host is None
 
 
-@dataclass(frozen=True, slots=True)
-class ApplicationSet:
+class ApplicationSet(Frozen):
     """The `spec` of an ApplicationSet, which renders Applications.
 
     `clusters` are those of its Argo CD. They're set only if it `uses_clusters` and they're known.
     """
 
-    spec: Mapping[str, Any] = field(repr=False)
+    spec: NoRepr[Mapping[str, Any]]
     uses_clusters: bool = False
     clusters: tuple[ArgoCluster, ...] | None = None
     location: GitPath = GitPath(".")
 
 
-@dataclass(frozen=True, slots=True)
-class ResourceSet:
+class ResourceSet(Frozen):
     """The Go templates of a ResourceSet. Each is rendered with each of the `inputs`."""
 
-    templates: tuple[str, ...] = field(repr=False)
-    inputs: tuple[Mapping[str, Any], ...] = field(repr=False)
+    templates: NoRepr[tuple[str, ...]]
+    inputs: NoRepr[tuple[Mapping[str, Any], ...]]
     location: GitPath = GitPath(".")
 
 
@@ -288,8 +277,7 @@ def find_placeholders(placeholders: Iterable[Placeholder], text: str) -> tuple[P
     )
 
 
-@dataclass(frozen=True, slots=True)
-class Variables:
+class Variables(Frozen):
     """Values for `${NAME}`, from Flux's `postBuild` or from `substitute` in the agent's config.
 
     Attributes:
@@ -301,16 +289,15 @@ class Variables:
         hidden: The variables that stay `${NAME}` even if they have a value.
     """
 
-    values: Mapping[str, str] = field(repr=False)
+    values: NoRepr[Mapping[str, str]]
     is_flux: bool = False
-    placeholders: Mapping[str, tuple[Placeholder, ...]] = field(default_factory=dict)
+    placeholders: Mapping[str, tuple[Placeholder, ...]] = msgspec.field(default_factory=dict)
     unreadable: tuple[Placeholder, ...] = ()
     optional: tuple[Placeholder, ...] = ()
     hidden: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class DeploySpec:
+class DeploySpec(Frozen):
     """The sources of one deployer, and the settings that apply to all their objects.
 
     Attributes:
@@ -330,7 +317,7 @@ class DeploySpec:
     namespace: str = ""
     cluster: str = ""
     variables: Variables | None = None
-    metadata: Mapping[str, Any] = field(default_factory=dict)
+    metadata: Mapping[str, Any] = msgspec.field(default_factory=dict)
     problems: tuple[RenderProblem, ...] = ()
     notes: tuple[str, ...] = ()
     placeholders: tuple[Placeholder, ...] = ()
@@ -340,14 +327,13 @@ class DeploySpec:
     may_fail: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class GoTemplateJob:
+class GoTemplateJob(Frozen):
     """Templates to render with the same parameters.
 
     Attributes:
         parameters: A JSON object. It's text because a job must be hashable.
     """
 
-    templates: tuple[str, ...] = field(repr=False)
-    parameters: str = field(repr=False)
+    templates: NoRepr[tuple[str, ...]]
+    parameters: NoRepr[str]
     missing_key: MissingKey

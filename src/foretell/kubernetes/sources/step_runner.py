@@ -5,11 +5,10 @@ requested repositories, charts and files, and has the requested Go templates ren
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.fetching import MAX_REMOTES
 from foretell.kubernetes.sources.inspection import SourceInspector
@@ -42,8 +41,7 @@ _TemplateRenderer = Callable[
 ]
 
 
-@dataclass(frozen=True)
-class RecordedStep(Generic[ResultT]):
+class RecordedStep(Frozen, Generic[ResultT]):
     """A step that has run to find the inputs of a source.
 
     Attributes:

@@ -11,11 +11,11 @@ So a step must be safe to repeat, and must not catch `Exception`, which would sw
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar, overload
 
 from foretell.errors import NotRenderable
+from foretell.frozen import Frozen
 from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import GitPath, GoTemplateJob, RemoteChart, RemoteFile
@@ -25,8 +25,7 @@ T = TypeVar("T")
 U = TypeVar("U")
 
 
-@dataclass(frozen=True, slots=True)
-class PlannedCheckout:
+class PlannedCheckout(Frozen):
     """The answer for the repository that is being planned, which needs no fetch."""
 
 
@@ -36,8 +35,7 @@ StepAnswer = Path | bytes | Sequence[str] | RenderProblem | PlannedCheckout
 StepAnswers = Sequence[tuple[StepRequest, StepAnswer]]
 
 
-@dataclass(frozen=True, slots=True)
-class OpenRequests:
+class OpenRequests(Frozen):
     """The requests that must be answered before a step can continue."""
 
     requests: tuple[StepRequest, ...]

@@ -13,10 +13,9 @@ The syntax resembles a shell's, but `${A:+b}` and `${A:?b}` set a default, and `
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
 
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.sources.specs import Placeholder, Variables
 from foretell.model.digest import digest
 from foretell.text.patterns import matches_glob
@@ -77,20 +76,18 @@ class InvalidSubstitution(AgentRejected):
     """Flux can't parse a `${…}`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Expansion:
+class Expansion(Frozen):
     """Text after the substitution, with its placeholders and the variables that had no value."""
 
-    text: str = field(repr=False)
+    text: NoRepr[str]
     placeholders: frozenset[Placeholder] = frozenset()
     unset: frozenset[str] = frozenset()
 
 
-@dataclass(frozen=True, slots=True)
-class _Expression:
+class _Expression(Frozen):
     """One `${…}`, whose `text` is as written, and whose `arguments` are already expanded."""
 
-    text: str = field(repr=False)
+    text: NoRepr[str]
     name: str
     operator: str
     arguments: Sequence[Expansion]

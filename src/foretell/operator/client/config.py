@@ -13,15 +13,16 @@ import os
 import ssl
 import tempfile
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 import yaml
+from msgspec import field
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen, NoRepr
 from foretell.system.isolation.process import Limits, run
 from foretell.system.output import tail
 
@@ -56,13 +57,12 @@ class _ClusterTlsContext(ssl.SSLContext):
         )
 
 
-@dataclass(frozen=True, slots=True)
-class Context:
+class Context(Frozen):
     """A context of a kubeconfig. `settings` has the keys of its cluster and of its user."""
 
     server: str
     namespace: str = "default"
-    settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    settings: NoRepr[Mapping[str, Any]] = field(default_factory=dict)
 
     @property
     def proxy_url(self) -> str:

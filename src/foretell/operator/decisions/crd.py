@@ -1,10 +1,10 @@
 """Read TerraformPlan objects of the Kubernetes API."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
+from foretell.frozen import Frozen
 from foretell.operator.decisions.names import TargetRef
 from foretell.operator.decisions.plan import (
     FINISHED_PHASES,
@@ -16,8 +16,7 @@ from foretell.operator.decisions.plan import (
 from foretell.terraform.plan.counts import describe_counts
 
 
-@dataclass(frozen=True, slots=True)
-class StoredPlan:
+class StoredPlan(Frozen):
     """A parsed TerraformPlan object. `document` is the object as the Kubernetes API returned it."""
 
     plan: TerraformPlan

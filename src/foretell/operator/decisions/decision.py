@@ -22,7 +22,7 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Final
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.operator.decisions.exports import Exports, ExportsMode, choose_exports_mode
 from foretell.operator.decisions.history import History, JobOperation, Outcome
 from foretell.operator.decisions.plan import ApprovalReason, TerraformPlan
@@ -112,8 +112,7 @@ class Snapshot:
         return not self.has_state and self.history.applied is not None
 
 
-@dataclass(frozen=True, slots=True)
-class Decision:
+class Decision(Frozen):
     """A Job to start, or the time to wait.
 
     Attributes:

@@ -8,15 +8,14 @@ exports. Applies must go on because Cluster API rotates the pool's bootstrap dat
 machines need to join the cluster.
 """
 
-from dataclasses import dataclass
 from enum import Enum, auto
 
+from foretell.frozen import Frozen
 from foretell.operator.decisions.history import History
 from foretell.operator.decisions.plan import ApprovalReason, PlanPhase, TerraformPlan
 
 
-@dataclass(frozen=True, slots=True)
-class Exports:
+class Exports(Frozen):
     """The hashes of a pool that depend on its cluster's exports."""
 
     hash: str

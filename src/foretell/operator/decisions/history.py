@@ -9,7 +9,6 @@ explains a pool's *exports*, and when a pool is *held*.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
 from typing import Any
@@ -17,6 +16,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from foretell.frozen import Frozen
 from foretell.terraform.plan.counts import Summary
 from foretell.terraform.plan.hash import EMPTY_HASH
 
@@ -46,8 +46,7 @@ class Outcome(StrEnum):
     """The Job was deleted before its result was read."""
 
 
-@dataclass(frozen=True, slots=True)
-class RunnerJob:
+class RunnerJob(Frozen):
     """The operation, inputs and approval of a Job. `attempt` numbers all Jobs of the target."""
 
     name: str
@@ -80,16 +79,15 @@ class RunnerJob:
         return self.approval_hash if self.may_change_exports else self.inputs_hash
 
 
-@dataclass(frozen=True, slots=True)
-class FinishedJob:
+class FinishedJob(Frozen):
     """A finished Job with its result."""
 
     job: RunnerJob
     outcome: Outcome
     finished_at: datetime
     plan_hash: str = ""
-    summary: Summary = field(default_factory=dict)
-    error: Mapping[str, Any] = field(default_factory=dict)
+    summary: Summary = msgspec.field(default_factory=dict)
+    error: Mapping[str, Any] = msgspec.field(default_factory=dict)
     """`status.lastRun.error`. Its keys `kind`, `step`, `summary` and `resources` are optional."""
     image_digest: str = ""
     has_drift: bool = False
@@ -101,8 +99,7 @@ class FinishedJob:
         return self.plan_hash not in ("", EMPTY_HASH)
 
 
-@dataclass(frozen=True, slots=True)
-class Failures:
+class Failures(Frozen):
     """Consecutive failures of one operation."""
 
     count: int

@@ -7,20 +7,20 @@ The hashes are computed as in Cluster API Provider Terraform (https://captf.io).
 """
 
 import hashlib
-from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any, Final, Self
 
+from msgspec import field
+
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.text.exact_json import dump_canonical
 
 CONTRACT: Final = "v1alpha1"
 _ROLES: Final = ("cluster", "machine", "machinepool")
 
 
-@dataclass(frozen=True, slots=True)
-class ModuleInputs:
+class ModuleInputs(Frozen):
     """The inputs of a Terraform module.
 
     `values` come from Cluster API, and `variables` from the user. `sensitive` has the names of the
@@ -29,8 +29,8 @@ class ModuleInputs:
 
     role: str
     image: str
-    values: dict[str, Any] = field(repr=False)
-    variables: dict[str, Any] = field(default_factory=dict, repr=False)
+    values: NoRepr[dict[str, Any]]
+    variables: NoRepr[dict[str, Any]] = field(default_factory=dict)
     sensitive: tuple[str, ...] = ()
 
     def with_values(self, **values: Any) -> Self:

@@ -4,10 +4,12 @@
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
+from msgspec import field
+
+from foretell.frozen import Frozen
 from foretell.terraform.plan.counts import COUNTS, MAX_RESOURCES, OPTIONAL_COUNTS, Summary
 from foretell.text.wording import truncate
 
@@ -48,8 +50,7 @@ class Condition(NamedTuple):
     message: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class TerraformPlan:
+class TerraformPlan(Frozen):
     """A request to approve one Terraform plan.
 
     Attributes:

@@ -2,11 +2,11 @@
 
 import os
 from collections.abc import Collection
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from foretell.errors import InvalidRequest, NotFound
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.application_files import may_have_references
 from foretell.kubernetes.argocd.inventory import TOKEN_VARIABLE
@@ -18,12 +18,11 @@ if TYPE_CHECKING:
     from foretell.kubernetes.argocd.server.client import ArgoCD
 
 
-@dataclass(frozen=True, slots=True)
-class ArgoServer:
+class ArgoServer(Frozen):
     """The URL of an Argo CD server, its API token, and the PEM file of a private CA, if any."""
 
     url: str
-    token: str = field(repr=False)
+    token: NoRepr[str]
     ca_file: str = ""
 
     def open_client(self) -> "ArgoCD":

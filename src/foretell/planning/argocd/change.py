@@ -5,10 +5,10 @@ The Applications come from the Argo CD server, and the changed files from a loca
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import ForetellError, InvalidRequest
+from foretell.frozen import Frozen
 from foretell.kubernetes.argocd.affected import AffectedApplication, CommitRange
 from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.inventory import make_identifier
@@ -28,8 +28,7 @@ _COMMIT_ID = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
 """A full SHA-1 or SHA-256."""
 
 
-@dataclass(frozen=True, slots=True)
-class ArgoChange:
+class ArgoChange(Frozen):
     """The Applications that a commit affects.
 
     Attributes:

@@ -13,12 +13,11 @@ ApplicationSet, are unknown. A file in `apps/old` needs no target at all.
 import fnmatch
 import os
 from collections.abc import Sequence, Set
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.discovery.declared import find_declared_files
 from foretell.discovery.references import simplify
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.diagnostic import ABOUT_DESTINATION
@@ -33,8 +32,7 @@ from foretell.text.globs import matches_any
 _UNDEPLOYED_NOTE = "according to the inventory, nothing deploys it"
 
 
-@dataclass(frozen=True, slots=True)
-class DeclaredFiles:
+class DeclaredFiles(Frozen):
     """The changed files that `discovery.apps` covers, relative to the repository."""
 
     deployed: frozenset[str] = frozenset()

@@ -6,10 +6,9 @@ replaced, because an assumption must not unblock a change.
 """
 
 from collections.abc import Mapping, Sequence, Set
-from dataclasses import dataclass
 from typing import Self
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
@@ -18,8 +17,7 @@ from foretell.model.rollup import TargetRollup, detach_application, is_blocked
 from foretell.planning.reports import list_targets, list_uses, remove_targets, replace_targets
 
 
-@dataclass(frozen=True, slots=True)
-class DraftReport:
+class DraftReport(Frozen):
     """The report of each deployment, and the coverage of each changed file.
 
     Attributes:

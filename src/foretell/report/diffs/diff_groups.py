@@ -17,6 +17,7 @@ from collections.abc import Container, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from foretell.frozen import Frozen
 from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.change_summary import PAST_TENSE, describe_outliers
 from foretell.model.images import list_image_changes
@@ -49,8 +50,7 @@ _MAX_OUTLIER_CANDIDATES = 200
 """Only this many diffs are searched for objects that change more than their group."""
 
 
-@dataclass(frozen=True, slots=True)
-class DiffGroup:
+class DiffGroup(Frozen):
     """One diff of a report, which may represent several objects and targets.
 
     Attributes:

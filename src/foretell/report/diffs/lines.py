@@ -5,9 +5,9 @@ JSON, to the part that changed. `format_diff_lines` applies both limits and adds
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from itertools import zip_longest
 
+from foretell.frozen import Frozen
 from foretell.report.diffs.signs import move_signs_to_first_column
 from foretell.text.diff.blocks import compare_lines
 from foretell.text.diff.hunks import remove_header
@@ -21,8 +21,7 @@ _CONTEXT_CHARS = 40
 """How much a shortened line keeps on each side of the change."""
 
 
-@dataclass(frozen=True, slots=True)
-class DiffLine:
+class DiffLine(Frozen):
     """One line of a diff, including its leading sign, such as `+` or `-`.
 
     If a `+` line replaces a `-` line, `changed` has the offsets in `text` at which they differ.

@@ -10,11 +10,10 @@ same key. Long lines are wrapped, not cut.
 
 import unicodedata
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from itertools import zip_longest
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.report.diffs.lines import find_changed_ranges, pair_changed_lines
 from foretell.text.diff.blocks import Block, compare_lines
 from foretell.text.diff.unified import split_lines
@@ -27,8 +26,7 @@ _TAB_WIDTH = 4
 _GUTTER_WIDTH = len(" | ")
 
 
-@dataclass(frozen=True, slots=True)
-class PaddedLine:
+class PaddedLine(Frozen):
     """One side of a row, padded to its width; `changed` is the part to emphasize."""
 
     text: str
@@ -44,8 +42,7 @@ class GutterMark(StrEnum):
     ADDED = ">"
 
 
-@dataclass(frozen=True, slots=True)
-class LinePair:
+class LinePair(Frozen):
     """One row of the output."""
 
     left: PaddedLine
@@ -57,8 +54,7 @@ class LinePair:
         return f"{self.left.text} {self.mark} {self.right.text}".rstrip()
 
 
-@dataclass(frozen=True, slots=True)
-class Layout:
+class Layout(Frozen):
     """The options of a side-by-side diff.
 
     Attributes:
@@ -74,14 +70,12 @@ class Layout:
     escape: Callable[[str], str] = str
 
 
-@dataclass(frozen=True, slots=True)
-class _Line:
+class _Line(Frozen):
     number: int
     text: str
 
 
-@dataclass(frozen=True, slots=True)
-class _Omission:
+class _Omission(Frozen):
     line_count: int
 
 

@@ -2,15 +2,15 @@
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Generic, TypeVar
+
+from foretell.frozen import Frozen
 
 ROWS_PER_PAGE = 200
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
-class TablePage(Generic[T]):
+class TablePage(Frozen, Generic[T]):
     """Some rows of a table. `number` starts at 1, and `count` is the number of pages."""
 
     rows: Sequence[T]

@@ -11,12 +11,11 @@ One file often feeds many targets, so equal annotations are merged.
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from itertools import chain
 from typing import Any
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.change import Action
 from foretell.model.change_summary import PAST_TENSE
 from foretell.model.changed_file import ChangedFile, find_causes
@@ -44,8 +43,7 @@ class Level(StrEnum):
     NOTICE = "notice"
 
 
-@dataclass(frozen=True, slots=True)
-class Annotation:
+class Annotation(Frozen):
     """A comment on lines of a file, counted from 1. `title` and `message` are plain text."""
 
     path: str

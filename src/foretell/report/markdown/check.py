@@ -11,9 +11,8 @@ can displace the others.
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.commit import CommitReport, describe_failure
 from foretell.model.conclusion import Conclusion
 from foretell.model.digest import abbreviate_plan_hashes
@@ -48,8 +47,7 @@ DESCRIPTION_LIMIT = 140
 _HASH_LENGTH = 8
 
 
-@dataclass(frozen=True, slots=True)
-class CheckContent:
+class CheckContent(Frozen):
     """The content of a check run. `conclusion` is None while it is in progress."""
 
     title: str

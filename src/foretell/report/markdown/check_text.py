@@ -12,8 +12,8 @@ Limits and budgets are in characters.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.model.invocation import Status
 from foretell.model.rollup import AgentRollup, TargetRollup
 from foretell.model.state import ResultState
@@ -75,8 +75,7 @@ def _format_sections(sections: Sequence["_AgentSection"], limit: int) -> str:
     return "\n\n".join(paragraphs)
 
 
-@dataclass(frozen=True, slots=True)
-class _AgentSection:
+class _AgentSection(Frozen):
     """The results of one agent, below a heading that names `heading_targets`, if there are any."""
 
     agent: AgentRollup

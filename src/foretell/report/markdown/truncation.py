@@ -8,9 +8,8 @@ Only the parts that fit are formatted, so the time depends on the limit and not 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.report.diffs.lines import limit_line_count, limit_line_width
 from foretell.report.diffs.signs import move_signs_to_first_column
 from foretell.report.markdown.budget import MIN_SECTION_LENGTH, measure_paragraphs
@@ -29,8 +28,7 @@ _MIN_BUDGET_FOR_BARE_NOTE = MIN_SECTION_LENGTH // 2
 """If no line of a diff fits, its line count is still shown, given at least this budget."""
 
 
-@dataclass(frozen=True, slots=True)
-class CollapsibleDiff:
+class CollapsibleDiff(Frozen):
     """A diff in a `<details>` element.
 
     Attributes:

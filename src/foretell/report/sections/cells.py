@@ -1,9 +1,10 @@
 """Table columns and cells that the terminal, Markdown and HTML outputs can all format."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Generic, NamedTuple, TypeVar
+
+from foretell.frozen import Frozen
 
 
 class Style(StrEnum):
@@ -44,8 +45,7 @@ class Cell(NamedTuple):
 R = TypeVar("R")
 
 
-@dataclass(frozen=True, slots=True)
-class Column(Generic[R]):
+class Column(Frozen, Generic[R]):
     """A column of a table and the function that builds its cells."""
 
     title: str

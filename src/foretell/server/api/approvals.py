@@ -14,13 +14,14 @@ import asyncio
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
 from typing import Final
 
 import structlog
 from fastapi import Request
+from msgspec import field
 
 from foretell.errors import ForetellError, NotFound
+from foretell.frozen import Frozen
 from foretell.model.plan_report import PlanReport
 from foretell.operator.client.client import KubernetesClient, connect
 from foretell.operator.client.config import load_context
@@ -39,8 +40,7 @@ _PLAN_HASH_FIELD: Final = re.compile(rb'"contentHash":"(p2:[0-9a-f]{64})"')
 _log = structlog.get_logger()
 
 
-@dataclass(frozen=True, slots=True)
-class ApprovalReader:
+class ApprovalReader(Frozen):
     """Reads the TerraformPlans of the workspace that a request has `Access` to.
 
     Attributes:

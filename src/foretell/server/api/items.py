@@ -12,13 +12,12 @@ another workspace uses stops both workspaces from planning its pull requests.
 
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from typing import Any
 
 from pydantic import BaseModel
 
 from foretell.errors import Conflict, InvalidRequest, NotFound, Problem, ToolUnusable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.changes import (
     ItemAction,
     ItemChange,
@@ -65,8 +64,7 @@ SINGULAR_NAMES: Mapping[InventoryKind, str] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class ItemLookup:
+class ItemLookup(Frozen):
     """A reference to an item: its kind, and its UUID, slug, identifier or name."""
 
     kind: InventoryKind
@@ -88,8 +86,7 @@ class ItemLookup:
         return item
 
 
-@dataclass(frozen=True, slots=True)
-class SavedItem:
+class SavedItem(Frozen):
     """The result of `save_item`. Only a policy can have warnings, which are about its rules."""
 
     item: InventoryItem

@@ -1,17 +1,17 @@
 """Build successful JSON responses, with ETags for clients that poll. Errors: `problems.py`."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from hashlib import blake2b
 
 from fastapi import Request, Response
+
+from foretell.frozen import Frozen
 
 _CACHE_CONTROL = "private, no-cache"
 """Only the client may cache the response, and has to revalidate it by its ETag."""
 
 
-@dataclass(frozen=True, slots=True)
-class ETaggedDocument:
+class ETaggedDocument(Frozen):
     """An encoded document with its ETag."""
 
     body: bytes

@@ -2,13 +2,13 @@
 
 import asyncio
 from contextlib import suppress
-from dataclasses import dataclass, field
 
 import structlog
 from fastapi import Request
 
 from foretell.engine.agent.interface import Agents
 from foretell.errors import Expired, NotFound
+from foretell.frozen import Frozen, NoRepr
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.selectors import Selectors
 from foretell.model.inventory import Deployment
@@ -27,8 +27,7 @@ from foretell.system.clock import Clock
 from foretell.system.isolation.sandbox import Isolation
 
 
-@dataclass(frozen=True, slots=True)
-class Services:
+class Services(Frozen):
     """The services and settings that the routes use.
 
     Attributes:
@@ -53,7 +52,7 @@ class Services:
     isolation: Isolation
     github_host: str | None = None
     public_url: str = ""
-    webhook_secret: bytes | None = field(default=None, repr=False)
+    webhook_secret: NoRepr[bytes | None] = None
 
     async def submit(self, submission: Submission) -> Plan:
         """Save and return a new plan; see `server/steps/submit.py`."""

@@ -12,7 +12,6 @@ The order of the checks keeps a caller from learning which other workspaces exis
 (401), then the workspace (404, whether it's missing or hidden), and only then the role (403).
 """
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 import structlog
@@ -21,6 +20,7 @@ from fastapi.security import HTTPBearer
 from fastapi.security.base import SecurityBase
 from fastapi.security.utils import get_authorization_scheme_param
 
+from foretell.frozen import Frozen
 from foretell.model.plan import Plan
 from foretell.model.roles import Role
 from foretell.server.auth.issuer import InvalidToken
@@ -48,8 +48,7 @@ _bearer = HTTPBearer(
 _INVALID_TOKEN_CHALLENGE = 'Bearer realm="foretell", error="invalid_token"'
 
 
-@dataclass(frozen=True, slots=True)
-class PathRefs:
+class PathRefs(Frozen):
     """The UUIDs or slugs in a URL's path, or "" for those that it doesn't have."""
 
     workspace: str = ""
@@ -57,8 +56,7 @@ class PathRefs:
     plan: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Authentication:
+class Authentication(Frozen):
     """The services for authentication, stored in `app.state.authentication`.
 
     Attributes:
@@ -84,8 +82,7 @@ class Authentication:
             )
 
 
-@dataclass(frozen=True, slots=True)
-class Access:
+class Access(Frozen):
     """A caller that has the required role in the URL's workspace, and the records in that URL.
 
     Attributes:

@@ -17,7 +17,6 @@ import binascii
 import json
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -26,7 +25,7 @@ import structlog
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
 from foretell.errors import ForetellError, Unavailable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.system.clock import Clock
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.network import UNRESTRICTED, Network
@@ -67,16 +66,14 @@ class InvalidToken(Exception):
     """The token isn't valid. The message gives the reason, but no part of the signature."""
 
 
-@dataclass(frozen=True, slots=True)
-class KeyHint:
+class KeyHint(Frozen):
     """The key that a token claims to be signed with. Unverified: use it only to find the key."""
 
     key_id: str
     issuer: str | None
 
 
-@dataclass(frozen=True, slots=True)
-class _Metadata:
+class _Metadata(Frozen):
     """An issuer's discovery document, and its public keys by id."""
 
     configuration: Mapping[str, Any]

@@ -17,11 +17,11 @@ Sources: RFC 7519 (JSON Web Token), and GitHub's documentation "OpenID Connect".
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
 from foretell.errors import Forbidden, NotFound
+from foretell.frozen import Frozen
 from foretell.model.plan import WorkspaceId
 from foretell.model.roles import Role
 from foretell.server.auth.issuer import (
@@ -44,8 +44,7 @@ _NO_WORKSPACE = WorkspaceId("")
 """An id that no workspace has. None would mean all workspaces."""
 
 
-@dataclass(frozen=True, slots=True)
-class OidcCaller:
+class OidcCaller(Frozen):
     """A CI job, or a person from `sign_in.py`, whose role can differ between workspaces.
 
     Attributes:

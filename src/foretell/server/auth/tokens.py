@@ -6,11 +6,11 @@ revoked. Only a SHA-256 digest is stored: the secret has 256 random bits, so it 
 
 import hashlib
 import secrets
-from dataclasses import dataclass
 from datetime import datetime
 from uuid import UUID, uuid5
 
 from foretell.errors import Conflict, Forbidden, NotFound
+from foretell.frozen import Frozen
 from foretell.model.plan import WorkspaceId
 from foretell.model.roles import Role
 from foretell.server.store.inventory import Workspace
@@ -27,8 +27,7 @@ _ROLES = (Role.VIEWER, Role.PLANNER, Role.RECORDER, Role.ADMIN)
 """Each role includes those before it."""
 
 
-@dataclass(frozen=True, slots=True)
-class Caller:
+class Caller(Frozen):
     """An authenticated caller of the API.
 
     If `workspace_id` is None, it can access all workspaces. If `is_pipeline`, the token was issued
@@ -67,8 +66,7 @@ def require_workspace(caller: Caller, workspace: Workspace | None, ref: str) -> 
     return workspace
 
 
-@dataclass(frozen=True, slots=True)
-class Grant:
+class Grant(Frozen):
     """The permissions of a new token. The fields are those of `Token`."""
 
     name: str

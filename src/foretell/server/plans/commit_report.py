@@ -9,11 +9,10 @@ pull request. `choose_check` therefore considers all of them.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from datetime import timedelta
 
 from foretell.errors import RateLimited
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion, needs_comment
 from foretell.model.plan import DeploymentId, Plan, PlanRequest
@@ -41,8 +40,7 @@ _WORST_FIRST = (
 _RETRY_DELAY = timedelta(seconds=2)
 
 
-@dataclass(frozen=True, slots=True)
-class HeadReport:
+class HeadReport(Frozen):
     """The report on a pull request's head.
 
     Attributes:

@@ -16,11 +16,12 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from msgspec import field
+
 from foretell.errors import AgentRejected, InvalidRequest, Problem
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.repository import (
     OWNER_LABEL,
     REPO_LABEL,
@@ -57,8 +58,7 @@ class LinkedDeployment(NamedTuple):
 Deployments = Sequence[LinkedDeployment]
 
 
-@dataclass(frozen=True, slots=True)
-class RepositoryDeployments:
+class RepositoryDeployments(Frozen):
     """Finds the deployments of repositories.
 
     Attributes:

@@ -25,7 +25,7 @@ from foretell.engine.agent.repository import fetch_checkout
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.planned import PlanInputs
 from foretell.errors import AgentUnavailable, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import OLD_FILE, InventoryLocator
 from foretell.model.commit import CommitReport, RepositoryRecord
@@ -51,8 +51,7 @@ _HISTORY_DEPTH = 1000
 """How many commits of each side are searched for a merge base that the forge didn't supply."""
 
 
-@dataclass(frozen=True, slots=True)
-class FirstRound:
+class FirstRound(Frozen):
     """A plan whose first round has finished.
 
     Attributes:
@@ -66,8 +65,7 @@ class FirstRound:
     reports: Sequence[PlanReport]
 
 
-@dataclass(frozen=True, slots=True)
-class ConcludedCommit:
+class ConcludedCommit(Frozen):
     """The final report of a commit, and the agent calls of later rounds that returned results."""
 
     report: CommitReport

@@ -12,7 +12,6 @@ A refresh (see `outdated.py`) copies results too: those of Terraform, whatever h
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
@@ -20,7 +19,7 @@ from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.rule_selection import select_rules
 from foretell.engine.planned import FinalStatus, PlannedApplication, PlannedTarget
 from foretell.errors import AgentRejected
-from foretell.frozen import asdict, replace
+from foretell.frozen import Frozen, asdict, replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import AgentRef, ApplicationResource, DispatchContext
 from foretell.model.digest import digest
@@ -47,8 +46,7 @@ class _InvocationKey(NamedTuple):
     agent: AgentRef
 
 
-@dataclass(frozen=True, slots=True)
-class _PreviousInvocation:
+class _PreviousInvocation(Frozen):
     """An invocation of the earlier plan, and the applications that it returned."""
 
     key: _InvocationKey
@@ -64,8 +62,7 @@ class _PreviousInvocation:
         return [state.id for state in self.states]
 
 
-@dataclass(frozen=True, slots=True)
-class _Candidate:
+class _Candidate(Frozen):
     """A previous invocation, with the target and agent input of its counterpart in the retry."""
 
     previous: _PreviousInvocation

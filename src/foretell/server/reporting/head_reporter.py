@@ -7,13 +7,13 @@ the last writer always shows the newest state.
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass
 from functools import partial
 
 from foretell.forges.check_names import identify_head_check
 from foretell.forges.comment import ReportLocation
 from foretell.forges.github.checks import SUPERSEDED_CHECK
 from foretell.forges.github.client import Github
+from foretell.frozen import Frozen
 from foretell.model.conclusion import Conclusion
 from foretell.model.plan_report import OUTDATED_NOTE
 from foretell.model.pull_request import PullRequest
@@ -33,8 +33,7 @@ from foretell.server.store.postgres import Store
 from foretell.server.store.reports import CheckNotice, Head, HeadOwner
 
 
-@dataclass(frozen=True, slots=True)
-class HeadReporter:
+class HeadReporter(Frozen):
     """Reports on one commit."""
 
     store: Store

@@ -5,7 +5,6 @@ limit, all targets share a *combined* check.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from foretell.forges.check_names import (
     choose_deployment_name,
@@ -13,7 +12,7 @@ from foretell.forges.check_names import (
     make_plan_check_name,
     make_target_check_names,
 )
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, group_applications
@@ -21,8 +20,7 @@ from foretell.model.summary import summarize
 from foretell.report.markdown.check import CheckContent, make_plan_check, make_target_check
 
 
-@dataclass(frozen=True, slots=True)
-class NamedCheck:
+class NamedCheck(Frozen):
     """A check to write. `external_id` identifies it in the database and on GitHub."""
 
     external_id: str
@@ -30,8 +28,7 @@ class NamedCheck:
     content: CheckContent
 
 
-@dataclass(frozen=True, slots=True)
-class PlanChecks:
+class PlanChecks(Frozen):
     """Makes the checks of one plan.
 
     Attributes:

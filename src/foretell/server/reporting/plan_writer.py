@@ -29,7 +29,7 @@ from foretell.forges.github.checks import (
 )
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import GithubComments
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.digest import digest
 from foretell.model.plan import Plan, make_page_path
 from foretell.model.plan_report import PlanReport
@@ -74,8 +74,7 @@ class ReporterOptions:
         return self.public_url + path if self.public_url else ""
 
 
-@dataclass(frozen=True, slots=True)
-class ReportChannel:
+class ReportChannel(Frozen):
     """The pull request or commit to report on, with access to GitHub and to its stored state."""
 
     store: Store
@@ -121,15 +120,14 @@ async def open_plan_writer(
             await tx.release_lease(channel.location, writer_id)
 
 
-@dataclass(frozen=True, slots=True)
-class PlanWriter:
+class PlanWriter(Frozen):
     """Writes one plan's comment and checks, inside the block of `open_plan_writer`."""
 
     channel: ReportChannel
     plan: Plan | HeadOwner
     lease: Lease
     writer_id: str
-    signing_key: bytes = field(repr=False)
+    signing_key: NoRepr[bytes]
 
     @property
     def store(self) -> Store:

@@ -6,10 +6,9 @@ the policy requires have overridden it.
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Problem
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.override import Override, PlanOverride, list_overriders
 from foretell.model.plan import Plan, PlanId, PlanStatus, TargetId, make_supersede_key
 from foretell.model.plan_report import PlanReport
@@ -29,8 +28,7 @@ _MAX_RULES_IN_ERROR = 20
 _MAX_TARGETS_IN_ERROR = 10
 
 
-@dataclass(frozen=True, slots=True)
-class OverrideRequest:
+class OverrideRequest(Frozen):
     """The denials to override.
 
     Attributes:
@@ -45,8 +43,7 @@ class OverrideRequest:
     target: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Person:
+class Person(Frozen):
     """The person who overrides. `has_role` returns whether they have the given role."""
 
     name: str
@@ -54,8 +51,7 @@ class Person:
     has_role: Callable[[str], bool]
 
 
-@dataclass(frozen=True, slots=True)
-class OverrideResult:
+class OverrideResult(Frozen):
     """The state of a denial after an override.
 
     Attributes:
@@ -70,8 +66,7 @@ class OverrideResult:
     blocks: bool
 
 
-@dataclass(frozen=True, slots=True)
-class _TargetVerdict:
+class _TargetVerdict(Frozen):
     rollup: TargetRollup
     verdict: Verdict
 

@@ -5,7 +5,6 @@ the database connection breaks. The plan *supersedes* (stops and replaces) older
 deployment, pull request and selectors.
 """
 
-from dataclasses import dataclass
 from datetime import timedelta
 
 from foretell.engine.planned import make_plan
@@ -17,7 +16,7 @@ from foretell.errors import (
     RateLimited,
     Unavailable,
 )
-from foretell.frozen import asdict, replace
+from foretell.frozen import Frozen, asdict, replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.digest import digest
 from foretell.model.limits import PlanLimits
@@ -43,8 +42,7 @@ _RETRY_AFTER = timedelta(seconds=10)
 _SAVE_ATTEMPTS = 3
 
 
-@dataclass(frozen=True, slots=True)
-class Submission:
+class Submission(Frozen):
     """A request to plan an application or Terraform module. A workspace is a tenant."""
 
     workspace_id: WorkspaceId

@@ -4,16 +4,14 @@ Every `str` parameter is escaped, and every `text` column unescaped, because Pos
 some characters (see `codec.py`). JSON passes through as text, because `codec.py` converts it.
 """
 
-from dataclasses import dataclass
-
 from psycopg import postgres
 from psycopg.adapt import AdaptersMap, Buffer, Dumper, Loader
 
+from foretell.frozen import Frozen
 from foretell.server.store.codec import escape_text, unescape_text
 
 
-@dataclass(frozen=True, slots=True)
-class Json:
+class Json(Frozen):
     """A parameter that contains serialized JSON, as in `Json(dump(value))`."""
 
     text: bytes

@@ -15,7 +15,7 @@ from typing import Any
 
 from foretell.engine.planned import PlanInputs
 from foretell.errors import Conflict, NotFound
-from foretell.frozen import asdict, replace
+from foretell.frozen import Frozen, asdict, replace
 from foretell.inventory.identity import parse_uuid
 from foretell.model.context import Deployed
 from foretell.model.inventory import (
@@ -35,8 +35,7 @@ from foretell.server.store.codec import decode, decode_all, dump
 from foretell.server.store.session import Row, Session
 
 
-@dataclass(frozen=True, slots=True)
-class Workspace:
+class Workspace(Frozen):
     """A tenant. Its data isn't visible from other workspaces."""
 
     id: WorkspaceId
@@ -44,8 +43,7 @@ class Workspace:
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class RecordedVersion:
+class RecordedVersion(Frozen):
     """The version that a client has reported as deployed on a target."""
 
     environment_id: EnvironmentId
@@ -74,8 +72,7 @@ class ObservedTarget:
     version: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class _Table:
+class _Table(Frozen):
     """One table of the inventory. Its statements are called `put_<name>` and `delete_<name>`."""
 
     kind: InventoryKind

@@ -4,16 +4,15 @@ Jobs are collected in memory until `Session.commit` passes them to the `queue` p
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import timedelta
 
+from foretell.frozen import Frozen
 from foretell.model.plan import PlanId
 from foretell.server.store.queue import Job, Step
 from foretell.server.store.session import Session
 
 
-@dataclass(frozen=True, slots=True)
-class QueueState:
+class QueueState(Frozen):
     """The number of running or ready jobs, counting a group once, and the longest current wait."""
 
     length: int

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 import msgspec
 
+from foretell.frozen import Frozen
 from foretell.model.override import Override, PlanOverride
 from foretell.model.plan import DeploymentId, JsonObject, Plan, PlanId, TargetId, WorkspaceId
 from foretell.server.store.adapters import Json
@@ -17,8 +18,7 @@ from foretell.server.store.codec import dump, dump_jsonb, load
 from foretell.server.store.session import Row, Session
 
 
-@dataclass(frozen=True, slots=True)
-class OverrideRecord:
+class OverrideRecord(Frozen):
     """The audit log's entry for a decision to accept a change that a policy rule denied.
 
     Attributes:

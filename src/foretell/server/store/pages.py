@@ -8,10 +8,9 @@ in `sql/page.sql`.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 
-from foretell.frozen import asdict
+from foretell.frozen import Frozen, asdict
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId, make_supersede_key
 from foretell.model.summary import Summary
 from foretell.report.document.decoding import read_summary
@@ -24,8 +23,7 @@ from foretell.server.store.session import Row, Session
 from foretell.server.store.tokens import UserIdentity
 
 
-@dataclass(frozen=True, slots=True)
-class BrowserSession:
+class BrowserSession(Frozen):
     """A browser session or, if `is_code`, a one-time sign-in code that is exchanged for one.
 
     Attributes:
@@ -39,8 +37,7 @@ class BrowserSession:
     is_code: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class DeploymentPlan:
+class DeploymentPlan(Frozen):
     """The slug and name of a deployment, and one of its plans, if it has any."""
 
     slug: str

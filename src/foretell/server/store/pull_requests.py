@@ -11,11 +11,10 @@ keys, and the statements are in `sql/pull_request.sql`.
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from foretell.forges.comment import ReportLocation
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.model.pull_request import (
     CheckRerequested,
@@ -37,8 +36,7 @@ NO_COMMIT = ""
 _NEVER = datetime.fromtimestamp(0, UTC)
 
 
-@dataclass(frozen=True, slots=True)
-class Delivery:
+class Delivery(Frozen):
     """One received webhook event.
 
     Attributes:
@@ -53,8 +51,7 @@ class Delivery:
     received_at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class PullRequestState:
+class PullRequestState(Frozen):
     """The latest state of a pull request.
 
     Attributes:
@@ -273,8 +270,7 @@ class PullRequests(Session):
         return [decode_plan(row) for row in await self.fetch_rows("plans_of_commit", params)]
 
 
-@dataclass(frozen=True, slots=True)
-class _StoredEvent:
+class _StoredEvent(Frozen):
     """Wraps an event for storage as JSON. Exactly one field is set, which identifies its type."""
 
     pull_request: PullRequestEvent | None = None

@@ -13,14 +13,13 @@ The `save_*` methods check no lease. Between `acquire_lease` and `release_lease`
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from uuid import UUID
 
 from foretell.forges.comment import ReportLocation
 from foretell.forges.github.checks import PublishedCheck
-from foretell.frozen import asdict, get_fields
+from foretell.frozen import Frozen, asdict, get_fields
 from foretell.model.conclusion import Conclusion
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.server.store.queue import Job, Step
@@ -32,8 +31,7 @@ _NO_PLAN_ID = PlanId(str(UUID(int=0)))
 _END_OF_TIME = datetime(9999, 1, 1, tzinfo=UTC)
 
 
-@dataclass(frozen=True, slots=True)
-class CheckNotice:
+class CheckNotice(Frozen):
     """The content of a check for a commit that has no plan.
 
     Attributes:
@@ -47,8 +45,7 @@ class CheckNotice:
     conclusion: Conclusion | None
 
 
-@dataclass(frozen=True, slots=True)
-class Head:
+class Head(Frozen):
     """A commit that the webhook reports on. Several pull requests can share it, and its check."""
 
     workspace_id: WorkspaceId
@@ -72,8 +69,7 @@ class Head:
         return Job(Step.REPORT, "/".join(get_fields(self).values()))
 
 
-@dataclass(frozen=True, slots=True)
-class HeadOwner:
+class HeadOwner(Frozen):
     """The owner of the webhook's comments and checks, which belong to no single plan.
 
     Their writers read the current state under the lease, so each of them counts as the newest.
@@ -88,8 +84,7 @@ def get_location_id(plan: Plan) -> DeploymentId | WorkspaceId:
     return plan.workspace_id if plan.request.is_from_webhook else plan.deployment_id
 
 
-@dataclass(frozen=True, slots=True)
-class Lease:
+class Lease(Frozen):
     """The state of a `ReportLocation` at the time that a worker acquired its lease.
 
     Attributes:

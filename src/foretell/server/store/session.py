@@ -22,7 +22,6 @@ import asyncio
 import re
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from functools import cache
 from importlib.resources import files
 from typing import Any, TypeAlias
@@ -33,6 +32,7 @@ from psycopg.rows import dict_row
 from psycopg_pool import AsyncConnectionPool
 
 from foretell.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
+from foretell.frozen import Frozen
 from foretell.server.store.queue import Job, enqueue
 
 # libpq's buffers grow and never shrink. After a transfer above one of these sizes, the connection
@@ -175,8 +175,7 @@ async def translate_errors() -> AsyncIterator[None]:
         raise Unavailable(f"the database is not available: {error}") from error
 
 
-@dataclass(frozen=True, slots=True)
-class Statement:
+class Statement(Frozen):
     """A statement and whether it needs a transaction."""
 
     text: bytes

@@ -5,10 +5,9 @@ check both. The statements are in `sql/token.sql`.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime
 
-from foretell.frozen import asdict, replace
+from foretell.frozen import Frozen, asdict, replace
 from foretell.inventory.identity import parse_uuid
 from foretell.model.plan import Plan, WorkspaceId
 from foretell.model.roles import Role
@@ -18,8 +17,7 @@ from foretell.server.store.rows import decode_plan
 from foretell.server.store.session import Row, Session
 
 
-@dataclass(frozen=True, slots=True)
-class Token:
+class Token(Frozen):
     """A bearer token. Only its SHA-256 is stored.
 
     Without a `workspace_id`, it's valid for all workspaces. Without `expires_at`, it's valid until
@@ -36,8 +34,7 @@ class Token:
     revoked_at: datetime | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class UserIdentity:
+class UserIdentity(Frozen):
     """A person who signed in at the identity provider.
 
     Attributes:
@@ -50,8 +47,7 @@ class UserIdentity:
     groups: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class RequestContext:
+class RequestContext(Frozen):
     """An HTTP request's token, and the workspace, deployment and plan that its URL names.
 
     A field is None if there is no such item. A person's session has an `identity` in place of a

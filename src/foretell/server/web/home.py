@@ -4,12 +4,12 @@ A pull request has one plan for each deployment that it affects. Its row shows t
 with the *conclusion* that the plan gives the pull request's check on GitHub.
 """
 
-from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
 
 from fastapi import Request, Response
 
+from foretell.frozen import Frozen
 from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.plan import Plan, PlanStatus
 from foretell.model.pull_request import PullRequest
@@ -51,8 +51,7 @@ _STATUS_BY_CONCLUSION = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class _Result:
+class _Result(Frozen):
     """The result of a plan or a pull request. `plan` is the one that the row links to, if any."""
 
     headline: Headline
@@ -60,8 +59,7 @@ class _Result:
     plan: Plan | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class _PullRequestRow:
+class _PullRequestRow(Frozen):
     workspace: Workspace
     pull_request: PullRequest
     result: _Result

@@ -9,13 +9,13 @@ import asyncio
 import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import NamedTuple
 
 from fastapi import Request, Response
 from fastapi.responses import StreamingResponse
 
 from foretell.errors import NotFound, Unavailable
+from foretell.frozen import Frozen
 from foretell.model.plan import Plan, PlanId
 from foretell.report.html.paging import ROWS_PER_PAGE, select_page
 from foretell.report.html.plan_rows import TargetRow
@@ -32,8 +32,7 @@ _PAUSE_FACTOR = 4
 _END_EVENT = "event: end\n\n"
 
 
-@dataclass(frozen=True, slots=True)
-class _Update:
+class _Update(Frozen):
     """Encoded events for the browser. If `is_last`, they finish with the event `end`."""
 
     events: str

@@ -20,15 +20,16 @@ import asyncio
 import heapq
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
 from datetime import timedelta
 from uuid import UUID
 
+from msgspec import field
 from pgqueuer.core.qm import QueueManager
 from pgqueuer.domain.models import Job as DequeuedJob
 from pgqueuer.domain.types import QueueEntrypoint, QueueManagerId
 from pgqueuer.ports.repository import EntrypointExecutionParameter
 
+from foretell.frozen import Frozen
 from foretell.server.store.queue.driver import PostgresQueueDriver
 
 _PAUSE_SECONDS_PER_JOB = 0.002
@@ -38,16 +39,14 @@ The worker loses no time, because no job runs faster than this.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class _Group:
+class _Group(Frozen):
     """The followers of one leader."""
 
     follower_count: int
     leader_ended: asyncio.Event = field(default_factory=asyncio.Event)
 
 
-@dataclass(frozen=True, slots=True)
-class _Follower:
+class _Follower(Frozen):
     priority: int
     group: _Group
 

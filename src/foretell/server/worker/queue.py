@@ -15,14 +15,15 @@ library pgqueuer dequeues jobs, sends heartbeats, and deletes a job when its fun
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Set
 from contextlib import suppress
-from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
 from uuid import UUID, uuid4
 
 import structlog
+from msgspec import field
 from pgqueuer.domain.models import Job as DequeuedJob
 
+from foretell.frozen import Frozen
 from foretell.server.store.queue import Step
 from foretell.server.store.queue.driver import PostgresQueue, PostgresQueueDriver
 from foretell.server.worker.groups import GroupQueueManager
@@ -40,8 +41,7 @@ _MAX_DOUBLINGS = 20
 _log = structlog.get_logger()
 
 
-@dataclass(frozen=True, slots=True)
-class QueueOptions:
+class QueueOptions(Frozen):
     """Concurrency, retries and timeouts of a worker.
 
     Attributes:

@@ -6,13 +6,15 @@
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from datetime import timedelta
+
+from msgspec import field
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.attempts import DEFAULT_PLAN_TTL
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.forges.github.forge import Forge
+from foretell.frozen import Frozen
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
@@ -45,8 +47,7 @@ from foretell.system.clock import Clock
 from foretell.system.isolation.sandbox import Isolation
 
 
-@dataclass(frozen=True, slots=True)
-class Tasks:
+class Tasks(Frozen):
     """The queue's steps with everything they need.
 
     Attributes:

@@ -3,12 +3,12 @@
 import os
 import re
 from collections.abc import Callable, Mapping, Set
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import pairwise
 from pathlib import Path
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.system.git.command import run_git
 from foretell.system.isolation.process import EMPTY_ENV
 from foretell.system.output import tail
@@ -22,8 +22,7 @@ MAX_TEXT_BYTES = 1024**2
 """`read_commit_files` lists a larger file, but doesn't read its contents."""
 
 
-@dataclass(frozen=True, slots=True)
-class CommitFiles:
+class CommitFiles(Frozen):
     """The files of a commit.
 
     `files` has all paths, and `links` maps each symlink to its target. `contents_by_path` has only
@@ -234,8 +233,7 @@ async def read_origin_url(repository: Path) -> str:
     return _USERINFO.sub("//", url)
 
 
-@dataclass(frozen=True, slots=True)
-class _Entry:
+class _Entry(Frozen):
     """A file, symlink or submodule of a commit."""
 
     mode: bytes

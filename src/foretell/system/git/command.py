@@ -13,13 +13,12 @@ import base64
 import os
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.system.isolation.process import (
     CompletedProcess,
     Killed,
@@ -118,8 +117,7 @@ async def run_git(
         raise AgentRejected(error.message) from error
 
 
-@dataclass(frozen=True, slots=True)
-class Remote:
+class Remote(Frozen):
     """A repository by URL, and the network that git may use to reach it."""
 
     url: Url

@@ -6,11 +6,11 @@ pass commit ids, or revisions that `Checkouts.resolve` has checked. Failures rai
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.system.git.command import run_git
 from foretell.system.isolation.process import EMPTY_ENV, CompletedProcess
 from foretell.system.output import tail
@@ -19,8 +19,7 @@ _SUBMODULE_MODES: Final = b":160000 160000 "
 """How `git diff-index` starts an entry that is a submodule both before and after."""
 
 
-@dataclass(frozen=True, slots=True)
-class LocalRepository:
+class LocalRepository(Frozen):
     """A work tree or a bare repository.
 
     Attributes:

@@ -9,10 +9,10 @@ gets a side's files in three steps:
 3. `check_out_version` checks it out, merged into the target branch where that applies.
 """
 
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.model.context import DispatchContext, Side, TargetBranch
 from foretell.model.revision import choose_revision, is_commit_id
 from foretell.system.git.checkouts import FULL_SHA, Checkouts
@@ -20,8 +20,7 @@ from foretell.system.git.merge import MergeFailed
 from foretell.text.urls import UrlOrPath
 
 
-@dataclass(frozen=True, slots=True)
-class VersionFiles:
+class VersionFiles(Frozen):
     """A read-only directory with the files of `commit`.
 
     If `merged_into` is set, the directory has the result of merging `commit` into that commit.

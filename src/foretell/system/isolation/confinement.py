@@ -15,10 +15,11 @@ Otherwise it could put its own files in the place of a read-only directory. See 
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 from typing import Final
+
+from foretell.frozen import Frozen
 
 _SCRIPT: Final = str(Path(__file__).with_name("confinement_child.py"))
 
@@ -32,8 +33,7 @@ class _Access(StrEnum):
     HIDDEN = "hidden"
 
 
-@dataclass(frozen=True, slots=True)
-class Confinement:
+class Confinement(Frozen):
     """A tool's access to files. The tool also sees no other processes, and has no privileges.
 
     A file gets the access of its nearest listed parent. Without one, it's writable, as far as its

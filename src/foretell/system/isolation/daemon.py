@@ -6,15 +6,15 @@ Use `foretell.system.isolation.process` for tools that run to completion, under 
 import os
 import subprocess
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from threading import Thread
+
+from foretell.frozen import Frozen
 
 _LOG_TAIL_BYTES = 4_000
 
 
-@dataclass(frozen=True, slots=True)
-class Account:
+class Account(Frozen):
     """The user that a child runs as. Numeric ids need no entry in the password file."""
 
     uid: int

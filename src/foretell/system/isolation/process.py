@@ -33,6 +33,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from foretell.errors import ForetellError, MachineFailure
+from foretell.frozen import Frozen
 from foretell.system.isolation import process_tree
 from foretell.system.isolation.child_process import ChildProcess
 from foretell.system.isolation.confinement import Confinement
@@ -132,8 +133,7 @@ class CompletedProcess:
     seconds: float
 
 
-@dataclass(frozen=True, slots=True)
-class Supervisor:
+class Supervisor(Frozen):
     """Lets the caller of `run` read a child's output while it runs, and stop it early.
 
     `on_line` is called with each complete line of stdout. Setting `stopping` sends the child

@@ -192,7 +192,7 @@ class _DataUnpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
         """Allow only data types in a pickle. Any other callable could run arbitrary code.
 
-        A pickle can call an allowed class with any arguments. So no dataclass may have side effects
+        A pickle can call an allowed class with any arguments. So none of them may have side effects
         in `__post_init__`.
         """
         value = getattr(sys.modules.get(module), name, None)

@@ -18,11 +18,11 @@ import io
 import os
 import tarfile
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen, NoRepr
 from foretell.model.digest import digest
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import MemoryCache
@@ -37,12 +37,11 @@ MAX_BYTES: Final = 100 * 1024**2
 """Limit of the packed archive, which is kept in memory for all targets of a plan."""
 
 
-@dataclass(frozen=True, slots=True)
-class Archive:
+class Archive(Frozen):
     """A packed configuration. `modules` are directories with Terraform files, "" is the root."""
 
-    content: bytes = field(repr=False)
-    modules: frozenset[str] = field(repr=False)
+    content: NoRepr[bytes]
+    modules: NoRepr[frozenset[str]]
 
     def check_module(self, directory: str) -> None:
         """Raise AgentRejected if `directory` has no Terraform files.

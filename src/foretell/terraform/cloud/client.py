@@ -9,12 +9,12 @@ that a later attempt may succeed, and `AgentRejected` means that it won't.
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Final
 from urllib.parse import quote
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
+from foretell.frozen import Frozen
 from foretell.system.http import HttpClient, HttpOptions, Response, RetryPolicy
 from foretell.system.network import Network
 from foretell.terraform.cloud.json_api import (
@@ -43,8 +43,7 @@ _MAX_PAGES: Final = 5
 _PAGE_SIZE: Final = "100"
 
 
-@dataclass(frozen=True, slots=True)
-class CloudWorkspace:
+class CloudWorkspace(Frozen):
     """A workspace of HCP Terraform.
 
     Attributes:
@@ -60,8 +59,7 @@ class CloudWorkspace:
     can_queue_run: bool | None
 
 
-@dataclass(frozen=True, slots=True)
-class ConfigurationVersion:
+class ConfigurationVersion(Frozen):
     """An uploaded configuration. Only the response that creates it has an `upload_url`."""
 
     id: str
@@ -70,8 +68,7 @@ class ConfigurationVersion:
     error: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Capacity:
+class Capacity(Frozen):
     """How many of an organization's runs are queued (pending), and how many are running."""
 
     pending: int

@@ -4,10 +4,9 @@ Here, an invocation is one run in one workspace. It takes several calls to the a
 builds a new `CloudInvocation`.
 """
 
-from dataclasses import dataclass, field
 from datetime import timedelta
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import Key
 from foretell.model.plan import InvocationId
@@ -23,20 +22,18 @@ from foretell.terraform.cloud.run_queue import RunQueue
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 
 
-@dataclass(frozen=True, slots=True)
-class InvocationSecrets:
+class InvocationSecrets(Frozen):
     """The `values` of the config's secret references, and the `key` of plan hashes."""
 
-    values: frozenset[str] = field(repr=False)
-    key: Key = field(repr=False)
+    values: NoRepr[frozenset[str]]
+    key: NoRepr[Key]
 
     def mask(self, text: str) -> str:
         """Return `text` with the known secrets masked."""
         return masking.Secrets(values=self.values).mask_text(text)
 
 
-@dataclass(frozen=True, slots=True)
-class CloudInvocation:
+class CloudInvocation(Frozen):
     """The context of one invocation, with its config and the services that its steps use.
 
     Attributes:
@@ -52,7 +49,7 @@ class CloudInvocation:
     config: TerraformCloudConfig
     context: DispatchContext
     side: Side
-    secrets: InvocationSecrets = field(repr=False)
+    secrets: NoRepr[InvocationSecrets]
     repositories: Repositories
     archives: ArchiveCache
     clock: Clock

@@ -11,12 +11,12 @@ empty. Source: jsonapi.org 1.1, section 7.
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
 
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.frozen import Frozen
 from foretell.secrets.masking import mask_credentials
 from foretell.system.http import Response
 
@@ -101,8 +101,7 @@ class ApiResource:
         return next((id for _, id in self.list_related(name)), "")
 
 
-@dataclass(frozen=True, slots=True)
-class ApiDocument:
+class ApiDocument(Frozen):
     """An API response. `data` has the requested resources, and `included` has related ones."""
 
     data: tuple[ApiResource, ...]

@@ -5,12 +5,11 @@ redacted plan doesn't, but it has fewer details, and Foretell doesn't compute a 
 it. Right after a run ends, either one may not be written yet.
 """
 
-from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.system.http import Response
 from foretell.terraform.cloud.client import CloudClient, TooManyRequests
 from foretell.terraform.cloud.invocation import CloudInvocation
@@ -44,8 +43,7 @@ _FAILURE_MESSAGES = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class PlanJson:
+class PlanJson(Frozen):
     """The result of downloading a plan.
 
     Attributes:
@@ -55,7 +53,7 @@ class PlanJson:
         note: For the report: why the full plan wasn't downloaded, or "" if it was.
     """
 
-    document: bytes | None = field(default=None, repr=False)
+    document: NoRepr[bytes | None] = None
     is_full: bool = False
     note: str = ""
 

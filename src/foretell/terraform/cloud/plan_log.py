@@ -12,12 +12,12 @@ A log is either plain text, or has one JSON event per line (shortened here):
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Final
 
 import msgspec
 
 from foretell.errors import AgentError
+from foretell.frozen import Frozen
 from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import PLAN_KIND, KindResult
@@ -43,8 +43,7 @@ _MAX_ERRORS: Final = 5
 LOG_NOTE: Final = "only addresses and counts are shown, from the log of the run"
 
 
-@dataclass(frozen=True, slots=True)
-class _ReportedAction:
+class _ReportedAction(Frozen):
     """How a report shows an action of the log.
 
     Attributes:
@@ -71,8 +70,7 @@ _IGNORED_ACTIONS: Final = frozenset({"noop", "read"})
 """Any other action is a change, even if it isn't in `_REPORTED_ACTIONS`."""
 
 
-@dataclass(frozen=True, slots=True)
-class LoggedChange:
+class LoggedChange(Frozen):
     """One change in the log, such as the `create` of `aws_vpc.a`. The address isn't masked."""
 
     address: str
@@ -80,8 +78,7 @@ class LoggedChange:
     action: str
 
 
-@dataclass(frozen=True, slots=True)
-class PlanLog:
+class PlanLog(Frozen):
     """A parsed log. For a plain-text log, only `excerpt` is set.
 
     `errors` and `excerpt` aren't masked. Show them only through `describe_failure`, which masks

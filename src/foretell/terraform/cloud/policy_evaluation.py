@@ -10,11 +10,10 @@ fetched is reported as "unreadable" instead of raising an error.
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
 from foretell.errors import AgentError, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.terraform.cloud.client import CloudClient
 from foretell.terraform.cloud.json_api import ApiDocument, ApiFields, ApiResource, parse_document
 from foretell.terraform.cloud.run import Run
@@ -26,8 +25,7 @@ _PASSED_STATUSES: Final = frozenset({"passed", "overridden"})
 _UNFINISHED_STATUSES: Final = frozenset({"pending", "queued", "running", "unreachable", "canceled"})
 
 
-@dataclass(frozen=True, slots=True)
-class Evaluation:
+class Evaluation(Frozen):
     """The result of a policy check, run task or cost estimate. `detail` describes any failures."""
 
     name: str

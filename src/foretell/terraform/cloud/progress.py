@@ -7,13 +7,12 @@ interrupted before its state is saved.
 
 import random
 from collections import OrderedDict
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
 import msgspec
 
-from foretell.frozen import asdict
+from foretell.frozen import Frozen, asdict
 from foretell.model.plan import InvocationId, JsonObject
 
 _MAX_CREATED_RUNS: Final = 10_000
@@ -21,8 +20,7 @@ POLLS_AT_MAX_DELAY: Final = 9
 """A number of polls for which `choose_poll_delay` returns its longest delay."""
 
 
-@dataclass(frozen=True, slots=True)
-class Progress:
+class Progress(Frozen):
     """How far an invocation has come. It contains no secret.
 
     The field names are the keys of the saved state, so don't rename them. A string is "" until the

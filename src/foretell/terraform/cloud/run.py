@@ -1,10 +1,10 @@
 """Parse runs, and map their statuses to the stages of a plan-only run."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
 
+from foretell.frozen import Frozen
 from foretell.terraform.cloud.json_api import ApiResource, Identifier
 
 MESSAGE_MARKER: Final = "foretell"
@@ -70,8 +70,7 @@ TERMINAL_STATUSES: Final = frozenset(
 ACTIVE_STATUSES: Final = tuple(sorted(set(_STAGE_BY_STATUS) - TERMINAL_STATUSES))
 
 
-@dataclass(frozen=True, slots=True)
-class RunPlan:
+class RunPlan(Frozen):
     """The server's summary of a run's plan.
 
     Attributes:
@@ -92,8 +91,7 @@ class RunPlan:
         return bool(self.status)
 
 
-@dataclass(frozen=True, slots=True)
-class Run:
+class Run(Frozen):
     """A run, as the API returned it.
 
     Attributes:

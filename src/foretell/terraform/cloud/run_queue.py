@@ -17,6 +17,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from foretell.errors import AgentError
+from foretell.frozen import Frozen
 from foretell.model.plan import InvocationId
 from foretell.system.clock import Clock
 from foretell.system.memory_cache import MemoryCache
@@ -46,8 +47,7 @@ class _Slot:
     has_run: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class QueueFull:
+class QueueFull(Frozen):
     """The result of a reservation that failed."""
 
     runs_ahead: int

@@ -1,11 +1,11 @@
 """Decide which files are left out of an upload to HCP Terraform."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.text.globs import compile_gitignore_pattern
 
 IGNORE_FILE: Final = ".terraformignore"
@@ -19,8 +19,7 @@ _MAX_RULE_LENGTH: Final = 512
 _MAX_IGNORE_FILE_BYTES: Final = 256 * 1024
 
 
-@dataclass(frozen=True, slots=True)
-class _Rule:
+class _Rule(Frozen):
     """One line of `.terraformignore`. `matches` is true for a path and for all paths below it."""
 
     matches: Callable[[str], bool]

@@ -14,14 +14,13 @@ import json
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
 from msgspec import structs
 
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.system.isolation.process import search_path
 from foretell.terraform.driver import AUTOMATION_ENV
 from foretell.terraform.execution.masking import Masker, find_sensitive_strings
@@ -50,8 +49,7 @@ They could add arguments, set input variables, log secrets, or select another st
 _ALLOWED_ENV_VARS: Final = frozenset({*AUTOMATION_ENV, "KUBE_NAMESPACE"})
 
 
-@dataclass(frozen=True, slots=True)
-class Pod:
+class Pod(Frozen):
     """The image and the absolute paths of the Job's pod; see `docs/reference/runner.md`.
 
     Attributes:

@@ -19,16 +19,17 @@ The check is a review (for `foretell apply`), an expected plan hash, or a guard 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
 from pathlib import Path
 from typing import Final, Protocol
 
-from msgspec import to_builtins
+from msgspec import field, to_builtins
 from msgspec.structs import replace
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen, NoRepr
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.process import Supervisor
 from foretell.terraform.driver import ERRORED_STATE, CommandFailed, Terraform, make_apply_limits
@@ -75,8 +76,7 @@ class RunFailed(Exception):
         self.error = RunError(kind, step, message, resources)
 
 
-@dataclass(frozen=True, slots=True)
-class RunControl:
+class RunControl(Frozen):
     """The log and the stop signal of a run.
 
     When `stopping` is set, Terraform gets SIGTERM, and SIGKILL after `stop_timeout`.
@@ -120,13 +120,11 @@ class Operation(StrEnum):
     DESTROY = "destroy"
 
 
-@dataclass(frozen=True, slots=True)
-class Unchecked:
+class Unchecked(Frozen):
     """Apply whatever Terraform plans."""
 
 
-@dataclass(frozen=True, slots=True)
-class GuardDeletes:
+class GuardDeletes(Frozen):
     """Refuse a plan that deletes or replaces a resource, unless that was approved.
 
     Attributes:
@@ -142,15 +140,13 @@ class GuardDeletes:
         return bool(self.inputs_hash) and self.approved_hash == self.inputs_hash
 
 
-@dataclass(frozen=True, slots=True)
-class ExpectPlan:
+class ExpectPlan(Frozen):
     """Apply only the plan with this hash."""
 
     plan_hash: str
 
 
-@dataclass(frozen=True, slots=True)
-class RequireReview:
+class RequireReview(Frozen):
     """Apply only a plan that a review approves. `start` gets the driver right after `init`."""
 
     start: Callable[[Terraform], Awaitable[PlanReview]]
@@ -159,8 +155,7 @@ class RequireReview:
 ApplyCheck = Unchecked | GuardDeletes | ExpectPlan | RequireReview
 
 
-@dataclass(frozen=True, slots=True)
-class RunOptions:
+class RunOptions(Frozen):
     """The options of Terraform's commands; see the flags in `docs/reference/runner.md`.
 
     Attributes:
@@ -172,7 +167,7 @@ class RunOptions:
     """
 
     lock_timeout: timedelta
-    backend_config: tuple[str, ...] = field(default=(), repr=False)
+    backend_config: NoRepr[tuple[str, ...]] = ()
     plan_options: tuple[str, ...] = ()
     apply_options: tuple[str, ...] = ()
     early_variables: tuple[str, ...] = ()
@@ -184,8 +179,7 @@ class RunOptions:
         return dict(entry.split("=", 1) for entry in self.backend_config if "=" in entry)
 
 
-@dataclass(frozen=True, slots=True)
-class RunRequest:
+class RunRequest(Frozen):
     """An operation, and the check that its plan must pass if it's an apply."""
 
     operation: Operation

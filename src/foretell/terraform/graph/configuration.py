@@ -6,10 +6,9 @@
 import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.terraform.graph.expressions import Evaluator, convert_to_text, is_known
 from foretell.terraform.graph.syntax import HclBlock, convert_to_native, parse_file
 
@@ -30,8 +29,7 @@ DirectoryReader: TypeAlias = Callable[[str], Mapping[str, str]]
 """Returns the texts of the configuration and variables files in a directory, by file name."""
 
 
-@dataclass(frozen=True, slots=True)
-class ParsedModule:
+class ParsedModule(Frozen):
     """The top-level blocks of a module, merged with its override files.
 
     Attributes:

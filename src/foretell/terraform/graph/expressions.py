@@ -23,12 +23,12 @@ import json
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import Any, Final
 
+from msgspec import field
 from tree_sitter import Node
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.terraform.graph.syntax import HclBlock, get_text, list_children
 from foretell.text.patterns import find_all
 
@@ -100,8 +100,7 @@ def convert_to_text(value: Any) -> str:
     return json.dumps(value) if isinstance(value, int) else UNKNOWN
 
 
-@dataclass(frozen=True, slots=True)
-class Evaluator:
+class Evaluator(Frozen):
     """Evaluates the expressions of one Terraform module or Terragrunt file.
 
     Attributes:

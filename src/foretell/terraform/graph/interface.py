@@ -20,6 +20,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+import msgspec
+
+from foretell.frozen import Frozen, NoRepr
 from foretell.terraform.graph.configuration import (
     AUTO_VAR_FILE,
     LOCAL_SOURCE_PREFIXES,
@@ -54,8 +57,7 @@ _MAX_MODULE_CALLS: Final = 2000
 """Also the largest `count` whose instances are evaluated one by one."""
 
 
-@dataclass(frozen=True, slots=True)
-class StackInputs:
+class StackInputs(Frozen):
     """The options that select one stack of a root module. Paths start at the repository's top.
 
     Attributes:
@@ -67,13 +69,12 @@ class StackInputs:
     module: str
     var_files: Sequence[str] = ()
     workspace: str = DEFAULT_WORKSPACE
-    backend_config: Mapping[str, Any] = field(default_factory=dict, repr=False)
-    variables: Mapping[str, str] = field(default_factory=dict, repr=False)
-    overrides: Mapping[str, str] = field(default_factory=dict, repr=False)
+    backend_config: NoRepr[Mapping[str, Any]] = msgspec.field(default_factory=dict)
+    variables: NoRepr[Mapping[str, str]] = msgspec.field(default_factory=dict)
+    overrides: NoRepr[Mapping[str, str]] = msgspec.field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class StateRead:
+class StateRead(Frozen):
     """An instance of `terraform_remote_state` or `tfe_outputs`.
 
     Attributes:
@@ -81,7 +82,7 @@ class StateRead:
         is_certain: False if the address has unknown parts, or if the instance may not exist.
     """
 
-    address: str = field(repr=False)
+    address: NoRepr[str]
     outputs: frozenset[str] | None = None
     is_certain: bool = True
 
@@ -343,8 +344,7 @@ def _read_variable(declaration: HclBlock, argument: Any) -> Any:
     return argument
 
 
-@dataclass(frozen=True, slots=True)
-class _Instance:
+class _Instance(Frozen):
     """An instance of a block, whose `scope` has its `each` or `count`.
 
     If those can't be evaluated, one uncertain instance stands for any number of them.

@@ -11,18 +11,18 @@ A cycle of certain links is an error. Uncertain links are guesses, so they never
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 
+from msgspec import field
+
 from foretell.errors import InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.terraform.graph.expressions import is_known, may_be_equal
 from foretell.terraform.graph.interface import StackInterface
 from foretell.terraform.graph.states import merge_output_names
 
 
-@dataclass(frozen=True, slots=True)
-class StackLink:
+class StackLink(Frozen):
     """A stack reads `outputs` of the stack named `upstream`, or any output if that is None.
 
     An uncertain link comes from a `terraform_remote_state` that only Terraform can resolve.
@@ -33,8 +33,7 @@ class StackLink:
     is_certain: bool = True
 
 
-@dataclass(frozen=True, slots=True)
-class StackNode:
+class StackNode(Frozen):
     """A stack in the graph.
 
     Attributes:

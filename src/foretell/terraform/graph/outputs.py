@@ -12,9 +12,11 @@ lists the outputs that a stack has read, and finds the secrets among them for ma
 
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import Any, Final
 
+from msgspec import field
+
+from foretell.frozen import Frozen, NoRepr
 from foretell.secrets.masking import Secrets
 from foretell.secrets.readable import looks_non_secret
 from foretell.secrets.rotation import find_rotated_secrets
@@ -32,8 +34,7 @@ from foretell.text.wording import join_names
 _MAX_NAMES_IN_MESSAGE: Final = 3
 
 
-@dataclass(frozen=True, slots=True)
-class PlannedOutputs:
+class PlannedOutputs(Frozen):
     """The outputs of a stack after its apply. `PlannedOutputs()` means that none of them change.
 
     Attributes:
@@ -47,17 +48,16 @@ class PlannedOutputs:
         directory: The stack's directory, by which Terragrunt units refer to it.
     """
 
-    address: str = field(default="", repr=False)
-    state: str = field(default="", repr=False)
+    address: NoRepr[str] = ""
+    state: NoRepr[str] = ""
     changed: frozenset[str] = frozenset()
     unknown: frozenset[str] = frozenset()
-    secrets: frozenset[str] = field(default=frozenset(), repr=False)
+    secrets: NoRepr[frozenset[str]] = frozenset()
     problem: str = ""
     directory: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class UpstreamEffect:
+class UpstreamEffect(Frozen):
     """The effect of all of a stack's upstreams on it.
 
     Attributes:
@@ -70,7 +70,7 @@ class UpstreamEffect:
     reasons: tuple[str, ...] = ()
     problems: tuple[str, ...] = ()
     changed: Mapping[str, PlannedOutputs] = field(default_factory=dict)
-    secrets: frozenset[str] = field(default=frozenset(), repr=False)
+    secrets: NoRepr[frozenset[str]] = frozenset()
 
 
 def read_planned_outputs(plan: ParsedPlan, address: str, rules: MaskingRules) -> PlannedOutputs:

@@ -21,6 +21,7 @@ from typing import Final
 
 from tree_sitter import Node
 
+from foretell.frozen import Frozen
 from foretell.terraform.graph.expressions import (
     UNKNOWN,
     Evaluator,
@@ -166,8 +167,7 @@ class ModulePaths:
         return [posixpath.join(self.directory, path), posixpath.join(self.root, path)]
 
 
-@dataclass(frozen=True, slots=True)
-class _ExpressionSearch:
+class _ExpressionSearch(Frozen):
     """Adds the paths in expressions to `paths`. Code that doesn't match `path_hint` is skipped."""
 
     paths: ModulePaths

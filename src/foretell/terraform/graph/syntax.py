@@ -8,7 +8,6 @@ only handle one syntax.
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from functools import cache
 from typing import Any, Final
 
@@ -16,6 +15,7 @@ import tree_sitter_hcl
 from tree_sitter import Language, Node, Parser
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.terraform.hcl import format_literal
 
 _LANGUAGE: Final = Language(tree_sitter_hcl.language())
@@ -37,8 +37,7 @@ _TEMPLATE_TOKEN: Final = re.compile(r"(\$\$\{|%%\{|[$%]?\{|\})")
 _COMMENT_LINE: Final = re.compile(r"(?m)^[ \t]*+(?:#|//)(?!.*\$\{).*")
 
 
-@dataclass(frozen=True, slots=True)
-class HclBlock:
+class HclBlock(Frozen):
     """A block, or a whole file, whose `type` is "". `attributes` has unevaluated expressions."""
 
     type: str

@@ -6,12 +6,12 @@ is unknown. A missed path hides a change, so this module visits every call, and 
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 
 from tree_sitter import Node
 
+from foretell.frozen import Frozen
 from foretell.terraform.graph.expressions import UNKNOWN
 from foretell.terraform.graph.paths import DECLARED_PATH
 from foretell.terraform.graph.syntax import get_text, list_attributes, list_children
@@ -29,8 +29,7 @@ _SHELL_VARIABLE: Final = re.compile(r"\$(?>\$\{)?+([A-Z_][A-Z0-9_]*+)")
 """`$NAME`, or `$${NAME`, which is how HCL escapes the shell's `${NAME}`."""
 
 
-@dataclass(frozen=True, slots=True)
-class CallReads:
+class CallReads(Frozen):
     """The paths, as written, and the names of environment variables. Both may contain UNKNOWN."""
 
     paths: list[str]

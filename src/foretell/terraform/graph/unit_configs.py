@@ -5,12 +5,12 @@ A value can have UNKNOWN parts, such as the result of `get_env` (see `expression
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Final
 
 from tree_sitter import Node
 
+from foretell.frozen import Frozen, NoRepr
 from foretell.terraform.graph.expressions import UNKNOWN, Evaluator, is_known
 from foretell.terraform.graph.syntax import HclBlock, get_text, list_children, parse_file
 from foretell.text.nested import find_strings
@@ -27,8 +27,7 @@ _CONSUMES_PATH: Final = re.compile(rf"basename|{FILE_FUNCTION.pattern}")
 parse_config: Final = lru_cache(maxsize=MAX_CONFIGS)(parse_file)
 
 
-@dataclass(frozen=True, slots=True)
-class UnitConfig:
+class UnitConfig(Frozen):
     """A Terragrunt file, ready for evaluation.
 
     Attributes:
@@ -38,7 +37,7 @@ class UnitConfig:
 
     path: str
     directory: str
-    text: str = field(repr=False)
+    text: NoRepr[str]
     body: HclBlock
     scope: Evaluator
 

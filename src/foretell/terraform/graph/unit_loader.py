@@ -17,7 +17,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
+import msgspec
+
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.terraform.graph.expressions import (
     UNKNOWN,
     Evaluator,
@@ -267,8 +270,7 @@ class UnitConfigLoader:
             self.reads.paths.update(self.resolver.resolve(directory, calls.paths))
 
 
-@dataclass(frozen=True, slots=True)
-class _Includes:
+class _Includes(Frozen):
     """The results of a file's `include` blocks.
 
     Attributes:
@@ -277,8 +279,8 @@ class _Includes:
         exposed: The value of the variable `include`.
     """
 
-    directories: dict[str, str] = field(default_factory=dict)
-    exposed: dict[str, Any] = field(default_factory=dict)
+    directories: dict[str, str] = msgspec.field(default_factory=dict)
+    exposed: dict[str, Any] = msgspec.field(default_factory=dict)
 
 
 def _expose(config: UnitConfig | None) -> dict[str, Any]:

@@ -11,11 +11,11 @@ Only words are compared, across all of the unit's files. So an input may wrongly
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from tree_sitter import Node
 
+from foretell.frozen import Frozen
 from foretell.terraform.graph.syntax import HclBlock, collect_locals, get_text, list_children
 
 _SECRET_SOURCES: Final = ("sops_decrypt_file", "--terragrunt-quiet")
@@ -25,8 +25,7 @@ _BEFORE_LOCAL_NAME: Final = re.compile(r"(?:\binclude(?:\.[\w-]++)?)?\.locals\.(
 """The start of `include.root.locals.region`, which uses one local of a file, and not all."""
 
 
-@dataclass(frozen=True, slots=True)
-class InputSecrecy:
+class InputSecrecy(Frozen):
     """Whether any input may be secret, and the names of the inputs that no secret is traced to."""
 
     has_secrets: bool

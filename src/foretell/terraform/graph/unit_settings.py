@@ -6,9 +6,9 @@ Terragrunt merges a unit's file with the files that it includes. The functions h
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
 from typing import Any, Final
 
+from foretell.frozen import Frozen, NoRepr
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.unit_configs import UnitConfig
 from foretell.text.nested import find_strings
@@ -23,8 +23,7 @@ _REMOTE_SOURCE: Final = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class UnitSettings:
+class UnitSettings(Frozen):
     """The merged top-level settings. Their values may have unknown parts.
 
     Attributes:
@@ -33,21 +32,19 @@ class UnitSettings:
     """
 
     executable: str
-    inputs: dict[str, Any] = field(repr=False)
-    remote_state: dict[str, Any] = field(repr=False)
+    inputs: NoRepr[dict[str, Any]]
+    remote_state: NoRepr[dict[str, Any]]
     generated_files: set[str]
 
 
-@dataclass(frozen=True, slots=True)
-class ModuleSource:
+class ModuleSource(Frozen):
     """The `local_paths` that `terraform.source` may name, as written but without a `?query`."""
 
     local_paths: list[str]
     may_be_remote: bool
 
 
-@dataclass(frozen=True, slots=True)
-class UnitHooks:
+class UnitHooks(Frozen):
     """The hooks that may run during a plan and during an apply, such as `before_hook lint`."""
 
     plan: set[str]

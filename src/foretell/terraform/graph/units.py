@@ -19,12 +19,12 @@ Source: Terragrunt's reference, "Blocks" and "Functions".
 
 import posixpath
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
 from typing import Any, Final
 
+from msgspec import field
 from tree_sitter import Node
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.terraform.graph.expressions import UNKNOWN
 from foretell.terraform.graph.states import TREE
 from foretell.terraform.graph.syntax import HclBlock, list_attributes
@@ -46,8 +46,7 @@ UNIT_FILES: Final = (UNIT_FILE, "terragrunt.stack.hcl", "terragrunt.hcl.json")
 """The files that make a directory a unit. Foretell can only plan a unit with just the first."""
 
 
-@dataclass(frozen=True, slots=True)
-class Unit:
+class Unit(Frozen):
     """Everything that the unit in `directory` may use. Paths start at the repository's top.
 
     Attributes:
@@ -80,8 +79,8 @@ class Unit:
     states: set[str] = field(default_factory=set)
     dependencies: dict[str, frozenset[str] | None] = field(default_factory=dict)
     generated_files: set[str] = field(default_factory=set)
-    remote_state: dict[str, Any] = field(default_factory=dict, repr=False)
-    inputs: dict[str, Any] = field(default_factory=dict, repr=False)
+    remote_state: NoRepr[dict[str, Any]] = field(default_factory=dict)
+    inputs: NoRepr[dict[str, Any]] = field(default_factory=dict)
     has_secret_inputs: bool = False
     public_inputs: set[str] = field(default_factory=set)
     variables: set[str] = field(default_factory=set)
@@ -173,8 +172,7 @@ def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class _NamedPaths:
+class _NamedPaths(Frozen):
     """The local `states` and the other `paths` that strings in a unit's files may name."""
 
     paths: set[str]
@@ -214,8 +212,7 @@ def _list_path_expressions(body: HclBlock) -> list[Node]:
     return in_blocks + at_top
 
 
-@dataclass(frozen=True, slots=True)
-class _Templates:
+class _Templates(Frozen):
     """The paths that the units of a stack file may read, so that a change to one is reported.
 
     Attributes:

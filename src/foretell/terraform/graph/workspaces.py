@@ -9,9 +9,9 @@ Workspaces aren't declared anywhere, but the code often names them:
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
+from foretell.frozen import Frozen
 from foretell.terraform.graph.configuration import (
     AUTO_VAR_FILE,
     ParsedModule,
@@ -28,8 +28,7 @@ _NAME: Final = r"[\w.-]++"
 _QUOTED_NAME: Final = f'"({_NAME})"'
 
 
-@dataclass(frozen=True, slots=True)
-class WorkspaceUse:
+class WorkspaceUse(Frozen):
     """The workspaces that the code names. With `is_exhaustive`, it would fail in any other."""
 
     names: frozenset[str] = frozenset()

@@ -18,12 +18,13 @@ the head. A *unit* is a Terragrunt stack.
 import filecmp
 import posixpath
 from contextlib import suppress
-from dataclasses import dataclass, field
 from enum import Enum, auto
+
+from msgspec import field
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.context import ComparisonMode, DispatchContext, Side
 from foretell.model.digest import digest
 from foretell.system.tree import safe_join
@@ -59,22 +60,19 @@ class _NoBase(Enum):
     UNREADABLE = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class _Base:
+class _Base(Frozen):
     prepared: PreparedSide
     stack: Stack
 
 
-@dataclass(frozen=True, slots=True)
-class BaseFindings:
+class BaseFindings(Frozen):
     """A comparison, and the base's secrets, which have to be masked in the head's plan too."""
 
     comparison: BaseComparison = field(default_factory=BaseComparison)
-    secrets: frozenset[str] = field(default=frozenset(), repr=False)
+    secrets: NoRepr[frozenset[str]] = frozenset()
 
 
-@dataclass(frozen=True, slots=True)
-class BaseComparer:
+class BaseComparer(Frozen):
     """Compares one planned stack with its base.
 
     Attributes:

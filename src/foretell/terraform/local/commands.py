@@ -16,13 +16,12 @@ import asyncio
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
 
 from foretell.errors import AgentError, AgentRejected, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.digest import digest
 from foretell.secrets.names import SecretNames
 from foretell.system.isolation.confinement import Confinement
@@ -112,8 +111,7 @@ def _write_override(module: Path, tree: Path, text: str) -> None:
         file.write_text(old + text, encoding="utf-8")
 
 
-@dataclass(frozen=True, slots=True)
-class PlanEnvironment:
+class PlanEnvironment(Frozen):
     """How the commands of a plan run.
 
     Attributes:
@@ -127,7 +125,7 @@ class PlanEnvironment:
 
     cli: TerraformCli
     timeout: timedelta
-    variables: Mapping[str, str] = field(repr=False)
+    variables: NoRepr[Mapping[str, str]]
     mask: Callable[[str], str]
     secret_names: SecretNames
     confine: Callable[[Path, Path], Confinement] | None

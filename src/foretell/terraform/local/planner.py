@@ -17,12 +17,11 @@ import posixpath
 import re
 import shutil
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.context import DispatchContext
 from foretell.system.tree import safe_join
 from foretell.terraform.cli import (
@@ -45,8 +44,7 @@ _EXACT_VERSION: Final = re.compile(rb"\s*+v?(\d++\.\d++\.\d[\w.-]{0,30})")
 """Matches `1.9.5` and `v1.10.0-rc1` in a file such as `.terraform-version`, but not `latest`."""
 
 
-@dataclass(frozen=True, slots=True)
-class StackPlanner:
+class StackPlanner(Frozen):
     """Plans one revision of a stack."""
 
     tools: AgentTools

@@ -7,12 +7,11 @@ The config and the stack are read again here, because another CI job may have ma
 """
 
 import asyncio
-from dataclasses import dataclass
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.digest import Key
@@ -120,8 +119,7 @@ async def _make_result(
     return masked.plan_result.with_severities(context.compare)
 
 
-@dataclass(frozen=True, slots=True)
-class _MaskedRun:
+class _MaskedRun(Frozen):
     plan_result: PlanResult
     fingerprint: Fingerprint | None = None
 

@@ -16,13 +16,13 @@ import fcntl
 import time
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
-from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final, TypeVar
 from urllib.parse import quote
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.model.plan import InvocationId
 from foretell.system.isolation import process_tree
 from foretell.system.isolation.scratch import OWNER_LOCK_FILE, make_staging_dir, make_tool_tmp_dir
@@ -38,8 +38,7 @@ STOP_POLL_INTERVAL: Final = timedelta(seconds=1)
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
-class WorkingDirectory:
+class WorkingDirectory(Frozen):
     """The directory in which one plan runs, deleted afterward. It has secrets in clear text.
 
     Attributes:

@@ -16,11 +16,12 @@ and not "no changes".
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+
+from msgspec import field
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, MachineFailure
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
@@ -54,21 +55,19 @@ class UpstreamUnavailableError(AgentUnavailable):
     """The plan of an upstream failed, but may work on the next attempt."""
 
 
-@dataclass(frozen=True, slots=True)
-class _StackResult:
+class _StackResult(Frozen):
     """The `outcome` for a stack's own invocation, and the `outputs` for its readers."""
 
     outcome: StackOutcome
     outputs: PlannedOutputs = _UNCHANGED_OUTPUTS
 
 
-@dataclass(frozen=True, slots=True)
-class _RunFacts:
+class _RunFacts(Frozen):
     """A plan's outputs, the addresses of the states that it has read, and their secrets."""
 
     outputs: PlannedOutputs = field(default_factory=PlannedOutputs)
-    read_addresses: Sequence[str] = field(default=(), repr=False)
-    secrets: frozenset[str] = field(default=frozenset(), repr=False)
+    read_addresses: NoRepr[Sequence[str]] = ()
+    secrets: NoRepr[frozenset[str]] = frozenset()
 
 
 class StackSchedule:

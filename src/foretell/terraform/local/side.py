@@ -10,14 +10,13 @@ Terraform runs code of the pull request, so this module limits the variables tha
 
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from enum import Flag, auto
 from pathlib import Path
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.context import DispatchContext, Side
 from foretell.model.secret_reference import read_secret_reference
@@ -54,12 +53,11 @@ class Omit(Flag):
     CREDENTIALS = ENV | BACKEND_CONFIG
 
 
-@dataclass(frozen=True, slots=True)
-class SelectedVariables:
+class SelectedVariables(Frozen):
     """The environment variables to pass to Terraform. `secrets` has the values to mask."""
 
-    variables: dict[str, str] = field(repr=False)
-    secrets: frozenset[str] = field(repr=False)
+    variables: NoRepr[dict[str, str]]
+    secrets: NoRepr[frozenset[str]]
 
 
 def select_env_variables(
@@ -98,8 +96,7 @@ def _may_hold_secret(name: str, value: str, secret_names: SecretNames) -> bool:
     return secret_names.is_secret(name, is_variable=True) or not looks_non_secret(value)
 
 
-@dataclass(frozen=True, slots=True)
-class PreparedSide:
+class PreparedSide(Frozen):
     """The config of one side, with its environment variables and secrets.
 
     Attributes:
@@ -110,9 +107,9 @@ class PreparedSide:
     """
 
     config: TerraformConfig
-    variables: dict[str, str] = field(repr=False)
-    config_secrets: frozenset[str] = field(repr=False)
-    secrets: frozenset[str] = field(repr=False)
+    variables: NoRepr[dict[str, str]]
+    config_secrets: NoRepr[frozenset[str]]
+    secrets: NoRepr[frozenset[str]]
     secret_files: tuple[Path, ...] = ()
 
     def mask(self, text: str) -> str:

@@ -14,14 +14,13 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.model.sides import Sides
@@ -46,8 +45,7 @@ _HAS_BACKEND: Final = re.compile(r'\b(?:backend|cloud)(?:" *+:|(?: ++"?\w++"?)? 
 """Matches `backend "s3" {` and `cloud {`, and `"backend":` in JSON."""
 
 
-@dataclass(frozen=True, slots=True)
-class RepositoryStacks:
+class RepositoryStacks(Frozen):
     """The stacks of a repository.
 
     Attributes:

@@ -11,13 +11,14 @@ A stack's *interface* is the address of its state, the other states that it read
 import os
 import re
 from contextlib import suppress
-from dataclasses import dataclass, field
 from typing import Final
+
+from msgspec import field
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.targets.template_inputs import digest_config
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.context import DispatchContext, Side
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.graph.configuration import (
@@ -50,8 +51,7 @@ _NAMES_VAR_FILE: Final = re.compile(r'tfvars(?:\.json)?\\?"|\bfileset\(')
 """Code that may read a var file itself, such as `file("prod.tfvars")` or any `fileset(…)`."""
 
 
-@dataclass(frozen=True, slots=True)
-class TargetStack:
+class TargetStack(Frozen):
     """A stack, and how the change affects it.
 
     Attributes:
@@ -86,8 +86,7 @@ class TargetStack:
         return self.is_target and self.context.proposed is None
 
 
-@dataclass(frozen=True, slots=True)
-class _SideStack:
+class _SideStack(Frozen):
     """The stack at one revision. In `inputs`, a secret that this job lacks is UNKNOWN."""
 
     stack: Stack

@@ -6,7 +6,6 @@ any other output of Terraform.
 """
 
 import os
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -15,7 +14,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from foretell.errors import AgentRejected
-from foretell.frozen import asdict, replace
+from foretell.frozen import Frozen, NoRepr, asdict, replace
 from foretell.model.context import DispatchContext, Version
 from foretell.model.digest import derive_key, digest
 from foretell.terraform.plan.stack_result import StackOutcome
@@ -25,8 +24,7 @@ _NONCE_BYTES: Final = 12
 _HINT: Final = "Run both jobs again, with the same options and FORETELL_TRANSFER_KEY"
 
 
-@dataclass(frozen=True, slots=True)
-class _SavedRun:
+class _SavedRun(Frozen):
     """A file's content: either `outcome` and the digest of its `stack`, or an `error` message."""
 
     outcome: StackOutcome | None = None
@@ -34,12 +32,11 @@ class _SavedRun:
     error: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class PlanTransfer:
+class PlanTransfer(Frozen):
     """A directory with one file for each target. `key` has at least 32 bytes."""
 
     directory: Path
-    key: bytes = field(repr=False)
+    key: NoRepr[bytes]
 
     def save(self, context: DispatchContext, stack: Stack, outcome: StackOutcome) -> None:
         """Write a target's plan."""

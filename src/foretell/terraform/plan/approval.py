@@ -15,9 +15,11 @@ See docs/adr/0032-bind-an-approval-to-the-whole-stack.md.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import Any, Final
 
+from msgspec import field
+
+from foretell.frozen import Frozen, NoRepr
 from foretell.model.digest import derive_key, digest
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.plan import ParsedPlan, list_prior_resources
@@ -45,12 +47,11 @@ The keys, such as "file main.tf", appear in the messages that explain a mismatch
 """
 
 
-@dataclass(frozen=True, slots=True)
-class StateBackend:
+class StateBackend(Frozen):
     """Where a stack keeps its state. `type` is "" if the configuration has no backend block."""
 
     type: str = ""
-    settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    settings: NoRepr[Mapping[str, Any]] = field(default_factory=dict)
     workspace: str = DEFAULT_WORKSPACE
 
     @property
@@ -71,8 +72,7 @@ class StateBackend:
         return "" if path.startswith("/") else path
 
 
-@dataclass(frozen=True, slots=True)
-class StackSetup:
+class StackSetup(Frozen):
     """The backend, providers and modules that `init` has set up for a stack.
 
     Attributes:

@@ -13,6 +13,7 @@ from itertools import zip_longest
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.secrets.sensitivity import (
     merge_flags,
     normalize_flags,
@@ -35,8 +36,7 @@ ACTIONS_DIFFER: Final = "different actions"
 VALUES_DIFFER: Final = "different values"
 
 
-@dataclass(frozen=True, slots=True)
-class Difference:
+class Difference(Frozen):
     """An address where two plans differ. `paths` are the differing attributes, such as `a.b[0]`."""
 
     address: str

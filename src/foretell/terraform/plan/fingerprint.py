@@ -15,12 +15,11 @@ two resources have equal values. Changing the input or length of a digest voids 
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Final
 
 import msgspec
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.digest import digest, digest_with_key
 from foretell.secrets.sensitivity import (
     merge_flags,
@@ -50,8 +49,7 @@ _MAX_ADDRESSES: Final = 200
 _MAX_ADDRESS_LENGTH: Final = 120
 
 
-@dataclass(frozen=True, slots=True)
-class ChangeFingerprint:
+class ChangeFingerprint(Frozen):
     """The HMAC digests of one change: `digest` for the whole change, `attributes` by attribute."""
 
     address: str
@@ -60,8 +58,7 @@ class ChangeFingerprint:
     attributes: dict[str, str]
 
 
-@dataclass(frozen=True, slots=True)
-class Fingerprint:
+class Fingerprint(Frozen):
     """A plan's changes and the scope of its approval, with digests in place of values.
 
     Attributes:

@@ -17,9 +17,10 @@ See docs/adr/0016-mask-per-target-and-let-rules-see-real-values.md.
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Final
 
+from foretell.frozen import Frozen, NoRepr
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, SecretNames
@@ -51,8 +52,7 @@ _CHANGE_SECTIONS: Final = (
 _NAMING_ATTRIBUTE: Final = re.compile(NAMING_ATTRIBUTE)
 
 
-@dataclass(frozen=True, slots=True)
-class MaskingRules:
+class MaskingRules(Frozen):
     """What to mask in addition to the values that Terraform marks as sensitive.
 
     Attributes:
@@ -70,11 +70,11 @@ class MaskingRules:
     """
 
     names: SecretNames = DEFAULT_NAMES
-    secrets: frozenset[str] = field(default=frozenset(), repr=False)
+    secrets: NoRepr[frozenset[str]] = frozenset()
     patterns: tuple[str, ...] = ()
     paths: tuple[str, ...] = ()
-    schemas: Mapping[str, Any] | None = field(default=None, repr=False)
-    references: frozenset[str] | None = field(default=None, repr=False)
+    schemas: NoRepr[Mapping[str, Any] | None] = None
+    references: NoRepr[frozenset[str] | None] = None
 
 
 DEFAULT_RULES: Final = MaskingRules()

@@ -14,10 +14,9 @@ come from `_make_resource_changes`, which always sorts the redacted plan.
 import json
 import math
 from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
@@ -63,8 +62,7 @@ _RESULT_ACTIONS: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class PlanResult:
+class PlanResult(Frozen):
     """A masked result. `errored` means that the plan failed and is incomplete."""
 
     result: KindResult

@@ -8,10 +8,11 @@ An "upstream" is another stack whose outputs this one reads.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from typing import Any, Final
 
-from foretell.frozen import replace
+from msgspec import field
+
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
@@ -51,8 +52,7 @@ _NO_BACKEND_NOTE: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class BaseComparison:
+class BaseComparison(Frozen):
     """How the state of a plan relates to that of the base revision.
 
     Attributes:
@@ -69,20 +69,18 @@ class BaseComparison:
     is_state_edited: bool = False
     changes_encryption: bool = False
     unguarded: frozenset[str] = frozenset()
-    pending: frozenset[str] = field(default=frozenset(), repr=False)
+    pending: NoRepr[frozenset[str]] = frozenset()
 
 
-@dataclass(frozen=True, slots=True)
-class ReadOutput:
+class ReadOutput(Frozen):
     """An output that the `terraform_remote_state` named `source` has read."""
 
     source: str
     name: str
-    value: Any = field(repr=False)
+    value: NoRepr[Any]
 
 
-@dataclass(frozen=True, slots=True)
-class StackRun:
+class StackRun(Frozen):
     """The results of running Terraform's commands for a stack. They contain unmasked secrets.
 
     Attributes:
@@ -94,19 +92,18 @@ class StackRun:
     """
 
     exit_code: int
-    document: bytes = field(repr=False)
+    document: NoRepr[bytes]
     installation: StackSetup
     lineage: str
     base: BaseComparison = field(default_factory=BaseComparison)
-    secrets: frozenset[str] = field(default=frozenset(), repr=False)
-    references: frozenset[str] = field(default=frozenset(), repr=False)
+    secrets: NoRepr[frozenset[str]] = frozenset()
+    references: NoRepr[frozenset[str]] = frozenset()
     previous_outputs: tuple[ReadOutput, ...] = ()
     notes: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = field(default=(), repr=False)
+    warnings: NoRepr[tuple[str, ...]] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class StackOutcome:
+class StackOutcome(Frozen):
     """A stack's plan, with the notes and diagnostics that result from its upstreams.
 
     Without a `run`, the stack is unaffected, or unknown if there are `diagnostics`.

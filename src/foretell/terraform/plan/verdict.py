@@ -8,11 +8,10 @@ apply, but the plan lists nothing to do, its category is "needs-attention".
 import re
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from foretell.frozen import asdict
+from foretell.frozen import Frozen, asdict
 from foretell.terraform.plan.plan import (
     FORGET_AND_CREATE_ACTIONS,
     Change,
@@ -39,8 +38,7 @@ _FIRST_VERSION_WITH_ALL_OUTPUTS: Final = (1, 6)
 """A missing output counts as a sign of a partial plan only from this version on."""
 
 
-@dataclass(frozen=True, slots=True)
-class Counts:
+class Counts(Frozen):
     """The number of changes of each type in a plan.
 
     One change can count twice: for example, as `move` and as `update`.
@@ -95,8 +93,7 @@ class PlanCategory(StrEnum):
     NO_CHANGES = "no-changes"
 
 
-@dataclass(frozen=True, slots=True)
-class PlanVerdict:
+class PlanVerdict(Frozen):
     """A plan's category and counts.
 
     Attributes:

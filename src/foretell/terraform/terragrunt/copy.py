@@ -31,7 +31,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from foretell.errors import AgentRejected, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.digest import digest
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.tree import safe_join
@@ -83,8 +83,7 @@ _NO_COMMAND: Final = '["none"]'
 """A command that doesn't exist, because an empty list would allow mocks for all commands."""
 
 
-@dataclass(frozen=True, slots=True)
-class UnitTools:
+class UnitTools(Frozen):
     """The executables for a unit, and the circumstances in which they run.
 
     Attributes:
@@ -99,8 +98,7 @@ class UnitTools:
     is_confined: bool
 
 
-@dataclass(frozen=True, slots=True)
-class UnitCopy:
+class UnitCopy(Frozen):
     """A unit that `prepare_unit` has set up.
 
     Attributes:

@@ -1,13 +1,12 @@
 """Divide two texts into blocks of equal and of replaced lines."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.text.diff.matching import DiffLimits, EqualRun, find_equal_runs
 
 
-@dataclass(frozen=True, slots=True)
-class Block:
+class Block(Frozen):
     """Lines that are equal in both texts, or old lines with the new lines that replace them.
 
     Attributes:

@@ -14,13 +14,13 @@ import json
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from itertools import accumulate, groupby
 from typing import Any, NamedTuple
 
 import msgspec
 
+from foretell.frozen import Frozen
 from foretell.text.diff.align import Pairing, align, find_moved_elements
 from foretell.text.diff.blocks import compare_lines
 from foretell.text.exact_json import dump_canonical
@@ -150,8 +150,7 @@ class _Location(NamedTuple):
         return _Location(f"{self.path}[{label}]", old_path, new_path, self.element_digest)
 
 
-@dataclass(frozen=True, slots=True)
-class _Walker:
+class _Walker(Frozen):
     """Compares two documents recursively, and adds lines and immutability to each change."""
 
     old_lines: Mapping[FieldPath, int]

@@ -6,17 +6,16 @@ Finally, insertions and deletions are shifted to where they are easiest to read.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
 
+from foretell.frozen import Frozen
 from foretell.text.diff.subsequence import IndexPair, find_approximate_lcs, find_exact_lcs
 
 _SEPARATOR_SCORE = 1
 _BLANK_LINE_SCORE = -1_000_000
 
 
-@dataclass(frozen=True, slots=True)
-class DiffLimits:
+class DiffLimits(Frozen):
     """Limits for one diff. The times were measured on one core.
 
     Attributes:

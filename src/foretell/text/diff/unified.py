@@ -6,9 +6,9 @@ only. As in git and `patch`, "\r" and U+2028 are ordinary characters within a li
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.text.diff.blocks import Block, group_blocks, make_blocks
 from foretell.text.diff.fields import FieldChange, split_path
 from foretell.text.diff.hunks import Hunk, assign_fields
@@ -21,8 +21,7 @@ _HEADING_PREFIX_LENGTH = 40
 _HEADING_SUFFIX_LENGTH = 80
 
 
-@dataclass(frozen=True, slots=True)
-class TextDiff:
+class TextDiff(Frozen):
     """A unified diff, and its numbers of added and removed lines.
 
     Attributes:

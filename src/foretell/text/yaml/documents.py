@@ -1,7 +1,8 @@
 """The limits, results and errors that the YAML and JSON parsers share."""
 
-from dataclasses import dataclass
 from typing import Any, NamedTuple
+
+from foretell.frozen import Frozen
 
 MAX_DUPLICATE_KEYS = 100
 """The number of repeated keys that are reported for one document."""
@@ -9,8 +10,7 @@ LITERAL_MERGE_KEY = "the key << in quotes"
 """Ambiguous because Go writes `"<<"` back without quotes, so the next tool reads a merge key."""
 
 
-@dataclass(frozen=True, slots=True)
-class YamlLimits:
+class YamlLimits(Frozen):
     """Limits on untrusted input.
 
     Attributes:

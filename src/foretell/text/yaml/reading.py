@@ -13,11 +13,11 @@ Error messages never include a value from the input, because the input may be a 
 import codecs
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
 from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
 from foretell.text.yaml.documents import (
     AmbiguousConstruct,
     DuplicateKey,
@@ -54,8 +54,7 @@ class YamlSyntaxError(InvalidRequest):
         self.line = line
 
 
-@dataclass(frozen=True, slots=True)
-class LoadedDocument:
+class LoadedDocument(Frozen):
     """One document of a stream. All lines count from 1, from the start of the stream.
 
     Attributes:
@@ -150,8 +149,7 @@ def _normalize_text(text: str | bytes, source: str, limits: YamlLimits) -> str:
     return text.removeprefix("\ufeff")
 
 
-@dataclass(frozen=True, slots=True)
-class _Chunk:
+class _Chunk(Frozen):
     text: str
     line: int
 

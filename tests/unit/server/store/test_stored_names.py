@@ -1,4 +1,4 @@
-"""Renaming a field of a stored dataclass needs a migration."""
+"""Renaming a field of a stored class needs a migration."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -43,10 +43,10 @@ KNOWN_NAMES = Path(__file__).with_name("stored_names.txt")
 
 def list_stored_names(schema: inspect.Type, path: str) -> Iterator[str]:
     """Yield each key, such as `finding.check`, and each enum value, as in `PATH=VALUE`."""
-    if isinstance(schema, inspect.DataclassType):
+    if isinstance(schema, inspect.DataclassType | inspect.StructType):
         for field in schema.fields:
-            yield f"{path}.{field.name}"
-            yield from list_stored_names(field.type, f"{path}.{field.name}")
+            yield f"{path}.{field.encode_name}"
+            yield from list_stored_names(field.type, f"{path}.{field.encode_name}")
     elif isinstance(schema, inspect.EnumType):
         for member in schema.cls:
             yield f"{path}={member.value}"

@@ -6,12 +6,12 @@ wait for the rate limit and the concurrency limit.
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
 from typing import Any, Protocol
 
 from foretell.errors import Unavailable
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.argocd.server.concurrency import ConcurrencyLimit
 from foretell.kubernetes.argocd.server.errors import indicates_overload
 from foretell.system.http import HttpClient, Response, RetryPolicy
@@ -34,13 +34,12 @@ class RenderRateLimiter(Protocol):
         """Pause all renders for `duration`, as the server requested."""
 
 
-@dataclass(frozen=True, slots=True)
-class ArgoCdRequest:
+class ArgoCdRequest(Frozen):
     """A request. `target` is a path with its query. If `is_render`, the render limits apply."""
 
     method: str
     target: str
-    body: Any = field(repr=False)
+    body: NoRepr[Any]
     is_render: bool
 
 

@@ -14,11 +14,10 @@ parent, and this module decides which ones to expand.
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
 
 from foretell.errors import Forbidden
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd.affected import (
     AffectedApplication,
     CommitRange,
@@ -57,8 +56,7 @@ _MISSING_PERMISSION = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class ArgoDiscovery:
+class ArgoDiscovery(Frozen):
     """The Applications that a commit affects.
 
     Attributes:

@@ -9,11 +9,12 @@ Three limits protect each server, however many tokens are used with it:
 
 import asyncio
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, NamedTuple
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.argocd.server.client import ArgoCD, connect
 from foretell.kubernetes.argocd.server.concurrency import ConcurrencyLimit
 from foretell.kubernetes.argocd.server.config import ArgoCdConfig
@@ -24,8 +25,7 @@ from foretell.system.rate_limit import RateLimiter
 from foretell.text.urls import parse_url
 
 
-@dataclass(frozen=True, slots=True)
-class ArgoCdServer:
+class ArgoCdServer(Frozen):
     """An Argo CD server, and a client that calls it with one token.
 
     Hold `target_semaphore` while planning an Application on this server.
@@ -33,7 +33,7 @@ class ArgoCdServer:
 
     url: str
     client: ArgoCD
-    target_semaphore: asyncio.Semaphore = field(repr=False)
+    target_semaphore: NoRepr[asyncio.Semaphore]
 
 
 class _ClientKey(NamedTuple):

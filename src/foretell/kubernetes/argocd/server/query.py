@@ -13,9 +13,8 @@ manifests takes one of two forms:
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd.repository import is_pinned
 from foretell.kubernetes.argocd.server.build_variables import (
     TARGET_REVISION_VARIABLE,
@@ -42,8 +41,7 @@ DetectType = Callable[[ApplicationTarget, int], Awaitable[str]]
 """Fetches the type of a desired source, such as `Helm`, from the server. Takes its index."""
 
 
-@dataclass(frozen=True, slots=True)
-class ApplicationRef:
+class ApplicationRef(Frozen):
     """A live Application to render at `revision`.
 
     `no_cache` bypasses the server's cache. It needs Argo CD 3.2 or newer.
@@ -56,8 +54,7 @@ class ApplicationRef:
     no_cache: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ManifestQuery:
+class ManifestQuery(Frozen):
     """An Application to render.
 
     Attributes:

@@ -6,10 +6,9 @@ On a Foretell server, the template must also pass the checks in `untrusted.py`.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.inventory.secrets import MaskedSecret
 from foretell.kubernetes.argocd.inventory import BASE_BRANCH
 from foretell.kubernetes.argocd.repository import is_pinned
@@ -24,8 +23,7 @@ from foretell.model.plan import CommitRef, WorkspaceId
 from foretell.model.revision import choose_revision
 
 
-@dataclass(frozen=True, slots=True)
-class ApplicationSide:
+class ApplicationSide(Frozen):
     """One side's validated config with its Application.
 
     Attributes:
@@ -35,7 +33,7 @@ class ApplicationSide:
 
     config: ArgoCdConfig
     application: DesiredApplication
-    placeholders: Mapping[str, MaskedSecret] = field(repr=False)
+    placeholders: NoRepr[Mapping[str, MaskedSecret]]
 
 
 async def configure_side(

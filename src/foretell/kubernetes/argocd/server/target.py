@@ -4,13 +4,13 @@ A target's *desired* Application comes from the template in the agent's config, 
 Application from the Argo CD server.
 """
 
-from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 
 from foretell.engine.agent.deployed_secrets import mask_deployed_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, Forbidden, NotFound
+from foretell.frozen import Frozen
 from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.models import Application, get_argocd_namespace
 from foretell.kubernetes.argocd.server.pool import ArgoCdServer
@@ -22,8 +22,7 @@ from foretell.model.context import DispatchContext
 _WRITE_BACK_ANNOTATION = "argocd-image-updater.argoproj.io/write-back-method"
 
 
-@dataclass(frozen=True, slots=True)
-class ApplicationTarget:
+class ApplicationTarget(Frozen):
     """The desired and the live Application of one target.
 
     Attributes:

@@ -6,10 +6,12 @@ The manifest usually tracks a branch (`targetRevision: main`), while a plan prev
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Any
 
+from msgspec import field
+
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.argocd.server.config import OBJECT_NAME, ProposedCommit
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
 from foretell.model.plan import JsonObject
@@ -19,8 +21,7 @@ API_VERSION = "argoproj.io/v1alpha1"
 JsonMap = dict[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
-class DesiredApplication:
+class DesiredApplication(Frozen):
     """An Application to render, and the commits to render it at.
 
     Attributes:
@@ -35,7 +36,7 @@ class DesiredApplication:
     name: str
     namespace: str
     spec: ApplicationSpec
-    document: JsonMap = field(repr=False)
+    document: NoRepr[JsonMap]
     commits: tuple[ProposedCommit, ...] = ()
     version_revisions: Mapping[int, str] = field(default_factory=dict)
 

@@ -15,7 +15,6 @@ temporary, and annotated with its creation time and its invocation, for `sweep_s
 import asyncio
 import hashlib
 from collections.abc import Iterable, Sequence, Set
-from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import Self
@@ -23,7 +22,7 @@ from typing import Self
 from prometheus_client import Gauge
 
 from foretell.errors import ForetellError
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.argocd.application import PLAN_LABEL
 from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.models import Application
@@ -64,8 +63,7 @@ class RenderPurpose(StrEnum):
     MERGE_BASE = "base"
 
 
-@dataclass(frozen=True, slots=True)
-class TemporaryApplication:
+class TemporaryApplication(Frozen):
     """An Application that exists only while it is rendered, in place of `original_name`."""
 
     name: str
@@ -73,7 +71,7 @@ class TemporaryApplication:
     project: str
     namespace: str
     invocation_id: InvocationId
-    document: JsonMap = field(repr=False)
+    document: NoRepr[JsonMap]
 
     def rename_to_bypass_cache(self) -> Self:
         """Return the same Application under another name, which the server hasn't cached."""

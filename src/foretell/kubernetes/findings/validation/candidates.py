@@ -5,8 +5,8 @@ For example, if a Namespace gets a stricter Pod Security level, all its workload
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import NAMESPACE, read_crd_scopes, read_hook_phases
 from foretell.kubernetes.diff.ignored_fields import list_ignore_rules, respects_ignored_fields
 from foretell.kubernetes.diff.object_rules import read_object_rules
@@ -20,8 +20,7 @@ from foretell.model.change import Action, ResourceChange
 from foretell.text.nested import get_field, is_equal
 
 
-@dataclass(frozen=True, slots=True)
-class Candidate:
+class Candidate(Frozen):
     """An object to validate.
 
     Attributes:

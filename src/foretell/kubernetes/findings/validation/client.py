@@ -9,11 +9,11 @@ It differs from an ordinary Kubernetes client in two ways (ADR 34):
 
 import asyncio
 import re
-from dataclasses import dataclass
 from enum import Enum
 from urllib.parse import quote
 
 from foretell.errors import Unavailable
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
 from foretell.kubernetes.findings.validation.dry_run import (
     CLAIM,
@@ -54,8 +54,7 @@ class _Operation(Enum):
     MERGE = "application/merge-patch+json"
 
 
-@dataclass(frozen=True, slots=True)
-class _Resource:
+class _Resource(Frozen):
     """The plural name of a kind, and whether its objects are in a namespace."""
 
     plural: str

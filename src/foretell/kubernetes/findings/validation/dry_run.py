@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any
 
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject
 from foretell.text.nested import get_map
 
@@ -41,8 +42,7 @@ def read_parameter_kind(policy: KubeObject) -> GroupKind | None:
     return (group, str(reference.get("kind"))) if reference else None
 
 
-@dataclass(frozen=True, slots=True)
-class DryRunStep:
+class DryRunStep(Frozen):
     """One object of a dry run.
 
     Attributes:
@@ -51,12 +51,11 @@ class DryRunStep:
             others need it, such as a CRD.
     """
 
-    before: KubeObject | None = field(repr=False)
-    after: KubeObject | None = field(repr=False)
+    before: NoRepr[KubeObject | None]
+    after: NoRepr[KubeObject | None]
 
 
-@dataclass(frozen=True, slots=True)
-class DryRun:
+class DryRun(Frozen):
     """One deployment to an empty cluster. Equal dry runs have equal results."""
 
     steps: tuple[DryRunStep, ...]
@@ -98,8 +97,7 @@ class StepErrors:
 StepFailure = MissingApi | StepErrors
 
 
-@dataclass(frozen=True, slots=True)
-class DryRunResult:
+class DryRunResult(Frozen):
     """The server's responses. Steps are identified by their index in `DryRun.steps`.
 
     Attributes:
@@ -112,8 +110,7 @@ class DryRunResult:
     stored: frozenset[int] = frozenset()
 
 
-@dataclass(frozen=True, slots=True)
-class Validation:
+class Validation(Frozen):
     """The outcome of validating a change. It's empty if the change needs no server.
 
     Attributes:

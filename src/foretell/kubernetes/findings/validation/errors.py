@@ -15,9 +15,8 @@ of a cause mirrors `ErrorBody` in pkg/util/validation/field/errors.go (apimachin
 import json
 import re
 from contextlib import suppress
-from dataclasses import dataclass
 
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.findings.validation.dry_run import StepErrors
 from foretell.text.exact_json import parse_json_container
 from foretell.text.nested import get_field, get_maps
@@ -53,8 +52,7 @@ _PATTERN_HINT = re.compile(r" \(e\.g\. '| \(regex used for validation is ")
 _VARIABLE_PARTS = re.compile(rf"{QUOTED}|\d++")
 
 
-@dataclass(frozen=True, slots=True)
-class FieldProblem:
+class FieldProblem(Frozen):
     """One reason for a refusal, not masked yet. Parts that the error lacks are empty.
 
     Attributes:

@@ -6,8 +6,7 @@ real quotas, `session.py` therefore writes a marker quota with a unique limit, s
 then *probes* with an oversized claim, until the refusal quotes `requests.storage=70001`.
 """
 
-from dataclasses import dataclass
-
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject
 from foretell.kubernetes.findings.validation.dry_run import (
     DEFAULT_CLASS_ANNOTATION,
@@ -23,8 +22,7 @@ _HUGE_CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"sto
 _COUNTDOWN_START = 10**15
 
 
-@dataclass(frozen=True, slots=True)
-class Marker:
+class Marker(Frozen):
     """After `objects` are applied, the response to a dry run of `probe` soon contains `text`."""
 
     objects: tuple[KubeObject, ...]

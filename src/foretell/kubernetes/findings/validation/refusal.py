@@ -3,9 +3,9 @@
 import json
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Self
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.findings.cluster import ClusterObject
 from foretell.kubernetes.findings.pods import format_field
 from foretell.kubernetes.findings.validation.errors import QUOTED, FieldProblem
@@ -24,8 +24,7 @@ _LIST_KEY = re.compile(rf"\b(\w++)=({QUOTED}|[^,\]]*+)")
 """Captures each key and value in `port=80,protocol="TCP"`."""
 
 
-@dataclass(frozen=True, slots=True)
-class ObjectRefusal:
+class ObjectRefusal(Frozen):
     """One reason why the API server refused an object or its pod."""
 
     resource: ClusterObject

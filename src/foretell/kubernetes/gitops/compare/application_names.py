@@ -6,8 +6,8 @@ as one application.
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
 
+from foretell.frozen import Frozen
 from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.gitops.compare.target import ComparedTarget, Mask
 from foretell.kubernetes.gitops.incomparable import LeftOut
@@ -24,8 +24,7 @@ _APPLICATION_TYPES = frozenset(
 APPLICATION_KINDS = frozenset(kind for _, kind in _APPLICATION_TYPES)
 
 
-@dataclass(frozen=True, slots=True)
-class ApplicationNames:
+class ApplicationNames(Frozen):
     """The applications to show.
 
     Attributes:

@@ -8,10 +8,9 @@ separately. `comparer.py` combines the results.
 import posixpath
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.diff.chart_updates import assess_chart_updates
@@ -34,8 +33,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import KindResult
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterDiff:
+class ClusterDiff(Frozen):
     """The diff of one application in one cluster.
 
     Attributes:
@@ -59,8 +57,7 @@ def list_clusters(application: ApplicationObjects) -> list[str]:
     return sorted(clusters) or [OWN_CLUSTER]
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterComparer:
+class ClusterComparer(Frozen):
     """Holds the inputs that all applications and clusters of a target share."""
 
     tools: AgentTools

@@ -7,12 +7,11 @@ application, such as all those of a plain Helm chart, form the group `NO_APPLICA
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import UNAFFECTED
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.deleted_scopes import find_scope
@@ -73,8 +72,7 @@ _ADMISSION_POLICIES = Diagnostic(
 )
 
 
-@dataclass(frozen=True)
-class ApplicationComparer:
+class ApplicationComparer(Frozen):
     """Compares all applications of one target.
 
     Attributes:

@@ -1,8 +1,8 @@
 """The settings that all steps of a target's comparison share."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
 
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.model.context import DispatchContext
 from foretell.secrets.masking import Secrets
@@ -13,8 +13,7 @@ Mask = Callable[[str], str]
 """Returns a text with its secrets masked."""
 
 
-@dataclass(frozen=True, slots=True)
-class ComparedTarget:
+class ComparedTarget(Frozen):
     """A target, such as `web` on `prod-eu` or a whole cluster, apart from its renders.
 
     Attributes:
@@ -34,7 +33,7 @@ class ComparedTarget:
     name: str
     links_files: bool
     placeholders: frozenset[str]
-    outside_git: tuple[str, ...] | None = field(repr=False)
+    outside_git: NoRepr[tuple[str, ...] | None]
     changes: Changes | None
     unknown_current_hint: str
 

@@ -10,11 +10,12 @@ The walk applies these facts to its render contexts, and starts over if the rend
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import Self
 
+from msgspec import field
+
 from foretell.errors import AgentRejected, InvalidRequest
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd.clusters import may_define_cluster, may_use_clusters, read_clusters
 from foretell.kubernetes.diff.identity import CRD
 from foretell.kubernetes.gitops.incomparable import find_left_out_objects
@@ -36,8 +37,7 @@ _UNKNOWN_SERVER = ""
 _ApisByCluster = Mapping[str, tuple[str, ...]]
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterFacts:
+class ClusterFacts(Frozen):
     """The values for the `RenderContext` fields of the same names.
 
     Attributes:

@@ -16,11 +16,11 @@ import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from foretell.errors import ForetellError
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.flux.resolver import BOOTSTRAP_REPOSITORY
 from foretell.kubernetes.inputs import TokenIndex
@@ -59,27 +59,24 @@ class _Field(NamedTuple):
     text: str
 
 
-@dataclass(frozen=True, slots=True)
-class ChartValues:
+class ChartValues(Frozen):
     """The inline values of a source with a remote chart, and the files that it reads."""
 
-    inline: Sequence[Mapping[str, Any]] = field(repr=False)
+    inline: NoRepr[Sequence[Mapping[str, Any]]]
     files: frozenset[str]
 
 
-@dataclass(frozen=True, slots=True)
-class DeployingChart:
+class DeployingChart(Frozen):
     """A remote chart that may deploy the files in some directories, or any file."""
 
     directories: Sequence[str] = ()
     may_deploy_any_file: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class RepositoryNames:
+class RepositoryNames(Frozen):
     """How values can refer to the planned repository: by a URL, or by a Flux GitRepository."""
 
-    urls: Sequence[str] = field(repr=False)
+    urls: NoRepr[Sequence[str]]
     git_repositories: Collection[str]
 
     def is_in_field(self, value: _Field) -> bool:

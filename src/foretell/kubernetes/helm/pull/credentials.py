@@ -8,12 +8,14 @@ import json
 import os
 import sys
 from contextlib import suppress
-from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
+from msgspec import field
+
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import Frozen, NoRepr
 from foretell.system.isolation.process import Limits, ProcessError, run
 from foretell.system.network import TlsFiles
 from foretell.text.nested import get_map, get_maps
@@ -30,12 +32,11 @@ _HELPER_LIMITS = Limits(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Credentials:
+class Credentials(Frozen):
     """Basic authentication and TLS settings for one server. The default is anonymous access."""
 
-    user: str = field(default="", repr=False)
-    password: str = field(default="", repr=False)
+    user: NoRepr[str] = ""
+    password: NoRepr[str] = ""
     tls: TlsFiles = field(default_factory=TlsFiles)
 
     @property

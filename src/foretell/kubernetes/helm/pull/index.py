@@ -3,10 +3,10 @@
 import json
 import re
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import Frozen
 from foretell.text.nested import find_strings, get_map, get_maps
 from foretell.text.yaml import check_key_case, find_entry_lines, load_documents
 
@@ -15,8 +15,7 @@ _LINE_BREAK = re.compile("\r\n|[\r\n\x85\u2028\u2029]")
 """The line breaks of the YAML parser, whose line numbers `find_entry_lines` returns."""
 
 
-@dataclass(frozen=True, slots=True)
-class IndexEntry:
+class IndexEntry(Frozen):
     """One version of a chart. `url` may be relative to the repository, and `sha256` may be ""."""
 
     url: str

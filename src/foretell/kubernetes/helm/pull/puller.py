@@ -9,7 +9,6 @@ Throughout, `wanted` is the requested version, range, tag or digest, or "" for t
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple, TypeVar
@@ -23,7 +22,7 @@ from foretell.errors import (
     InvalidRequest,
     VersionNotFound,
 )
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.helm.archives import MAX_CHART_BYTES
 from foretell.kubernetes.helm.cache import find_archive, store_archive
@@ -98,8 +97,7 @@ async def pull_chart(
     return await puller.pull()
 
 
-@dataclass(frozen=True, slots=True)
-class _Puller:
+class _Puller(Frozen):
     tools: AgentTools
     downloader: Downloader
     reference: ChartReference

@@ -6,9 +6,9 @@ environments.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
 
+from foretell.frozen import Frozen
 from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
 from foretell.model.rollup import TargetRollup
@@ -44,8 +44,7 @@ class HeadlineSubject(NamedTuple):
         return f"{self.text} {plural if self.is_plural else singular}"
 
 
-@dataclass(frozen=True)
-class HeadlineContext:
+class HeadlineContext(Frozen):
     """The report that a headline summarizes.
 
     Attributes:

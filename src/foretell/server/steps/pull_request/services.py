@@ -5,7 +5,6 @@ and RateLimited propagate, so that the event is retried.
 """
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from datetime import timedelta
 from typing import TypeVar
 
@@ -13,6 +12,7 @@ import structlog
 
 from foretell.errors import Forbidden, ForetellError
 from foretell.forges.github.forge import Forge, Reaction
+from foretell.frozen import Frozen
 from foretell.inventory.repository import make_repository
 from foretell.model.context import TargetBranch
 from foretell.model.plan import DeploymentId, Plan, PlanRequest, WorkspaceId
@@ -32,8 +32,7 @@ _log = structlog.get_logger()
 _T = TypeVar("_T")
 
 
-@dataclass(frozen=True, slots=True)
-class PullRequestServices:
+class PullRequestServices(Frozen):
     """The services and settings of the step.
 
     Attributes:

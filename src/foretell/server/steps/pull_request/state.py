@@ -11,14 +11,13 @@ are ordered by their own timestamps, so they count even if their event is too ol
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import Enum, auto
 
 import structlog
 
 from foretell.forges.github.forge import Reaction
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.model.plan import DeploymentId
 from foretell.model.pull_request import Forks, InputsChanged, PlanComment, PullRequestEvent
 from foretell.server.steps.pull_request.filters import is_trigger_label
@@ -33,8 +32,7 @@ from foretell.server.store.pull_requests import NO_COMMIT, Delivery, PullRequest
 _log = structlog.get_logger()
 
 
-@dataclass(frozen=True, slots=True)
-class PullRequestUpdate:
+class PullRequestUpdate(Frozen):
     """The state after some events, and the authorized `foretell plan` comments among them.
 
     `changed_ids` has the deployments of all `InputsChanged` events.

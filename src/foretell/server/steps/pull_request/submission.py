@@ -7,12 +7,11 @@ has changed, such as by a new merge base, the second plan supersedes the first.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 import structlog
 
 from foretell.errors import NotFound, RateLimited, Unavailable
-from foretell.frozen import asdict, replace
+from foretell.frozen import Frozen, asdict, replace
 from foretell.model.digest import digest
 from foretell.model.plan import (
     WEBHOOK_KEY_PREFIX,
@@ -32,8 +31,7 @@ from foretell.server.store.pull_requests import PullRequestState
 _log = structlog.get_logger()
 
 
-@dataclass(frozen=True, slots=True)
-class PlanToSubmit:
+class PlanToSubmit(Frozen):
     """A plan request for one deployment (an application or Terraform module) of a tenant."""
 
     workspace_id: WorkspaceId

@@ -19,10 +19,10 @@ import signal
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from foretell.errors import Unavailable
+from foretell.frozen import Frozen
 from foretell.server.store.embedded import reaper
 from foretell.server.store.embedded.accounts import (
     ROLE,
@@ -55,8 +55,7 @@ STATUS_LINE = 7
 """The index of the line in `postmaster.pid` with "starting" or "ready". The pid is at index 0."""
 
 
-@dataclass(frozen=True, slots=True)
-class Cluster:
+class Cluster(Frozen):
     """The PostgreSQL server in `postgres_dir`.
 
     Attributes:
@@ -219,8 +218,7 @@ class Cluster:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class PidFile:
+class PidFile(Frozen):
     """`postmaster.pid` at one moment, so that its pid and its status belong to the same server.
 
     A killed server leaves that file behind, so its pid is always checked against the running

@@ -10,13 +10,14 @@ claims the rest at once, with `claim_group.sql`.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
 from importlib.resources import files
 from typing import TYPE_CHECKING, Any
 
 import psycopg
+
+from foretell.frozen import Frozen
 
 if TYPE_CHECKING:
     from pgqueuer.domain.settings import DBSettings
@@ -34,8 +35,7 @@ class Step(StrEnum):
     REFRESH = "refresh"
 
 
-@dataclass(frozen=True, slots=True)
-class Job:
+class Job(Frozen):
     """One entry of the queue: a step, and the id of its subject, such as a plan or invocation.
 
     For each step and id, the queue holds at most one waiting job, though another may be running.
