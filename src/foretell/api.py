@@ -12,8 +12,8 @@ from foretell.errors import ForetellError, InvalidRequest, MachineFailure
 from foretell.frozen import get_fields
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.conclusion import Conclusion
-from foretell.planning.commit import LocalPlanOptions, PlanObserver
 from foretell.planning.local import plan_locally
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.report.document.encoding import encode, make_commit_document
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.commit import format_commit_comment

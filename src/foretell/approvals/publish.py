@@ -30,8 +30,8 @@ from foretell.forges.registry import open_pull_request
 from foretell.frozen import Frozen
 from foretell.model.commit import CommitReport
 from foretell.model.conclusion import EXIT_CHANGES, EXIT_OK
-from foretell.planning.commit import LocalPlanOptions
 from foretell.planning.local import describe_scope, locate_inventory
+from foretell.planning.options import LocalPlanOptions
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import explain_why_no_override_helps
 from foretell.system.agent_settings import AgentSettings

@@ -5,7 +5,7 @@ from typing import Any, TypeVar
 
 from foretell.cli.log import print_note, show_warnings
 from foretell.cli.progress import run_with_progress
-from foretell.planning.commit import PlanObserver, ResultsCallback
+from foretell.planning.options import PlanObserver, ResultsCallback
 from foretell.system.settings import Settings, read_settings
 
 T = TypeVar("T")

@@ -11,7 +11,7 @@ from foretell.errors import InvalidRequest
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId
 from foretell.model.plan_report import PlanReport
-from foretell.planning.commit import ResultsCallback
+from foretell.planning.options import ResultsCallback
 from foretell.policy.input import make_policy_input
 from foretell.policy.plan_inputs import UnavailableInput, read_report_inputs
 from foretell.text.wording import pluralize

@@ -13,7 +13,7 @@ from foretell.cli.log import print_note
 from foretell.cli.options import EXIT_ERROR, CommandExit, InventoryOption
 from foretell.cli.output import write
 from foretell.errors import InvalidRequest
-from foretell.planning.commit import LocalPlanOptions
+from foretell.planning.options import LocalPlanOptions
 from foretell.planning.render import RenderedTarget, render_head
 from foretell.system.tree import WORKTREE
 from foretell.text.invisible import escape_invisible

@@ -1,6 +1,7 @@
 """Plan a commit: choose its targets and its rules, and cover each changed file.
 
-Start reading at `plan_commit` in `commit.py`. These modules read a change and call it:
+Start reading at `plan_commit` in `commit.py`, whose options are in `options.py`. These modules read
+a change and call it:
 
     local.py            two revisions that the user trusts
     job.py              a pull request in a CI job. Like a server, it uses `pull_request.py`

@@ -7,16 +7,14 @@ A server spreads the first round over its workers, and then calls `conclude_comm
 callers use `plan_commit`. To change a policy's verdict, a round must plan the target again.
 """
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Callable, Iterable, Sequence
 
 from foretell.engine.local import Trust, open_runner
 from foretell.errors import InvalidRequest, ToolUnusable
-from foretell.frozen import Frozen, replace
+from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.inventory import Policy
-from foretell.model.invocation import Invocation
-from foretell.model.plan import InvocationId, PlanRequest
+from foretell.model.plan import PlanRequest
 from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import list_rules
 from foretell.planning.change import DeploymentSet, PlannedChange
@@ -24,55 +22,17 @@ from foretell.planning.coverage import compute_coverage
 from foretell.planning.fallback.draft import DraftReport
 from foretell.planning.fallback.renderer import render_remaining_files
 from foretell.planning.guessed_targets import remove_unproven_targets, remove_unused_defaults
-from foretell.planning.planner import Planner, ProgressCallback, ignore_progress
+from foretell.planning.options import (
+    LocalPlanOptions,
+    PlanObserver,
+)
+from foretell.planning.planner import Planner
 from foretell.planning.reports import list_targets
 from foretell.planning.reverts import exempt_reverts
 from foretell.planning.risk import assess_risk
 from foretell.planning.suggestions import collect_suggestions
 from foretell.policy.validator import Validator
 from foretell.system.settings import Settings
-
-ResultsCallback = Callable[
-    [Sequence[PlanReport], Mapping[InvocationId, Invocation]], Awaitable[None]
-]
-
-
-class LocalPlanOptions(Frozen):
-    """The options of a plan on this machine.
-
-    Attributes:
-        inventory: The value of `--file`, or None for the default file, if it exists.
-        base: A revision, or "" for the merge base with the default branch. With `--argocd`, ""
-            plans all Applications.
-        head: A revision, or `WORKTREE` to include uncommitted changes.
-        deployment: The only deployment to plan, or "" for all.
-        tag: The name of the planned version, or "" for the head's revision.
-        context_lines: The number of unchanged lines around each change, or None for the default.
-        plans_all: Also render the sources that the change can't affect.
-        validates: Validate the changed objects with a local kube-apiserver.
-    """
-
-    inventory: Path | None
-    base: str
-    head: str
-    deployment: str = ""
-    tag: str = ""
-    context_lines: int | None = None
-    plans_all: bool = False
-    validates: bool = True
-
-
-class PlanObserver(Frozen):
-    """Receives the output of a running plan.
-
-    Attributes:
-        log: Gets notes and warnings for the user.
-        on_results: Gets the finished plans, and their invocations with the whole, masked objects.
-    """
-
-    log: Callable[[str], None]
-    progress: ProgressCallback = ignore_progress
-    on_results: ResultsCallback | None = None
 
 
 async def plan_commit(

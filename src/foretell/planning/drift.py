@@ -14,8 +14,9 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.model.drift import DriftReport
 from foretell.model.plan import PlanRequest
-from foretell.planning.commit import LocalPlanOptions, PlanObserver, plan_commit
+from foretell.planning.commit import plan_commit
 from foretell.planning.local import read_local_change
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.settings import Settings
 
 

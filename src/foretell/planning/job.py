@@ -29,7 +29,7 @@ from foretell.model.plan import PlanId, PlanReason, PlanRequest, PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import list_rules
 from foretell.planning.change import DeploymentSet, PlannedChange
-from foretell.planning.commit import LocalPlanOptions, PlanObserver, plan_commit
+from foretell.planning.commit import plan_commit
 from foretell.planning.job_revisions import find_job_revisions
 from foretell.planning.local import (
     locate_inventory,
@@ -37,6 +37,7 @@ from foretell.planning.local import (
     name_version,
     read_origin,
 )
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request
 from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts

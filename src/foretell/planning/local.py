@@ -32,8 +32,9 @@ from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanRequest
 from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import PlannedChange, TargetGuesses
-from foretell.planning.commit import LocalPlanOptions, PlanObserver, plan_commit
+from foretell.planning.commit import plan_commit
 from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out, choose_base
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import (
     find_branch,

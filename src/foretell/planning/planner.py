@@ -1,7 +1,7 @@
 """Plan deployments in this process."""
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -16,15 +16,9 @@ from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, PlanRequest, ResultId
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import KindResult
+from foretell.planning.options import ProgressCallback, ignore_progress
 from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
 from foretell.system.isolation.sandbox import Isolation
-
-ProgressCallback = Callable[[str, int, int, str], None]
-"""Called with a deployment's name, its settled and its total invocations, and a reason to wait."""
-
-
-def ignore_progress(deployment_name: str, done: int, total: int, wait_reason: str) -> None:
-    """Show nothing."""
 
 
 @dataclass(frozen=True)

@@ -18,8 +18,8 @@ from foretell.model.context import DispatchContext
 from foretell.model.plan import PlanRequest
 from foretell.model.result import Done
 from foretell.planning.change import PlannedChange
-from foretell.planning.commit import LocalPlanOptions, PlanObserver
 from foretell.planning.local import read_local_change
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.reasons import Reason
 from foretell.system.settings import Settings
 from foretell.text.wording import join_names

@@ -9,8 +9,8 @@ import pytest
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.planning.change import PlannedChange
-from foretell.planning.commit import LocalPlanOptions
 from foretell.planning.local import read_local_change
+from foretell.planning.options import LocalPlanOptions
 from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, find_work_tree
 from tests.support.git import commit_files, run_git, write_files

@@ -17,8 +17,8 @@ from foretell.forges.registry import open_pull_request
 from foretell.frozen import replace
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.planning import job as planning_job
-from foretell.planning.commit import LocalPlanOptions, PlanObserver
 from foretell.planning.local import plan_locally
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.http_server import serve_app
 from foretell.system.settings import read_settings
 from foretell.testing.agents import agent_tools

@@ -10,8 +10,8 @@ import yaml
 from foretell.cli.app import run
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.collect import collect_findings
-from foretell.planning.commit import LocalPlanOptions, PlanObserver
 from foretell.planning.local import plan_locally
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.report.markdown.check import make_commit_check
 from foretell.system.settings import read_settings
 from foretell.system.tree import WORKTREE

@@ -18,8 +18,8 @@ from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.result import Done
-from foretell.planning.commit import LocalPlanOptions, PlanObserver
 from foretell.planning.local import plan_locally
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.reasons import Reason
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings

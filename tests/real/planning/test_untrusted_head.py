@@ -21,8 +21,8 @@ from foretell.model.conclusion import Conclusion
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef
 from foretell.model.verdict import Rule, make_skipped_verdict
-from foretell.planning.commit import LocalPlanOptions, PlanObserver
 from foretell.planning.job import plan_job
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.reasons import Reason
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.system.isolation.sandbox import FunctionSandbox, ThreadIsolation

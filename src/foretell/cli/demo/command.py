@@ -17,8 +17,8 @@ from foretell.cli.output import write_report
 from foretell.cli.progress import show_progress
 from foretell.errors import AgentError
 from foretell.model.commit import CommitReport
-from foretell.planning.commit import LocalPlanOptions, PlanObserver
 from foretell.planning.local import plan_locally
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.settings import Settings, read_settings
 
 _INTRODUCTION = f"""\

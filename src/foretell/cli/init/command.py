@@ -25,9 +25,9 @@ from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport
 from foretell.model.summary_text import format_target_name
-from foretell.planning.commit import LocalPlanOptions
 from foretell.planning.example_change import choose_example_change
 from foretell.planning.local import plan_locally
+from foretell.planning.options import LocalPlanOptions
 from foretell.reasons import Reason
 from foretell.system.tree import WORKTREE, find_work_tree
 from foretell.text.invisible import escape_invisible

@@ -32,7 +32,7 @@ from foretell.system.tree import WORKTREE
 if TYPE_CHECKING:
     from foretell.cli.plan.remote import RemotePlanOptions
     from foretell.model.commit import CommitReport
-    from foretell.planning.commit import LocalPlanOptions
+    from foretell.planning.options import LocalPlanOptions
 
 
 BaseOption = Annotated[
@@ -166,7 +166,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
 
     match mode:
         case PlanMode.LOCAL:
-            from foretell.planning.commit import LocalPlanOptions
+            from foretell.planning.options import LocalPlanOptions
 
             default_head = "HEAD" if comment else WORKTREE
             local_options = LocalPlanOptions(
@@ -184,7 +184,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         case PlanMode.ARGO_CD:
             from foretell.cli.local_plan import run_locally
             from foretell.planning.argocd.plan import ArgoPlanOptions, plan_argo_cd
-            from foretell.planning.commit import LocalPlanOptions
+            from foretell.planning.options import LocalPlanOptions
 
             argo = ArgoPlanOptions(
                 server=argocd, repository=repo, branch=target_branch, ca_file=ca_file

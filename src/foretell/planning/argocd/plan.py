@@ -20,7 +20,8 @@ from foretell.model.plan import PlanRequest
 from foretell.planning.argocd.applications import make_argo_server
 from foretell.planning.argocd.change import ArgoChange, read_argo_change, resolve_commit
 from foretell.planning.change import DeploymentSet
-from foretell.planning.commit import LocalPlanOptions, PlanObserver, plan_commit
+from foretell.planning.commit import plan_commit
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.git import Checkouts
 from foretell.system.settings import Settings
 from foretell.text.yaml import dump

@@ -15,8 +15,8 @@ from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.result import UNRENDERED
-from foretell.planning.commit import LocalPlanOptions, PlanObserver
 from foretell.planning.local import plan_locally
+from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.settings import Settings, make_settings
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.nested import get_map

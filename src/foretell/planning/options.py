@@ -1,0 +1,57 @@
+"""The options and the callbacks of a local plan. A command needs them before the slow imports."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from pathlib import Path
+
+from foretell.frozen import Frozen
+from foretell.model.invocation import Invocation
+from foretell.model.plan import InvocationId
+from foretell.model.plan_report import PlanReport
+
+ProgressCallback = Callable[[str, int, int, str], None]
+"""Called with a deployment's name, its settled and its total invocations, and a reason to wait."""
+ResultsCallback = Callable[
+    [Sequence[PlanReport], Mapping[InvocationId, Invocation]], Awaitable[None]
+]
+
+
+def ignore_progress(deployment_name: str, done: int, total: int, wait_reason: str) -> None:
+    """Show nothing."""
+
+
+class LocalPlanOptions(Frozen):
+    """The options of a plan on this machine.
+
+    Attributes:
+        inventory: The value of `--file`, or None for the default file, if it exists.
+        base: A revision, or "" for the merge base with the default branch. With `--argocd`, ""
+            plans all Applications.
+        head: A revision, or `WORKTREE` to include uncommitted changes.
+        deployment: The only deployment to plan, or "" for all.
+        tag: The name of the planned version, or "" for the head's revision.
+        context_lines: The number of unchanged lines around each change, or None for the default.
+        plans_all: Also render the sources that the change can't affect.
+        validates: Validate the changed objects with a local kube-apiserver.
+    """
+
+    inventory: Path | None
+    base: str
+    head: str
+    deployment: str = ""
+    tag: str = ""
+    context_lines: int | None = None
+    plans_all: bool = False
+    validates: bool = True
+
+
+class PlanObserver(Frozen):
+    """Receives the output of a running plan.
+
+    Attributes:
+        log: Gets notes and warnings for the user.
+        on_results: Gets the finished plans, and their invocations with the whole, masked objects.
+    """
+
+    log: Callable[[str], None]
+    progress: ProgressCallback = ignore_progress
+    on_results: ResultsCallback | None = None
