@@ -122,8 +122,8 @@ def _share_sandbox() -> Iterator[None]:
     with open_shared_sandbox() as sandbox, pytest.MonkeyPatch.context() as monkeypatch:
         # A sandbox process inherits no environment variables, so coverage.py can't measure it.
         isolation = CopyingIsolation() if "COVERAGE_RUN" in os.environ else sandbox
-        for module in ("foretell.server.setup", "foretell.planning.job"):
-            monkeypatch.setattr(f"{module}.FunctionSandbox", lambda **_: nullcontext(isolation))
+        for name in ("server.setup.FunctionSandbox", "cli.plan.pipeline._start_sandbox"):
+            monkeypatch.setattr(f"foretell.{name}", lambda **_: nullcontext(isolation))
         yield
 
 

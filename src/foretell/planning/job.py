@@ -42,12 +42,11 @@ from foretell.planning.pull_request import PullRequestFiles, read_pull_request
 from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts
 from foretell.system.ids import new_id
-from foretell.system.isolation.sandbox import FunctionSandbox, Isolation, reject_expensive_input
+from foretell.system.isolation.sandbox import Isolation, reject_expensive_input
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.reads import Changes
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.toolchain import Toolchain
-from foretell.terraform.local.settings import TerraformSettings
 from foretell.text.wording import pluralize
 
 
@@ -67,7 +66,7 @@ class _JobChange(Frozen):
 
 
 async def plan_pull_request(
-    options: LocalPlanOptions, settings: Settings, observer: PlanObserver
+    options: LocalPlanOptions, settings: Settings, observer: PlanObserver, *, sandbox: Isolation
 ) -> CommitReport:
     """Plan the pull request of this CI job. Raises ForetellError if the job can't comment.
 
@@ -78,8 +77,7 @@ async def plan_pull_request(
         job = client.job
 
     try:
-        async with _make_sandbox() as sandbox:
-            return await plan_job(job, options, settings, observer, sandbox=sandbox)
+        return await plan_job(job, options, settings, observer, sandbox=sandbox)
     except Exception as error:
         if isinstance(unwrap(error), ForetellError | OSError):
             raise
@@ -107,13 +105,13 @@ async def plan_job(
     return await _complete_report(name_version(report, request.tag), job_change, settings)
 
 
-def find_directory_for_terraform_plans(settings: Settings) -> Path | None:
-    """Return where this job saves Terraform's plans, if it runs Terraform for a later job."""
-    return make_agent_settings(settings, trusted=False).get(TerraformSettings).save_terraform
-
-
 async def save_terraform_plans(
-    options: LocalPlanOptions, directory: Path, settings: Settings, observer: PlanObserver
+    options: LocalPlanOptions,
+    directory: Path,
+    settings: Settings,
+    observer: PlanObserver,
+    *,
+    sandbox: Isolation,
 ) -> str:
     """Run only Terraform for the job's pull request, and return a summary for the log.
 
@@ -131,24 +129,23 @@ async def save_terraform_plans(
     except OSError as error:
         raise InvalidRequest(f"cannot write to {directory}: {error.strerror}") from error
 
-    async with _make_sandbox() as sandbox:
-        job = read_job(os.environ)
-        job_change = await _read_job_change(job, options, settings, sandbox, log=observer.log)
-        # The later job evaluates the rules, and covers the changed files.
-        stacks = DeploymentSet(
-            workspace=job_change.change.workspace,
-            all_inputs=job_change.change.all_inputs,
-            policies=(),
-            only_agent="terraform",
-        )
-        report = await plan_commit(
-            stacks,
-            job_change.request,
-            options,
-            settings,
-            trust=InPipeline(sandbox),
-            observer=observer,
-        )
+    job = read_job(os.environ)
+    job_change = await _read_job_change(job, options, settings, sandbox, log=observer.log)
+    # The later job evaluates the rules, and covers the changed files.
+    stacks = DeploymentSet(
+        workspace=job_change.change.workspace,
+        all_inputs=job_change.change.all_inputs,
+        policies=(),
+        only_agent="terraform",
+    )
+    report = await plan_commit(
+        stacks,
+        job_change.request,
+        options,
+        settings,
+        trust=InPipeline(sandbox),
+        observer=observer,
+    )
     return _describe_saved_plans(directory, report)
 
 
@@ -158,11 +155,6 @@ def _describe_saved_plans(directory: Path, report: CommitReport) -> str:
     if report.summary.errored:
         summary += f" {pluralize(report.summary.errored, 'target')} failed."
     return summary
-
-
-def _make_sandbox() -> FunctionSandbox:
-    """Return a sandbox that leaves half of the CPU cores to helm and kustomize."""
-    return FunctionSandbox(max_processes=max((os.cpu_count() or 1) // 2, 1))
 
 
 async def _read_job_change(

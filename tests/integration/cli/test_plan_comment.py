@@ -12,11 +12,11 @@ import structlog
 from fastapi import Response
 
 from foretell.cli.app import run
+from foretell.cli.plan import pipeline
 from foretell.forges.pipeline import publish_report
 from foretell.forges.registry import open_pull_request
 from foretell.frozen import replace
 from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.planning import job as planning_job
 from foretell.planning.local import plan_locally
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.http_server import serve_app
@@ -61,7 +61,7 @@ def branches(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Branch
 async def sandbox(monkeypatch: pytest.MonkeyPatch) -> None:
     """Skip the second that a sandbox takes to start. `test_untrusted_head.py` uses one."""
     async with agent_tools() as tools:
-        monkeypatch.setattr(planning_job, "_make_sandbox", lambda: nullcontext(tools.isolation))
+        monkeypatch.setattr(pipeline, "_start_sandbox", lambda: nullcontext(tools.isolation))
 
 
 @pytest.fixture

@@ -16,6 +16,7 @@ from foretell.kubernetes.diff import compare
 from foretell.kubernetes.findings.cluster import Address
 from foretell.system.isolation import process
 from foretell.system.isolation.process import Limits, MemoryExceeded
+from foretell.system.isolation.process_tree import can_measure_memory, measure_tree_memory
 from foretell.system.isolation.sandbox import (
     FunctionFailed,
     FunctionSandbox,
@@ -24,7 +25,7 @@ from foretell.system.isolation.sandbox import (
     ThreadIsolation,
 )
 from foretell.system.isolation.sandbox_pool import ChildDied
-from foretell.system.isolation.scratch import OWNER_ENV_VAR
+from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directory
 from foretell.text.yaml import LoadedDocument, load_documents
 from tests.support.waiting import TIMEOUT
 
@@ -221,3 +222,21 @@ async def test_another_child_starts_only_for_a_call_that_has_waited(tmp_path: Pa
         assert await sandbox.call(get_pid) != first
         await asyncio.to_thread(fifo.write_text, "done")
         assert await blocked == "done"
+
+
+async def test_a_child_that_starts_early_has_its_imports_and_takes_the_first_call() -> None:
+    before = measure_tree_memory(os.getpid()).keys()
+    async with FunctionSandbox(preload="colorsys") as sandbox:
+        sandbox.start()
+        started = measure_tree_memory(os.getpid()).keys() - before
+
+        assert await sandbox.run(os.getpid) in started or not can_measure_memory()
+        assert await sandbox.run(eval, "'colorsys' in __import__('sys').modules")
+
+
+async def test_a_child_that_gets_no_call_leaves_no_open_pipes() -> None:
+    get_scratch_directory()  # its files stay open
+    before = set(os.listdir("/dev/fd"))
+    async with FunctionSandbox() as sandbox:
+        sandbox.start()
+    assert len(os.listdir("/dev/fd")) <= len(before)

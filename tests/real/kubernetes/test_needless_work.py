@@ -137,7 +137,7 @@ async def test_large_crds_cross_the_sandbox_only_to_be_parsed_and_compared(
     shop: Shop, work: Work, api: str, walks: int
 ) -> None:
     # `make coverage` would use a thread instead.
-    shop.monkeypatch.setattr("foretell.planning.job.FunctionSandbox", sandbox.FunctionSandbox)
+    shop.monkeypatch.setattr("foretell.cli.plan.pipeline._start_sandbox", sandbox.FunctionSandbox)
     question = f'# requiredDropCapabilities {{{{ .Capabilities.APIVersions.Has "{api}" }}}}'
     source = {"kind": "GitRepository", "name": "flux-system"}
     chart = {"chart": "chart", "reconcileStrategy": "Revision", "sourceRef": source}

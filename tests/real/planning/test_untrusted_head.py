@@ -13,6 +13,7 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
+from foretell.cli.plan.pipeline import _start_sandbox
 from foretell.errors import ForetellError
 from foretell.forges.pipeline import CiJob
 from foretell.model.changed_file import Coverage
@@ -25,7 +26,7 @@ from foretell.planning.job import plan_job
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.reasons import Reason
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.system.isolation.sandbox import FunctionSandbox, ThreadIsolation
+from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.system.settings import read_settings
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import (
@@ -723,7 +724,7 @@ async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
     tmp_path, monkeypatch
 ) -> None:
     # `make coverage` replaces the sandbox with a thread, which has no memory limit.
-    monkeypatch.setattr("foretell.planning.job.FunctionSandbox", FunctionSandbox)
+    monkeypatch.setattr("foretell.cli.plan.pipeline._start_sandbox", _start_sandbox)
     module = f"open({str(tmp_path / 'ran')!r}, 'w')"
     changes = {
         **ATTACK,

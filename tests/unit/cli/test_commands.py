@@ -121,6 +121,13 @@ def test_a_servers_sandbox_imports_no_database_driver() -> None:
 
 
 @pytest.mark.slow
+def test_a_pipeline_can_start_its_sandbox_before_it_imports_the_planner() -> None:
+    code = "import sys, foretell.cli.plan.pipeline; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    assert not {"foretell.discovery", "foretell.kubernetes"}.intersection(modules)
+
+
+@pytest.mark.slow
 def test_the_steps_of_a_plan_import_nothing_for_requests_or_terminals() -> None:
     """Each process of the sandbox imports them again."""
     steps = (

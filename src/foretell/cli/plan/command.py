@@ -4,7 +4,6 @@ Modules that do the work are imported inside the functions, so that `--help` is 
 loads only what it needs.
 """
 
-import asyncio
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -245,29 +244,21 @@ def _plan_revisions(
     comments: bool,
 ) -> int:
     """Plan two revisions, or plan and publish a CI job's pull request. Return the exit code."""
-    from foretell.cli.local_plan import run_locally
-    from foretell.planning.local import plan_locally
-
     on_results = None
     if policy_input:
         from foretell.cli.policy_input import make_policy_input_writer
 
         on_results = make_policy_input_writer(policy_input)
-    if not comments:
-        return printer.show(run_locally(partial(plan_locally, options), on_results))
 
-    from foretell.approvals.publish import publish_pull_request
-    from foretell.planning import job
-    from foretell.system.settings import read_settings
+    if comments:
+        from foretell.cli.plan.pipeline import plan_in_pipeline
 
-    settings = read_settings()
-    if directory := job.find_directory_for_terraform_plans(settings):
-        typer.echo(run_locally(partial(job.save_terraform_plans, options, directory)))
-        return 0
+        return plan_in_pipeline(options, on_results, show=printer.show)
 
-    report = run_locally(partial(job.plan_pull_request, options), on_results)
-    log = partial(typer.echo, err=True)
-    return asyncio.run(publish_pull_request(report, options, settings, show=printer.show, log=log))
+    from foretell.cli.local_plan import run_locally
+    from foretell.planning.local import plan_locally
+
+    return printer.show(run_locally(partial(plan_locally, options), on_results))
 
 
 def _plan_on_server(server: Server, options: "RemotePlanOptions", printer: _ReportPrinter) -> int:

@@ -41,7 +41,6 @@ from foretell.system.isolation.process import (
     TimedOut,
 )
 from foretell.system.isolation.sandbox_child import (
-    NO_ENTRY_POINT,
     RESPONSE_TOO_LARGE,
     handle_pickled_call,
 )
@@ -121,13 +120,18 @@ class Sandbox(SandboxPool):
 class FunctionSandbox(SandboxPool):
     """A sandbox that gets the function to run with each call. Servers use it as `Isolation`.
 
-    Arguments and results are pickled, so a function has to be defined at module level.
+    Arguments and results are pickled, so a function has to be defined at module level. A child
+    imports the module `preload` when it starts, and other modules when a call needs them.
     """
 
     def __init__(
-        self, limits: Limits = FUNCTION_LIMITS, *, max_processes: int | None = None
+        self,
+        limits: Limits = FUNCTION_LIMITS,
+        *,
+        max_processes: int | None = None,
+        preload: str = "foretell",
     ) -> None:
-        super().__init__(NO_ENTRY_POINT, limits, max_processes=max_processes or os.cpu_count() or 1)
+        super().__init__(preload, limits, max_processes=max_processes or os.cpu_count() or 1)
 
     async def run(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         """Run the function in a child process. Return its result, or raise its ForetellError.

@@ -5,7 +5,7 @@ Parent and child exchange messages over stdin and stdout. Each message starts wi
 
     entry point          request                 response
     "module:function"    the argument as JSON    {"value": ...}
-    NO_ENTRY_POINT       a pickled call          the pickled result, or the pickled ForetellError
+    "module"             a pickled call          the pickled result, or the pickled ForetellError
 
 After an error, the child instead sends `{"failure": {"type": ..., "message": ..., "errno": ...}}`.
 
@@ -29,8 +29,6 @@ from typing import Any, BinaryIO, NamedTuple
 from foretell.bugs import format_stack, name_type
 from foretell.errors import ForetellError
 
-NO_ENTRY_POINT = "-"
-"""Passed in place of an entry point if each request contains the function to call, as a pickle."""
 RESPONSE_TOO_LARGE = "ResponseTooLarge"
 """The failure type that replaces a response which exceeds the limit."""
 LENGTH_BYTES = 4
@@ -101,12 +99,11 @@ def _silence_standard_streams() -> None:
 
 def _load_handler(entry_point: str) -> Callable[[bytes], bytes]:
     """Return the function that turns a request into a response."""
-    if entry_point == NO_ENTRY_POINT:
+    module_name, _, function_name = entry_point.partition(":")
+    module = importlib.import_module(module_name)
+    if not function_name:
         return handle_pickled_call
-
-    module, _, name = entry_point.partition(":")
-    function = getattr(importlib.import_module(module), name)
-    return partial(_handle_json_call, function)
+    return partial(_handle_json_call, getattr(module, function_name))
 
 
 def _handle_json_call(function: Callable[[Any], Any], request: bytes) -> bytes:

@@ -70,6 +70,10 @@ class SandboxPool:
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
+    def start(self) -> None:
+        """Start a child now, so that it imports its modules while this process does other work."""
+        self._idle.append(_Child(self._entry_point, self._limits))
+
     async def aclose(self) -> None:
         """Kill the idle child processes. Busy processes are killed when their call ends."""
         self._closed = True
@@ -87,10 +91,9 @@ class SandboxPool:
     @asynccontextmanager
     async def _borrow_child(self, task_name: str) -> AsyncIterator["_Child"]:
         """Yield an idle or a new child that is ready. It's killed if the block raises."""
-        idle_child = self._take_idle_child()
-        child = idle_child or _Child(self._entry_point, self._limits)
+        child = self._take_idle_child() or _Child(self._entry_point, self._limits)
         try:
-            if idle_child is None:
+            if not child.is_ready:
                 await child.wait_until_ready(task_name)
             yield child
         except BaseException:
@@ -139,6 +142,7 @@ class _Child:
 
     def __init__(self, entry_point: str, limits: Limits) -> None:
         self.process = _start_process(entry_point, limits)
+        self.is_ready = False
         self._entry_point = entry_point
         self._limits = limits
         self._responses = asyncio.StreamReader()
@@ -152,6 +156,7 @@ class _Child:
         if "failure" in message:
             reason = "{type}: {message}".format_map(message["failure"])
             raise ChildDied(f"{self._entry_point} could not be loaded: {reason}")
+        self.is_ready = True
 
     async def exchange(self, request: bytes, task_name: str, timeout: timedelta) -> bytes:
         """Send a length-prefixed request, and return the response."""
@@ -172,22 +177,20 @@ class _Child:
 
     def close_pipes(self) -> None:
         """Close both pipes, even if they still have data."""
-        if self._read_pipe is not None:
-            self._read_pipe.close()
-        if self._write_pipe is not None and not self._write_pipe.is_closing():
+        assert self.process.stdin is not None
+        assert self.process.stdout is not None
+        # Until `_connect_pipes` has run, no transport owns the files.
+        (self._read_pipe or self.process.stdout).close()
+        if self._write_pipe is None:
+            self.process.stdin.close()
+        elif not self._write_pipe.is_closing():
             self._write_pipe.abort()
 
     async def _connect_pipes(self) -> None:
         loop = asyncio.get_running_loop()
-        try:
-            self._read_pipe, _ = await loop.connect_read_pipe(
-                lambda: asyncio.StreamReaderProtocol(self._responses), self.process.stdout
-            )
-        except asyncio.CancelledError:
-            # No transport owns stdin yet, so `close_pipes` wouldn't close it.
-            assert self.process.stdin is not None
-            self.process.stdin.close()
-            raise
+        self._read_pipe, _ = await loop.connect_read_pipe(
+            lambda: asyncio.StreamReaderProtocol(self._responses), self.process.stdout
+        )
         self._write_pipe, _ = await loop.connect_write_pipe(asyncio.Protocol, self.process.stdin)
 
     async def _receive(self, task_name: str, timeout: timedelta) -> bytes:
