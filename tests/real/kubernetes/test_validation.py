@@ -10,12 +10,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from foretell.frozen import replace
 from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.collect import collect_findings
+from foretell.kubernetes.findings.validation import session
+from foretell.kubernetes.findings.validation.dry_run import DryRun, DryRunResult
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.model.finding import Check, Finding
@@ -311,6 +314,188 @@ def test_deployer_decides_about_an_unknown_field(
     validate.expect(
         [web()], [web(prots=[1])], [f"{severity} unknown field"], deployer_rules=deployer_rules
     )
+
+
+def stamp(value: Object, text: object, *path: str | int, key: str = "helm.sh/chart") -> Object:
+    """Return a copy with an entry in the map at `path`, by default a label."""
+    node = copy = json.loads(json.dumps(value))
+    for step in path or LABELS:
+        node = node[step] if isinstance(step, int) else node.setdefault(step, {})
+    node[key] = text
+    return dict(copy)
+
+
+def bump(
+    value: Object, *path: str | int, to: object = "2", key: str = "helm.sh/chart"
+) -> tuple[Object, Object]:
+    return stamp(value, "1", *path, key=key), stamp(value, to, *path, key=key)
+
+
+def keep(*values: Object) -> list[tuple[Object, Object]]:
+    return [(value, value) for value in values]
+
+
+def retag(schema: Object, **siblings: Any) -> list[tuple[Object, Object]]:
+    """Return an update of `spec.ref.tag`, given the schema of `tag` and more keywords for `ref`."""
+    ref = {"type": "object", "properties": {"tag": {"type": "string"} | schema}} | siblings
+    return [*keep(crd({"ref": ref})), bump(cage(), "spec", "ref", key="tag")]
+
+
+def cel(rule: str) -> Object:
+    return {"x-kubernetes-validations": [{"rule": rule}]}
+
+
+LABELS = ("metadata", "labels")
+ANNOTATIONS = ("metadata", "annotations")
+POD_LABELS = ("spec", "template", *LABELS)
+SETTINGS = make("v1", "ConfigMap", "settings")
+HOOK = {"annotations": {"helm.sh/hook": "pre-upgrade"}}
+DATABASE = stamp(
+    web() | {"kind": "StatefulSet"}, [claim("1Gi")], "spec", key="volumeClaimTemplates"
+)
+NOT_TWO = [{"key": "helm.sh/chart", "operator": "NotIn", "values": ["2"]}]
+NEARLY_FULL = stamp(SETTINGS, "x" * (256 * 1024 - 20), *ANNOTATIONS, key="a")
+EMBEDDED = {"x-kubernetes-embedded-resource": True, "x-kubernetes-preserve-unknown-fields": True}
+PINNED = policy("configmaps", expression="object.metadata.labels['helm.sh/chart'] == '1'")
+URGENT = make("scheduling.k8s.io/v1", "PriorityClass", "a", value=1, globalDefault=True)
+Edits = Sequence[tuple[Object | None, Object | None]]
+UPGRADES: dict[str, tuple[Edits, int, str]] = {
+    # The old and new objects, how many the first dry run validates, and the expected severities.
+    "labels": ([bump(SETTINGS), bump(job("a")), bump(service("a")), bump(claim("1Gi"))], 0, ""),
+    "pod label": ([bump(web(), *POD_LABELS), bump(DATABASE, *POD_LABELS)], 0, ""),
+    "checksum": ([bump(web(), "spec", "template", *ANNOTATIONS, key="checksum/a")], 0, ""),
+    "label and image": ([(stamp(web(), "1"), stamp(web(image="app:2"), "2"))], 0, ""),
+    "number": ([bump(SETTINGS, to=1.20)], 1, "fails"),
+    "build number": ([bump(SETTINGS, to="1+2")], 1, "fails"),
+    "long label": ([bump(SETTINGS, to="1" * 64)], 1, "fails"),
+    "newline": ([bump(SETTINGS, to="2\n")], 1, "fails"),
+    "invalid key": ([(SETTINGS, stamp(SETTINGS, "1", key="A_/version"))], 1, "fails"),
+    "size limit": ([bump(NEARLY_FULL, *ANNOTATIONS, to="2" * 20)], 1, "fails"),
+    "own selector": (
+        [bump(stamp(web(), "1", "spec", "selector", "matchLabels"), *POD_LABELS)],
+        1,
+        "fails",
+    ),
+    "own expression": (
+        [bump(stamp(web(), NOT_TWO, "spec", "selector", key="matchExpressions"), *POD_LABELS)],
+        1,
+        "fails",
+    ),
+    "other selector": (
+        [*keep(stamp(service("a"), "1", "spec", "selector")), bump(web(), *POD_LABELS)],
+        0,
+        "",
+    ),
+    "Job": ([bump(job("a"), *POD_LABELS)], 1, "fails"),
+    "hook": ([bump(job("a", HOOK), *POD_LABELS)], 0, ""),
+    "claim template": ([bump(DATABASE, "spec", "volumeClaimTemplates", 0, *LABELS)], 1, "fails"),
+    "unserved API": ([bump(web() | {"apiVersion": "apps/v2"})], 1, "note"),
+    "policy": ([*keep(*PINNED), bump(SETTINGS)], 1, "fails"),
+    "new binding": ([*keep(PINNED[0]), (None, PINNED[1]), bump(SETTINGS)], 3, "fails"),
+    "refused pods": ([*keep(namespace("restricted")), bump(web(), *POD_LABELS)], 1, "note"),
+    "stricter namespace": (
+        [(namespace("privileged"), namespace("restricted")), bump(web())],
+        2,
+        "fails",
+    ),
+    "quota": ([*keep(quota(cpu="1")), bump(web(), *POD_LABELS)], 1, "note"),
+    "invalid pods": ([bump(web(image="a "), *POD_LABELS), (None, SETTINGS)], 2, "note"),
+    "old problem": ([bump(web(resources=memory("2Gi")), *POD_LABELS)], 0, ""),
+    "old problem of another kind": (
+        [bump(SETTINGS | {"a": 1}), (None, web() | {"a": 1})],
+        1,
+        "note",
+    ),
+    "mistake among labels": ([bump(SETTINGS), (web(), web(replicas=-1))], 1, "fails"),
+    "port in use": ([bump(service("a", 30001)), (None, service("b", 30001))], 2, "fails"),
+    "class": ([bump(URGENT)], 1, ""),
+    "variable": ([bump(web(replicas="${COUNT}"))], 0, "note"),
+    "variable in a script": ([bump(web(args=["${HOME}"]))], 0, ""),
+    "refused variable": (
+        [bump(web(pod={"tolerations": [{"key": "a", "value": "${A}"}]}))],
+        1,
+        "note",
+    ),
+    "no CRD": ([(None, cage(size=9)), bump(SETTINGS)], 0, "note"),
+    "no CRD, but a policy": ([*keep(*PINNED), (None, cage())], 0, "note"),
+    "no CRD, but a server": ([bump(SETTINGS), (None, web()), (None, cage())], 2, "note"),
+    "misspelled group": ([(None, web() | {"apiVersion": "app/v1"})], 1, "fails"),
+    "label of a CRD": ([bump(crd(SIZE)), *keep(cage(size=1))], 0, ""),
+    "label of a custom resource": ([bump(crd(SIZE)), bump(cage(size=9))], 0, ""),
+    "skipped CRD is needed": ([bump(crd(SIZE)), (cage(size=1), cage(size=9))], 1, "fails"),
+    "stricter CRD": ([(crd(SIZE), crd(NAME)), bump(cage(size=1))], 2, "fails"),
+    "unserved version": ([*keep(crd(SIZE)), bump(cage("v3"))], 1, "note"),
+    "free string": (retag({}, **cel("has(self.tag)")), 0, ""),
+    "pattern": (retag({"pattern": "^1"}), 1, "fails"),
+    "rule": (retag(cel("self == oldSelf")), 1, "fails"),
+    "rule of a parent": (retag({}, **cel("has(self.tag) && self == oldSelf")), 1, "fails"),
+    "allOf": (retag({}, allOf=[{"properties": {"tag": {"enum": ["1"]}}}]), 1, "fails"),
+    "embedded resource": (
+        [
+            *keep(crd({"inner": {"type": "object"} | EMBEDDED})),
+            bump(cage(inner=SETTINGS), "spec", "inner", *LABELS, to="1+2"),
+        ],
+        1,
+        "fails",
+    ),
+}
+
+
+@pytest.fixture
+def dry_runs(monkeypatch: pytest.MonkeyPatch) -> list[DryRun]:
+    recorded: list[DryRun] = []
+    perform = session.perform_dry_run
+
+    async def record(servers: ApiServers, dry_run: DryRun) -> DryRunResult:
+        recorded.append(dry_run)
+        return await perform(servers, dry_run)
+
+    monkeypatch.setattr(session, "perform_dry_run", record)
+    return recorded
+
+
+@pytest.mark.parametrize("name", UPGRADES)
+def test_skipping_objects_changes_no_finding(
+    validate: Validate, dry_runs: list[DryRun], name: str
+) -> None:
+    edits, sent, severities = UPGRADES[name]
+    before = [old for old, _ in edits if old]
+    after = [new for _, new in edits if new]
+
+    findings = validate.find(before, after)
+    assert bool(dry_runs) == bool(sent)
+    assert sum(bool(step.after) for run in dry_runs[:1] for step in run.steps) == sent
+
+    assert findings == validate.find(before, after, validates_all=True)
+    assert dry_runs
+    assert {finding.severity for finding in findings} == set(severities.split())
+
+
+def test_the_crds_of_flux_accept_any_chart_version(
+    validate: Validate, dry_runs: list[DryRun], real_tool: Callable[[str], Path]
+) -> None:
+    files = (real_tool("flux-crds") / f"{name}-controller.yaml" for name in ("helm", "source"))
+    flux = [value for file in files for value in yaml.safe_load_all(file.read_text()) if value]
+    chart = {"spec": {"chart": "web", "sourceRef": {"kind": "HelmRepository", "name": "web"}}}
+    release = make(
+        "helm.toolkit.fluxcd.io/v2", "HelmRelease", "web", spec={"interval": "1h", "chart": chart}
+    )
+    source = make(
+        "source.toolkit.fluxcd.io/v1",
+        "OCIRepository",
+        "web",
+        spec={"interval": "1h", "url": "oci://zoo.test/web"},
+    )
+    before, after = zip(
+        bump(release, "spec", "chart", "spec", key="version"),
+        bump(source, "spec", "ref", key="tag"),
+        strict=True,
+    )
+
+    validate.expect(before, after, [], related_objects=flux)
+    assert not dry_runs
+    validate.expect(before, after, [], related_objects=flux, validates_all=True)
+    assert len(dry_runs) == 1
 
 
 def test_a_newer_cluster_may_know_the_field(validate: Validate) -> None:

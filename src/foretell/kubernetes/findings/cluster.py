@@ -106,6 +106,7 @@ class ClusterInput(Frozen):
         argo_objects: The proposed Applications and AppProjects, which can be in another cluster.
         catalog_crds: Substitutes for missing CRDs, built from a schema catalog. They may describe
             another version than the cluster has.
+        validates_all: Send even harmless updates to the API server.
     """
 
     applications: Sequence[ComparedApplication]
@@ -118,6 +119,7 @@ class ClusterInput(Frozen):
     rendered_deployers: Collection[ObjectKey | None] = ()
     argo_objects: NoRepr[Sequence[KubeObject]] = ()
     catalog_crds: NoRepr[Sequence[KubeObject]] = ()
+    validates_all: bool = False
 
 
 class Address(NamedTuple):

@@ -16,9 +16,10 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.transition import Transition
-from foretell.kubernetes.findings.validation.candidates import needs_server
+from foretell.kubernetes.findings.validation.candidates import list_candidates
 from foretell.kubernetes.findings.validation.catalog import list_types_without_crd, make_crds
-from foretell.kubernetes.findings.validation.dry_run import DryRun, StepErrors, Validation
+from foretell.kubernetes.findings.validation.dry_run import DryRun, DryRunResult, Validation
+from foretell.kubernetes.findings.validation.harmless import is_image_update
 from foretell.kubernetes.findings.validation.selection import plan_baseline, plan_dry_run
 from foretell.kubernetes.findings.validation.verdicts import find_accepted_updates
 from foretell.model.change import ResourceChange
@@ -31,6 +32,7 @@ from foretell.system.schema_catalog import SchemaCatalog
 from foretell.system.tool_log import explain_tools
 
 _MAX_SCHEMAS = 50
+_NOTHING_SENT = Validation(DryRunResult(version="", failures={}))
 
 
 class Review(Frozen):
@@ -66,7 +68,12 @@ async def collect_findings(
     if servers is None:
         return Review(await isolation.run(run_checks, cluster))
 
-    outcome = await isolation.run(_check_or_plan_dry_run, cluster)
+    # The server can overrule the diff about an immutable field only if it gets the object.
+    if _predicts_refusal(cluster):
+        cluster = replace(cluster, validates_all=True)
+
+    has_catalog = servers.catalog is not None
+    outcome = await isolation.run(_check_or_plan_dry_run, cluster, has_catalog=has_catalog)
     if isinstance(outcome, Review):
         return outcome
 
@@ -74,18 +81,24 @@ async def collect_findings(
     # The first plan of the dry run lacks the catalog's CRDs.
     dry_run = await isolation.run(plan_dry_run, cluster) if cluster.catalog_crds else outcome
     with explain_tools("to let an API server validate the change"):
-        validation = await _validate(cluster, dry_run, isolation, servers)
+        cluster, validation = await _validate(cluster, dry_run, isolation, servers)
     return await _review(cluster, replace(validation, catalog_problem=catalog_problem), isolation)
 
 
-def _check_or_plan_dry_run(cluster: ClusterInput) -> Review | DryRun:
-    """Return a dry run if the change needs one, or else the final review.
+def _check_or_plan_dry_run(cluster: ClusterInput, *, has_catalog: bool) -> Review | DryRun:
+    """Return a dry run if the change may need one, or else the final review.
 
     Both are in one function, so that a change without a dry run takes a single sandbox call.
     """
-    if needs_server(Transition(cluster)):
-        return plan_dry_run(cluster)
-    return Review(run_checks(cluster, Validation()))
+    transition = Transition(cluster)
+    candidates = list_candidates(transition)
+    if all(is_image_update(update.old, update.new, transition.head) for update in candidates):
+        return Review(run_checks(cluster, Validation()))
+
+    dry_run = plan_dry_run(cluster)
+    if dry_run.steps or has_catalog:  # a catalog may provide a missing CRD
+        return dry_run
+    return Review(run_checks(cluster, _NOTHING_SENT))
 
 
 async def _add_catalog(
@@ -107,24 +120,36 @@ async def _add_catalog(
 
 async def _validate(
     cluster: ClusterInput, dry_run: DryRun, isolation: Isolation, servers: ApiServers
-) -> Validation:
-    """Try the change. After a refusal, also try the current objects, to see if it's new."""
+) -> tuple[ClusterInput, Validation]:
+    """Try the change. After a refusal, also try the current objects, to see if it's new.
+
+    Returns:
+        The input that the last dry run was planned from, and the outcome.
+    """
+    if not dry_run.steps:
+        return cluster, _NOTHING_SENT
+
     from foretell.kubernetes.findings.validation.session import perform_dry_run  # slow to import
 
     try:
         result = await perform_dry_run(servers, dry_run)
-        if not any(isinstance(failure, StepErrors) for failure in result.failures.values()):
-            return Validation(result)
+        if not result.has_refusals:
+            return cluster, Validation(result)
+
+        # A skipped object may already have the same problem, which turns the refusal into a note.
+        # If none was skipped, this result is cached.
+        cluster = replace(cluster, validates_all=True)
+        result = await perform_dry_run(servers, await isolation.run(plan_dry_run, cluster))
         baseline = await isolation.run(plan_baseline, cluster, result)
-        return Validation(result, await perform_dry_run(servers, baseline))
+        return cluster, Validation(result, await perform_dry_run(servers, baseline))
     except Unavailable as error:
-        return Validation(problem=error.message, has_crashed=not isinstance(error, CannotStart))
+        has_crashed = not isinstance(error, CannotStart)
+        return cluster, Validation(problem=error.message, has_crashed=has_crashed)
 
 
 async def _review(cluster: ClusterInput, validation: Validation, isolation: Isolation) -> Review:
     """Run the checks, after the API server has overruled the diff about immutable fields."""
-    changes = (change for application in cluster.applications for change in application.changes)
-    if not validation.result or not any(change.is_refused for change in changes):
+    if not validation.result or not _predicts_refusal(cluster):
         return Review(await isolation.run(run_checks, cluster, validation))
 
     accepted = await isolation.run(find_accepted_updates, cluster, validation.result)
@@ -134,6 +159,11 @@ async def _review(cluster: ClusterInput, validation: Validation, isolation: Isol
     ]
     corrected = replace(cluster, applications=applications)
     return Review(await isolation.run(run_checks, corrected, validation), accepted)
+
+
+def _predicts_refusal(cluster: ClusterInput) -> bool:
+    changes = (change for application in cluster.applications for change in application.changes)
+    return any(change.is_refused for change in changes)
 
 
 def _correct(

@@ -15,12 +15,16 @@ def is_gitops_object(resource: ClusterObject) -> bool:
     return "fluxcd" in group or (group == "argoproj.io" and kind.startswith("Application"))
 
 
+def is_built_in_group(group: str) -> bool:
+    """Return whether an API group may be a part of Kubernetes itself."""
+    return "." not in group or (group.endswith(".k8s.io") and not group.startswith(_ADD_ONS))
+
+
 def needs_crd(kind: GroupKind) -> bool:
     """Return whether a plan needs a kind's CRD. Foretell reads Flux's and Argo CD's without one."""
     group, name = kind
-    is_built_in = "." not in group or (group.endswith(".k8s.io") and not group.startswith(_ADD_ONS))
     is_argo = group == "argoproj.io" and name.startswith("App")
-    return not (is_built_in or is_argo or "fluxcd" in group)
+    return not (is_built_in_group(group) or is_argo or "fluxcd" in group)
 
 
 def guess_chart_names(group: str) -> list[str]:

@@ -26,7 +26,7 @@ from foretell.kubernetes.findings.lookups import (
 from foretell.kubernetes.findings.surroundings import LookupKey, find_namespace, list_surroundings
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
 from foretell.kubernetes.findings.validation.dry_run import CLAIM, LIMIT_KINDS, POLICY_AND_BINDING
-from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL, is_harmless
+from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL, is_image_update
 from foretell.kubernetes.findings.validation.mutations import list_mutation_lookup_keys
 
 _ADMISSION_POLICIES = LookupKey(names=("ValidatingAdmissionPolicy",))
@@ -62,8 +62,8 @@ def list_lookup_keys(
         resource = new or base.objects[identity]
         keys.update(_list_other_definitions(resource))
         if validates:
-            if is_harmless(old, new, head):
-                keys.update(_list_harmless_update_keys(resource))
+            if is_image_update(old, new, head):
+                keys.update(_list_image_update_keys(resource))
             else:
                 keys.update(_list_admission_keys(resource, head))
 
@@ -91,7 +91,7 @@ def list_groups_without_crd(
     for identity, new in head.objects.items():
         old = base.objects.get(identity)
         lacks_crd = needs_crd(identity.group_kind) and identity.group_kind not in defined_kinds
-        if not lacks_crd or is_harmless(old, new, head):
+        if not lacks_crd or is_image_update(old, new, head):
             continue
         # A new image or version alone isn't worth downloading the operator's chart.
         if old is None or ObjectUpdate(old, new, head).nonroutine_edits:
@@ -109,7 +109,7 @@ def _list_other_definitions(resource: ClusterObject) -> Iterator[LookupKey]:
         yield LookupKey(names=(generator, name), namespace=namespace)
 
 
-def _list_harmless_update_keys(resource: ClusterObject) -> Iterator[LookupKey]:
+def _list_image_update_keys(resource: ClusterObject) -> Iterator[LookupKey]:
     """Yield the keys of policies and Pod Security, which alone can refuse, say, a new image tag."""
     yield _ADMISSION_POLICIES
     if resource.pod:

@@ -15,9 +15,8 @@ from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.refusals import is_forced_by_unknown_tool
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.dry_run import LIMIT_KINDS, POLICY_AND_BINDING
-from foretell.kubernetes.findings.validation.harmless import is_harmless
 from foretell.model.change import Action, ResourceChange
-from foretell.text.nested import get_field, is_equal
+from foretell.text.nested import get_field, get_map, get_maps, is_equal
 
 
 class Candidate(Frozen):
@@ -81,14 +80,6 @@ def list_candidates(cluster: Transition) -> list[Candidate]:
     ]
 
 
-def needs_server(cluster: Transition) -> bool:
-    """Return whether an API server could refuse a part of the change."""
-    return not all(
-        is_harmless(candidate.old, candidate.new, cluster.head)
-        for candidate in list_candidates(cluster)
-    )
-
-
 def _list_affected(cluster: Transition, changed: Sequence[Candidate]) -> Iterator[Candidate]:
     """Yield the unchanged objects that a changed policy, CRD, Namespace or limit may refuse."""
     has_changed_policy = any(
@@ -115,6 +106,14 @@ def read_restricted_namespace(resource: ClusterObject) -> str | None:
     if resource.identity.group_kind == NAMESPACE:
         return resource.identity.name
     return resource.identity.namespace if resource.identity.group_kind in LIMIT_KINDS else None
+
+
+def list_allocations(service: ClusterObject) -> set[str]:
+    """Return the node ports and the cluster IP that a Service's manifest sets."""
+    spec = get_map(service.value, "spec")
+    ports = (port.get("nodePort") for port in get_maps(spec, "ports"))
+    values = (*ports, spec.get("healthCheckNodePort"), spec.get("clusterIP"))
+    return {str(value) for value in values if value and value != "None"}
 
 
 def is_encrypted(resource: ClusterObject) -> bool:

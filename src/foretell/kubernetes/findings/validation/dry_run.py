@@ -101,7 +101,7 @@ class DryRunResult(Frozen):
     """The server's responses. Steps are identified by their index in `DryRun.steps`.
 
     Attributes:
-        version: The server's version, such as `1.34.3`.
+        version: The server's version, such as `1.34.3`. Empty if no object needed a server.
         stored: The steps whose `before` passed server-side apply, so that `after` was an update.
     """
 
@@ -109,9 +109,13 @@ class DryRunResult(Frozen):
     failures: Mapping[int, StepFailure]
     stored: frozenset[int] = frozenset()
 
+    @property
+    def has_refusals(self) -> bool:
+        return any(isinstance(failure, StepErrors) for failure in self.failures.values())
+
 
 class Validation(Frozen):
-    """The outcome of validating a change. It's empty if the change needs no server.
+    """The outcome of validating a change. It's empty if only images change.
 
     Attributes:
         baseline: After a refusal, a dry run of the current objects. It shows pre-existing problems.

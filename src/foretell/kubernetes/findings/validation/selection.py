@@ -30,7 +30,7 @@ from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import (
     Candidate,
     is_encrypted,
-    list_candidates,
+    list_allocations,
     read_restricted_namespace,
 )
 from foretell.kubernetes.findings.validation.dry_run import (
@@ -44,13 +44,15 @@ from foretell.kubernetes.findings.validation.dry_run import (
     DryRun,
     DryRunResult,
     DryRunStep,
+    MissingApi,
     StepErrors,
     StepFailure,
     make_object,
     read_parameter_kind,
 )
+from foretell.kubernetes.findings.validation.harmless import triage_candidates
 from foretell.kubernetes.findings.validation.stand_ins import StandIns
-from foretell.text.nested import find_strings, get_map, get_maps
+from foretell.text.nested import find_strings, get_map
 
 _NAMESPACE_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
 _MAX_PEERS = 5
@@ -68,11 +70,12 @@ class CandidateResult(NamedTuple):
 
 
 def plan_dry_run(cluster_input: ClusterInput) -> DryRun:
-    """Return the dry run of the change. Read its result with `match_results`."""
+    """Return the dry run of the change, which may be empty. Read it with `match_results`."""
     cluster = Transition(cluster_input)
     pairs = [
         (candidate.old if candidate.is_update else None, candidate.new)
-        for candidate in list_candidates(cluster)
+        for candidate, is_sent, _ in triage_candidates(cluster)
+        if is_sent
     ]
     services = [new for _, new in pairs if new.identity.group_kind == SERVICE]
     conflicting = _list_conflicting_services(services, cluster)
@@ -80,9 +83,15 @@ def plan_dry_run(cluster_input: ClusterInput) -> DryRun:
 
 
 def match_results(cluster: Transition, result: DryRunResult) -> Iterator[CandidateResult]:
-    """Pair each candidate with the result of its step."""
-    for index, candidate in enumerate(list_candidates(cluster)):
-        yield CandidateResult(candidate, result.failures.get(index), index in result.stored)
+    """Pair each candidate with the result of its step, or with the predicted one if it has none."""
+    index = 0
+    for candidate, is_sent, lacks_crd in triage_candidates(cluster):
+        if is_sent:
+            yield CandidateResult(candidate, result.failures.get(index), index in result.stored)
+            index += 1
+        else:
+            failure = MissingApi.NO_CRD if lacks_crd else None
+            yield CandidateResult(candidate, failure, was_old_stored=False)
 
 
 def plan_baseline(cluster_input: ClusterInput, result: DryRunResult) -> DryRun:
@@ -278,11 +287,3 @@ def _is_pruned_after(removed: ClusterObject, new: ClusterObject) -> bool:
     # Argo CD prunes first (pkg/sync/sync_context.go, gitops-engine c9c369e). `PruneLast=true`
     # isn't considered.
     return new.release is None or new.release.deployer_rules.tool is not DeployTool.ARGO_CD
-
-
-def list_allocations(service: ClusterObject) -> set[str]:
-    """Return the node ports and the cluster IP that a Service's manifest sets."""
-    spec = get_map(service.value, "spec")
-    ports = (port.get("nodePort") for port in get_maps(spec, "ports"))
-    values = (*ports, spec.get("healthCheckNodePort"), spec.get("clusterIP"))
-    return {str(value) for value in values if value and value != "None"}

@@ -24,6 +24,22 @@ def has_unchecked_values(resource: ClusterObject, placeholders: Collection[str])
     return any(_FREE_TEXT.isdisjoint(path) or path[-1] == "image" for path in paths)
 
 
+def may_hide_unchecked_values(resource: ClusterObject, placeholders: Collection[str]) -> bool:
+    """Return whether only a refusal could show that the object has unchecked values.
+
+    For example, `value: ${POOL}` passes for free text, but the server refuses it in a toleration.
+    """
+    for path in _find_unknown_values(resource.value, placeholders):
+        match path:
+            case (*_, "annotations" | "data" | "command" | "args", key) if not is_unresolved(key):
+                pass
+            case (*_, "env", int(), "value") | (*_, "description"):
+                pass
+            case _:
+                return not has_unchecked_values(resource, placeholders)
+    return False
+
+
 def is_due_to_unknown_value(
     refusal: ObjectRefusal, candidate: Candidate, placeholders: Collection[str]
 ) -> bool:

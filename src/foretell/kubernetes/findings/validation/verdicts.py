@@ -23,7 +23,11 @@ from foretell.kubernetes.findings.custom_kinds import is_gitops_object
 from foretell.kubernetes.findings.projects import PROJECT
 from foretell.kubernetes.findings.refusals import ASSIGNED_FIELD_PREFIXES
 from foretell.kubernetes.findings.transition import Transition
-from foretell.kubernetes.findings.validation.candidates import Candidate, is_encrypted
+from foretell.kubernetes.findings.validation.candidates import (
+    Candidate,
+    is_encrypted,
+    list_allocations,
+)
 from foretell.kubernetes.findings.validation.caveats import list_caveats
 from foretell.kubernetes.findings.validation.dry_run import (
     POLICY,
@@ -38,7 +42,6 @@ from foretell.kubernetes.findings.validation.mutations import find_mutating_poli
 from foretell.kubernetes.findings.validation.refusal import ObjectRefusal
 from foretell.kubernetes.findings.validation.selection import (
     depends_on_user,
-    list_allocations,
     match_baseline_errors,
     match_results,
 )
