@@ -4,6 +4,7 @@ import asyncio
 import json
 import shutil
 import subprocess
+from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from hashlib import sha256
@@ -18,11 +19,12 @@ from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import UNKNOWN_CURRENT_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.change import Action
-from foretell.model.context import Checkout
+from foretell.model.context import Checkout, DispatchContext
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.model.plan import CommitRef, InvocationId, JsonObject
 from foretell.model.result import Done, KindResult
 from foretell.reasons import Reason
+from foretell.system.isolation.sandbox import CopyingIsolation
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings
 from foretell.testing.agents import (
@@ -547,6 +549,68 @@ async def test_the_same_inputs_are_rendered_once_for_all_targets(
     ]
     await asyncio.gather(*(agent.plan_masked(context, None) for context in contexts))
     assert agent.shared.helm.run_count == 3
+
+
+class CountingIsolation(CopyingIsolation):
+    def __init__(self) -> None:
+        self.calls: Counter[str] = Counter()
+
+    async def run(self, function: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        self.calls[function.__name__] += 1
+        return await super().run(function, *args, **kwargs)
+
+
+async def plan_results(tools: AgentTools, context: DispatchContext) -> list[KindResult]:
+    outcome = await HelmAgent(tools).plan_masked(context, None)
+    assert isinstance(outcome, Done)
+    return list(outcome.results)
+
+
+@HELM_4_ONLY
+async def test_a_chart_is_read_once_for_targets_with_different_values(
+    tools: AgentTools, charts: Charts
+) -> None:
+    write_queue_chart(charts, "charts/queue", "1.0.0")
+    charts.write(
+        "charts/web/Chart.yaml",
+        "apiVersion: v2\nname: web\nversion: 1.0.0\n"
+        "dependencies: [{name: queue, version: '*', repository: 'file://../queue'}]\n",
+    )
+    base = charts.commit()
+    write_queue_chart(charts, "charts/queue", "2.0.0")
+    head = charts.commit()
+    contexts = [
+        make_context(
+            "helm",
+            current=make_side({**CONFIG, "chart": chart}, tag=tag, checkout=base),
+            proposed=make_side({**CONFIG, "chart": chart}, tag=tag, checkout=head),
+        )
+        for chart in ("charts/web", "charts/queue")
+        for tag in ("v1", "v2", "v3")
+    ]
+    isolation = CountingIsolation()
+    trusted = replace(tools, settings=replace(tools.settings, trusted=True))
+
+    for context in contexts:
+        results = await plan_results(replace(trusted, isolation=isolation), context)
+        assert results[0].has_changes
+        assert results == await plan_results(replace(trusted, cache=MemoryCache()), context)
+
+    # Two charts at two revisions.
+    assert isolation.calls["open_chart"] == isolation.calls["find_dependencies_to_pull"] == 4
+
+
+@HELM_4_ONLY
+async def test_the_next_plan_reads_an_edited_directory_again(
+    tools: AgentTools, charts: Charts
+) -> None:
+    side = make_side(CONFIG)
+    await plan_results(tools, make_context("helm", current=None, proposed=side))
+
+    charts.write("charts/web/templates/deployment.yaml", DEPLOYMENT.replace("GREETING", "EDITED"))
+    context = make_context("helm", current=None, proposed=side, plan="p-2")
+    manifest, _ = await plan_results(tools, context)
+    assert "EDITED" in manifest.proposed
 
 
 INVALID_CONFIGS: list[tuple[JsonObject, str]] = [

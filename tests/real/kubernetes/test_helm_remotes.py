@@ -23,6 +23,7 @@ from foretell.model.result import Done, KindResult
 from foretell.reasons import Reason
 from foretell.testing.agents import make_context, make_side
 from tests.support.canary import assert_absent
+from tests.support.git import commit_files
 from tests.support.helm.remote import (
     CANARY,
     CONFIG_MAP,
@@ -329,6 +330,21 @@ async def test_dependencies_are_pulled_as_the_lock_file_pins_them_on_a_command_l
     trusted = replace(tools, settings=replace(tools.settings, trusted=True))
     assert "a: given" in get_manifest(await run_plan(trusted, config)).proposed
     assert not (Path(str(config["chart"])) / "charts").exists()
+
+
+@HELM_4_ONLY
+async def test_a_target_that_may_not_pull_does_not_get_the_dependencies_of_another(
+    tools: AgentTools, remote: FakeRemote, archive: Path, umbrella: Callable[[str], JsonObject]
+) -> None:
+    publish_chart(remote, archive)
+    chart = Path(str(umbrella(remote.url)["chart"]))
+    side = make_side({"chart": "."}, checkout=Checkout(str(chart), commit_files(chart)))
+    context = make_context("helm", current=None, proposed=side)
+    trusted = replace(tools, settings=replace(tools.settings, trusted=True))
+    await HelmAgent(trusted).plan_masked(context, None)
+
+    with pytest.raises(AgentRejected, match="needs web from"):
+        await HelmAgent(tools).plan_masked(context, None)
 
 
 async def test_a_server_pulls_no_dependencies(

@@ -13,8 +13,11 @@ from foretell.kubernetes.helm.dependencies import (
     find_dependencies_to_pull,
 )
 from foretell.kubernetes.helm.outdated_copies import describe_outdated_copies
+from foretell.kubernetes.inputs import encode
+from foretell.model.digest import digest
 from foretell.system.checkout_provider import CheckoutProvider, CheckoutTree
 from foretell.system.isolation.sandbox import Isolation
+from foretell.system.memory_cache import MemoryCache
 
 _ARCHIVE_SUFFIXES = (".tgz", ".tar.gz")
 
@@ -42,7 +45,7 @@ class Chart(Frozen):
 
 
 class ChartLoader(Frozen):
-    """Opens the charts of a checkout.
+    """Opens the charts of a checkout, each once per plan. `results` is shared between loaders.
 
     The author of a pull request can name any host as a dependency in Chart.yaml. So on a server,
     `pulls_dependencies` must be false unless `pull` restricts the hosts that it connects to.
@@ -52,18 +55,31 @@ class ChartLoader(Frozen):
     cache: Path
     pull: Callable[[ChartReference], Awaitable[Path]]
     isolation: Isolation
+    results: MemoryCache
+    plan_id: str
     pulls_dependencies: bool = False
 
     async def open(self, tree: CheckoutTree) -> Chart:
         """Return the chart at `tree`, after pulling its remote dependencies if that is allowed."""
         pulled: PulledCharts = {}
         if self.pulls_dependencies:
-            references = await self.isolation.run(find_dependencies_to_pull, tree)
+            references = await self.results.get_or_create(
+                digest("chart-dependencies", self.plan_id, encode(tree)),
+                lambda: self.isolation.run(find_dependencies_to_pull, tree),
+            )
+            # Call `pull` each time: it checks that this target may use the dependency.
             pulled = {
                 dependency: await self.pull(reference)
                 for dependency, reference in references.items()
             }
 
+        archives = [str(path) for path in pulled.values()]
+        return await self.results.get_or_create(
+            digest("open-chart", self.plan_id, encode(tree), archives),
+            lambda: self._open_with_dependencies(tree, pulled),
+        )
+
+    async def _open_with_dependencies(self, tree: CheckoutTree, pulled: PulledCharts) -> Chart:
         await self.checkouts.cache_limit.evict_if_full()
         return await self.isolation.run(open_chart, tree, self.cache, pulled)
 

@@ -275,11 +275,13 @@ async def _fetch_and_build_chart(context: RenderContext, release: Release) -> Ch
         chart = await context.open_chart(reference.name, await context.pull(reference))
     else:
         charts = ChartLoader(
-            context.checkouts,
-            cache,
-            context.pull,
-            context.tools.isolation,
-            release.pulls_dependencies,
+            checkouts=context.checkouts,
+            cache=cache,
+            pull=context.pull,
+            isolation=context.tools.isolation,
+            results=context.tools.cache,
+            plan_id=context.plan_id,
+            pulls_dependencies=release.pulls_dependencies,
         )
         chart = await charts.open(CheckoutTree(await context.check_out(origin), origin.path))
 
