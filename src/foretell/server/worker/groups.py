@@ -113,6 +113,11 @@ class GroupQueueManager(QueueManager):
         """Dequeue a batch. If the worker is full, try one job that outranks some followers."""
 
         async def dequeue(count: int, max_held_jobs: int | None) -> list[DequeuedJob]:
+            # pgqueuer polls after each change by any worker. For a full worker, that expensive
+            # query returns nothing.
+            if max_held_jobs and len(self.job_context) >= max_held_jobs:
+                self._driver.forward_next_change()
+                return []
             return await self.queries.dequeue(
                 batch_size=count,
                 entrypoints=steps,

@@ -639,3 +639,28 @@ class TestGroups:
             await wait_until_empty(dsn)
         assert len(set(handler.ids)) == len(handler.ids) - 1 == 100
         assert [record for record in caplog.records if record.exc_info] == []
+
+
+async def test_a_full_worker_does_not_dequeue(dsn: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    release = asyncio.Event()
+    queries: asyncio.Queue[str] = asyncio.Queue()
+    fetch = PostgresQueueDriver.fetch
+
+    async def record(driver: PostgresQueueDriver, query: str, *args: object) -> object:
+        queries.put_nowait(query)
+        return await fetch(driver, query, *args)
+
+    async def block(_: str) -> None:
+        await release.wait()
+
+    handler = RecordingHandler(block)
+    await add_jobs(dsn, *(Job(Step.INVOKE, name) for name in "abc"))
+    async with run_worker(dsn, {Step.INVOKE: handler}, replace(FAST_OPTIONS, concurrency=2)):
+        await handler.wait_for_calls(2)
+        monkeypatch.setattr(PostgresQueueDriver, "fetch", record)
+        for _ in range(4):  # pgqueuer keeps polling while the third job waits
+            assert "SKIP LOCKED" not in await queries.get()
+
+        release.set()
+        await wait_until_empty(dsn)
+    assert sorted(handler.ids) == ["a", "b", "c"]
