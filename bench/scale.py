@@ -96,19 +96,19 @@ def _measure_costs(count: int) -> _Costs:
             )
 
             def fetch(path: str) -> tuple[float, int]:
-                start = _read_cpu_seconds(server.process.pid)
+                start = read_cpu_seconds(server.process.pid)
                 size = client.get(path).raise_for_status().num_bytes_downloaded
-                return _read_cpu_seconds(server.process.pid) - start, size
+                return read_cpu_seconds(server.process.pid) - start, size
 
             # The first plan and page start the sandbox, and compile the templates.
             first = request_plan(
                 server, wait=30, resourceSelector='resource.identifier == "place-0"'
             )
             fetch(f"/w/shop/web/plans/{first['id']}")
-            start = _read_cpu_seconds(server.process.pid)
+            start = read_cpu_seconds(server.process.pid)
             id = request_plan(server)["id"]
             _wait_for(server, id)
-            per_target = (_read_cpu_seconds(server.process.pid) - start) / count
+            per_target = (read_cpu_seconds(server.process.pid) - start) / count
             page, page_bytes = fetch(f"/w/shop/web/plans/{id}")
             whole, _ = fetch(f"{PLAN}/{id}")
             brief, _ = fetch(f"{PLAN}/{id}?diff=none")
@@ -145,12 +145,13 @@ def _count(installation: Installation, rows: str) -> int:
     return int(count)
 
 
-def _read_cpu_seconds(pid: int) -> float:
-    """Return the CPU time of a process and its descendants. Source: proc(5)."""
+def read_cpu_seconds(pid: int, skip: int | None = None) -> float:
+    """Return the CPU time of a process and its descendants, except for the tree of `skip`."""
     seconds = 0.0
     with suppress(OSError):  # it has just ended
-        ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]
+        ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]  # proc(5)
         seconds += sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
-        for children in Path(f"/proc/{pid}/task").glob("*/children"):
-            seconds += sum(_read_cpu_seconds(int(child)) for child in children.read_text().split())
+        for file in Path(f"/proc/{pid}/task").glob("*/children"):
+            children = map(int, file.read_text().split())
+            seconds += sum(read_cpu_seconds(child, skip) for child in children if child != skip)
     return seconds

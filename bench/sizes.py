@@ -1,10 +1,18 @@
-"""Measure what a plan of a real chart costs a server. Needs Linux."""
+"""Measure what a plan of a real chart costs a server. Needs Linux and two cores.
+
+The plan upgrades the demo's chart in each cluster, with one rule and with validation. Each worker
+is pinned to a core of its own, together with its child processes. The first worker is the server's,
+and shares its core with PostgreSQL.
+"""
 
 import asyncio
 import os
+import resource
+import subprocess
 import time
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -12,100 +20,170 @@ import psycopg
 
 from bench import Line
 from bench.memory import SETTINGS
+from bench.scale import read_cpu_seconds
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
+from foretell.kubernetes.helm.client import GO_MEMORY_ENV
+from foretell.system.settings import read_settings
+from foretell.system.toolchain import HELM, Toolchain
 from tests.support.server.installation import (
     PLAN,
     Installation,
-    Server,
     open_installation,
     put_inventory,
     request_plan,
 )
 
-TARGETS = int(os.environ.get("BENCH_TARGETS", "1000"))
-VARIANTS = 10
-_COPY_DEPLOYED_VERSION = """
-INSERT INTO deployed
-SELECT deployment_id, environment_id, resource.id, first.body, recorded_at
-FROM (SELECT * FROM deployed LIMIT 1) AS first, resource
-ON CONFLICT DO NOTHING
-"""
+TARGETS = int(os.environ.get("BENCH_TARGETS", "500"))
+_WARM_UP_TARGETS = 24
+"""More than one worker takes at once, so that each worker starts its child processes."""
+_CHART = "charts/storefront"
+_VALUES_FILE = "envs/production.yaml"
 
 
-def run() -> Iterable[Line]:
-    """Compare the CPU time per target of a plan with that of a plan a quarter of its size."""
+@dataclass(frozen=True, slots=True)
+class _Costs:
+    """What a plan takes. `worker_cpu` includes the child processes. All times are in seconds."""
+
+    duration: float
+    worker_cpu: float
+    database_cpu: float
+    connections: int
+
+    @property
+    def cpu(self) -> float:
+        return self.worker_cpu + self.database_cpu
+
+    def __str__(self) -> str:
+        return (
+            f"{self.duration:.1f} s, {self.connections} connections. CPU for each target: "
+            f"workers {self.worker_cpu / TARGETS * 1000:.0f} ms, "
+            f"PostgreSQL {self.database_cpu / TARGETS * 1000:.1f} ms "
+            f"({self.database_cpu / self.cpu:.1%})"
+        )
+
+
+def run() -> Iterator[Line]:
+    """Compare one worker with helm alone, with equal values in all clusters, and with two."""
+    first_core, second_core, *_ = sorted(os.sched_getaffinity(0))
     with open_installation() as installation:
         repository = installation.data_directory / "shop"
         asyncio.run(make_repository(repository))
         installation.env |= SETTINGS | {
             "FORETELL_CHART_ROOTS": str(repository),
             "FORETELL_SWEEP_INTERVAL": "15",
+            "FORETELL_VALIDATE_OBJECTS": "true",
         }
-        server = installation.serve()
-        # The first plan starts the child processes.
-        counts = VARIANTS, TARGETS // 4, TARGETS
-        _, small, large = (_measure(installation, server, count) for count in counts)
-    yield Line("sizes", large[0] / small[0], 1.2, f"{small[1]}\n{large[1]}")
+
+        with _pin_to(first_core):
+            helm_cpu = _measure_helm(repository, _make_regions("helm", TARGETS))
+            installation.serve()
+        _measure_plan(installation, _make_regions("first", _WARM_UP_TARGETS))
+        one = _measure_plan(installation, _make_regions("one", TARGETS))
+        helm_ms = helm_cpu / TARGETS * 1000
+        note = (
+            f"{TARGETS:,} targets with different values, one worker on one core: {one}\n"
+            f"{2 * TARGETS:,} runs of helm alone: {helm_ms:.0f} ms for each target"
+        )
+        yield Line("sizes helm", one.cpu / helm_cpu, 2.5, note)
+
+        equal = _measure_plan(installation, ["equal"] * TARGETS)
+        yield Line("sizes equal-values", equal.cpu / one.cpu, 0.4, f"equal values: {equal}")
+
+        with _pin_to(second_core):
+            installation.start_worker()
+        _measure_plan(installation, _make_regions("second", _WARM_UP_TARGETS))
+        two = _measure_plan(installation, _make_regions("two", TARGETS))
+        note = f"two workers on two cores: {two}\nspeedup {one.duration / two.duration:.2f}"
+        yield Line("sizes workers", two.duration / one.duration, 0.6, note)
 
 
-def _make_inventory(repository: Path, count: int) -> dict[str, Any]:
+@contextmanager
+def _pin_to(core: int) -> Iterator[None]:
+    """Restrict the processes that start in the block to one core, for their whole life."""
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {core})
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, cores)
+
+
+def _make_regions(prefix: str, count: int) -> list[str]:
+    """Return a value for each cluster. A new prefix keeps a plan from reusing cached renders."""
+    return [f"{prefix}-{number}" for number in range(count)]
+
+
+def _measure_helm(repository: Path, regions: Sequence[str]) -> float:
+    """Return the CPU seconds of `helm template` at base and head for each region."""
+    helm = asyncio.run(Toolchain(read_settings()).find(HELM))
+    checkouts = {tag: repository.with_name(tag) for tag in (BASE_TAG, HEAD_TAG)}
+    for tag, checkout in checkouts.items():
+        clone = ["git", "clone", f"--branch={tag}", str(repository), str(checkout)]
+        subprocess.run(clone, capture_output=True, check=True)
+
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    for region in regions:
+        argv = [str(helm), "template", "web", _CHART, f"--values={_VALUES_FILE}"]
+        argv.append(f"--set=service.region={region}")
+        for checkout in checkouts.values():
+            env = {"HOME": str(checkout), **GO_MEMORY_ENV}  # as a worker runs it
+            subprocess.run(argv, cwd=checkout, env=env, capture_output=True, check=True)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+
+
+def _make_inventory(repository: Path, regions: Sequence[str]) -> dict[str, Any]:
     config = {
         "repoURL": str(repository),
         "revision": "{{ version.tag }}",
-        "chart": "charts/storefront",
-        "valuesFiles": ["envs/production.yaml"],
-        "values": {"service": {"region": f"r{count}-{{{{ resource.metadata.region }}}}"}},
+        "chart": _CHART,
+        "valuesFiles": [_VALUES_FILE],
+        "values": {"service": {"region": "{{ resource.metadata.region }}"}},
     }
     rule = {"name": "replicas", "rego": (repository / "policies/two_replicas.rego").read_text()}
     return {
         "workspace": "shop",
         "jobAgents": [{"name": "helm", "type": "helm", "config": config}],
         "environments": [{"name": "production"}],
+        # Each plan gets new clusters, because an existing record keeps its old values.
         "resources": [
-            {"identifier": f"c{number}", "metadata": {"region": str(number % VARIANTS)}}
-            for number in range(count)
+            {"identifier": f"{region}-c{number}", "metadata": {"region": region}}
+            for number, region in enumerate(regions)
         ],
         "deployments": [{"name": "Web"}],
         "policies": [{"name": "gate", "rules": [{"planValidationOpa": rule}]}],
     }
 
 
-def _measure(installation: Installation, server: Server, count: int) -> tuple[float, str]:
-    """Plan the demo's chart. Return the CPU seconds per target, and a description of all costs."""
-    put_inventory(server, _make_inventory(installation.data_directory / "shop", count))
-    pid, postgres = server.process.pid, installation.read_postmaster_pid()
+def _measure_plan(installation: Installation, regions: Sequence[str]) -> _Costs:
+    """Record the base version for a cluster in each region, and plan the head version."""
+    server = installation.servers[0]
+    put_inventory(server, _make_inventory(installation.data_directory / "shop", regions))
+    with server.client() as client:
+        path = f"{PLAN.removesuffix('/plan')}/current"
+        client.put(path, json={"tag": BASE_TAG}).raise_for_status()
+
+    postgres = installation.read_postmaster_pid()
+
+    def read_times() -> tuple[float, float, float]:
+        pids = [worker.process.pid for worker in installation.servers]
+        worker_cpu = sum(read_cpu_seconds(pid, skip=postgres) for pid in pids)
+        return time.perf_counter(), worker_cpu, read_cpu_seconds(postgres)
+
     with psycopg.connect(installation.dsn(), autocommit=True) as connection:
-
-        def read_costs() -> tuple[float, ...]:
-            [(size,)] = connection.execute("SELECT pg_database_size(current_database())")
-            return _read_cpu_seconds(pid, skip=postgres), _read_cpu_seconds(postgres), size / 1e6
-
-        with server.client() as client:
-            path = f"{PLAN.removesuffix('/plan')}/targets/production/c0/current"
-            client.put(path, json={"tag": BASE_TAG}).raise_for_status()
-        connection.execute(_COPY_DEPLOYED_VERSION)
-        before = read_costs()
+        before = read_times()
         id = request_plan(server, HEAD_TAG)["id"]
         while connection.execute("SELECT FROM deployment_plan WHERE status = 'computing'").rowcount:
-            time.sleep(0.5)
-        cpu, database_cpu, disk = (new - old for old, new in zip(before, read_costs(), strict=True))
-    peak = int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) / 1000
+            time.sleep(0.25)
+        after = read_times()
+        connections = connection.execute(
+            "SELECT FROM pg_stat_activity WHERE usename = user AND pid <> pg_backend_pid()"
+        ).rowcount
+
     with server.client() as client:
-        response = client.get(f"{PLAN}/{id}")
-    if (summary := response.json()["summary"])["changed"] != count:
+        summary = client.get(f"{PLAN}/{id}?diff=none").json()["summary"]
+    if summary["changed"] != len(regions):
         raise AssertionError(f"the plan did not complete: {summary}")
-    return cpu / count, (
-        f"{count:,} targets: CPU {cpu:.1f} s, PostgreSQL {database_cpu:.1f} s, peak memory "
-        f"{peak:.0f} MB, tables {disk:.0f} MB, JSON {len(response.content) / 1e6:.1f} MB"
-    )
 
-
-def _read_cpu_seconds(pid: int, skip: int = 0) -> float:
-    """Return the CPU time of a process and all its descendants, except for those of `skip`."""
-    with suppress(FileNotFoundError, ProcessLookupError):
-        ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]
-        files = Path(f"/proc/{pid}/task").glob("*/children")
-        children = {int(child) for file in files for child in file.read_text().split()} - {skip}
-        own = sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
-        return own + sum(_read_cpu_seconds(child, skip) for child in children)
-    return 0
+    duration, worker_cpu, database_cpu = (new - old for old, new in zip(before, after, strict=True))
+    return _Costs(duration, worker_cpu, database_cpu, connections)
