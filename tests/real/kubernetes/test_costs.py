@@ -14,15 +14,15 @@ APPS = 14
 
 
 # The three clusters have other values, so each of them renders a chart itself. The library chart
-# calls `keys`, so it takes three renders to see whether their order matters.
+# calls `keys`, so it takes two renders to see that their order doesn't matter.
 @pytest.mark.parametrize(
     ("branch", "limits"),
     [
-        ("one-app", {"helm": 18, "kustomize": 8, "helmfile": 0}),
-        ("probe", {"helm": 18, "kustomize": 8, "helmfile": 0}),
+        ("one-app", {"helm": 12, "kustomize": 8, "helmfile": 0}),
+        ("probe", {"helm": 12, "kustomize": 8, "helmfile": 0}),
         ("component", {"helm": 0, "kustomize": 30, "helmfile": 0}),
         ("operator", {"helm": 8, "kustomize": 8, "helmfile": 4}),
-        ("removal", {"helm": 39, "kustomize": 22, "helmfile": 0}),
+        ("removal", {"helm": 36, "kustomize": 22, "helmfile": 0}),
     ],
 )
 def test_the_number_of_renders_is_limited(

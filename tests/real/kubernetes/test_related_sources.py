@@ -94,14 +94,14 @@ async def test_a_mandatory_rule_gets_the_findings_of_all_related_sources(
 @pytest.mark.parametrize(
     ("function", "renders", "is_random"),
     [
-        ('keys (dict "a" 1) | first', 3, False),
-        ('keys (dict "a" 1 "b" 2) | first', 3, True),
-        ('keys (dict "a" 1 "b" 2) | join "\\n  "', 3, True),
+        ('keys (dict "a" 1) | first', 2, False),
+        ('keys (dict "a" 1 "b" 2) | first', 4, True),
+        ('keys (dict "a" 1 "b" 2) | join "\\n  "', 4, True),
         ("and false (values .Values)", 2, False),
         ('values (dict "a" 1) | first', 7, False),
     ],
 )
-async def test_the_order_of_keys_is_found_with_two_more_renders(
+async def test_the_order_of_keys_is_found_with_few_more_renders(
     planner: Planner, function: str, renders: int, is_random: bool
 ) -> None:
     template = f'{SETTINGS}\ndata: {{a: "{{{{ .Values.a }}}}", b: "{{{{ {function} }}}}"}}'
@@ -111,7 +111,9 @@ async def test_the_order_of_keys_is_found_with_two_more_renders(
         "cluster/all.yaml": application("web", repoURL=URL, path="charts/web"),
     }
     done = await planner.commit(files, {"charts/web/values.yaml": "a: new"})
-    assert count_runs(planner)["template"] == 2 * renders
+    # One side skips the guarded copy if the other has already failed with it.
+    skipped = 2 * renders - count_runs(planner)["template"]
+    assert skipped in ((0, 1) if is_random else (0,))
     assert ("differs on each render" in done.message) == is_random
 
 

@@ -47,8 +47,12 @@ def separate_strings(template: bytes) -> bytes:
     return b"}}".join((*actions, *strings, b""))
 
 
-def extend_calls(template: bytes, commands: Mapping[bytes, bytes]) -> bytes:
+def extend_calls(
+    template: bytes, commands: Mapping[bytes, bytes], *, only_if_order_matters: bool = False
+) -> bytes:
     """Pipe the result of each call of a function into the commands that are given for its name.
+
+    `only_if_order_matters` skips a call whose list goes straight to `len`, `has` or `sortAlpha`.
 
     >>> extend_calls(b"{{ first (keys .Values) }}", {b"keys": b"sortAlpha"})
     b'{{ first (keys .Values | sortAlpha ) }}'
@@ -59,8 +63,12 @@ def extend_calls(template: bytes, commands: Mapping[bytes, bytes]) -> bytes:
     parts = []
     position = 0
     for tokens in _list_actions(template):
-        for end, name in _find_calls(tokens, commands):
-            parts += [template[position:end], b" | ", commands[name], b" "]
+        words = [token[0] for token in tokens]
+        for call in _find_calls(words, commands):
+            if only_if_order_matters and _is_order_ignored(words, call):
+                continue
+            end = tokens[call.stop].start()
+            parts += [template[position:end], b" | ", commands[words[call.start]], b" "]
             position = end
     return b"".join((*parts, template[position:]))
 
@@ -106,20 +114,32 @@ def _list_actions(template: bytes) -> Iterator[list[re.Match[bytes]]]:
         position = tokens[-1].end()
 
 
-def _find_calls(
-    tokens: list[re.Match[bytes]], names: Collection[bytes]
-) -> Iterator[tuple[int, bytes]]:
-    """Yield where each call of these functions in one action ends, with the function's name."""
+def _find_calls(words: list[bytes], names: Collection[bytes]) -> Iterator[range]:
+    """Yield the indexes of each call of these functions in one action: its name and arguments."""
     depth = 0  # of parentheses
-    call_by_depth: dict[int, bytes] = {}
-    for token in tokens:
-        text = token[0]
-        if text in names:
-            call_by_depth[depth] = text
-        elif text == b"(":
+    start_by_depth: dict[int, int] = {}
+    for index, word in enumerate(words):
+        if word in names:
+            start_by_depth[depth] = index
+        elif word == b"(":
             depth += 1
-        elif text in (b"|", b")") or token is tokens[-1]:
-            if depth in call_by_depth:
-                yield token.start(), call_by_depth.pop(depth)
-            if text == b")":
+        elif word in (b"|", b")") or index == len(words) - 1:
+            if depth in start_by_depth:
+                yield range(start_by_depth.pop(depth), index)
+            if word == b")":
                 depth -= 1
+
+
+def _is_order_ignored(words: list[bytes], call: range) -> bool:
+    """Return whether a call's list only reaches a function with the same result for any order."""
+    before = words[max(call.start - 3, 0) : call.start]
+    after = words[call.stop : call.stop + 4]
+    match before, after:
+        case (_, [b"|", b"uniq", b"|", function]) | (_, [b"|", function, *_]):
+            return function in (b"len", b"has", b"sortAlpha")
+        case [*_, b"len" | b"sortAlpha", b"("], [b")", *_]:
+            return True
+        case [b"has", needle, b"("], [b")", *_]:
+            return needle != b"("  # in `has ((keys $map)) $lists`, the list is the needle
+        case _:
+            return False

@@ -13,6 +13,7 @@ import re
 import shutil
 import tarfile
 import tempfile
+from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -93,6 +94,7 @@ class HelmRunner:
 
     def __init__(self) -> None:
         self._semaphore = asyncio.Semaphore(os.cpu_count() or 1)
+        self._failed_guards: deque[tuple[str, str]] = deque(maxlen=1000)
         self.run_count = 0
 
     async def template(
@@ -154,20 +156,28 @@ class HelmRunner:
         return await asyncio.gather(*(self._run_once(run) for _ in range(count)))
 
     async def _render_key_orders(self, tools: AgentTools, run: _Run) -> list[str]:
-        """Render with map keys in ascending and descending order. Return [] if not applicable."""
+        """Render with each order of map keys that may matter. Return [] if not applicable."""
         chart = run.inputs.chart
-        archives = await tools.cache.get_or_create(
+        copies = await tools.cache.get_or_create(
             digest("sorted-keys", chart.info.content_digest),
             lambda: tools.isolation.run(pack_with_sorted_keys, chart.path),
         )
-        renders = []
-        for archive in archives:
-            with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as directory:
-                path = Path(directory, "chart.tgz")
-                path.write_bytes(archive)
-                copy = replace(run.inputs, chart=replace(chart, path=path))
-                renders.append(await self._run_once(replace(run, inputs=copy)))
-        return renders
+
+        # A release that fails the guard in one cluster probably fails it in all others too.
+        release = chart.info.content_digest, run.inputs.release_name
+        if copies.guarded is not None and release not in self._failed_guards:
+            try:
+                return [await self._run_copy(run, copies.guarded)]
+            except AgentRejected:
+                self._failed_guards.append(release)
+        return [await self._run_copy(run, archive) for archive in copies.ordered]
+
+    async def _run_copy(self, run: _Run, archive: bytes) -> str:
+        with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as directory:
+            path = Path(directory, "chart.tgz")
+            path.write_bytes(archive)
+            inputs = replace(run.inputs, chart=replace(run.inputs.chart, path=path))
+            return await self._run_once(replace(run, inputs=inputs))
 
     async def _run_once(self, run: _Run, *options: str) -> str:
         inputs = run.inputs

@@ -1,0 +1,89 @@
+"""The guarded copy of a chart replaces the two sorted copies only if their renders are equal."""
+
+from pathlib import Path
+
+import pytest
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import replace
+from foretell.kubernetes.helm.chart import Chart
+from foretell.kubernetes.helm.chart_info import read_chart
+from foretell.kubernetes.helm.client import HelmClient, get_helm
+from foretell.kubernetes.helm.key_order import pack_with_sorted_keys
+from foretell.kubernetes.helm.render import HelmRunner
+from foretell.kubernetes.helm.render_inputs import HelmInputs
+from tests.support.git import write_files
+
+
+def make_inputs(directory: Path, pipeline: str) -> HelmInputs:
+    """The pipeline runs in a library's helper, which has no access to the chart's context."""
+    helper = (
+        '{{ define "unused" }}{{ keys . | first }}{{ end }}'
+        '{{ define "used" }}{{ printf "%#v" (@) }}{{ end }}'
+    )
+    files = {
+        "Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
+        "templates/a.yaml": 'a: {{ include "used" (dict "a" 1 "b" 2) | quote }}',
+        "charts/lib/Chart.yaml": "{apiVersion: v2, name: lib, version: 1.0.0, type: library}",
+        "charts/lib/templates/_helpers.tpl": helper.replace("@", pipeline),
+    }
+    write_files(directory, files)
+    chart = Chart("web", directory, None, read_chart(directory))
+    return HelmInputs(chart, "web", "shop", kube_version=None, api_versions=(), values={})
+
+
+@pytest.mark.parametrize(
+    ("pipeline", "run_count"),
+    [
+        ("and false (keys .)", 2),
+        ("keys dict", 2),
+        ('keys (dict "<1>" 1)', 2),
+        ("len (keys .)", 2),
+        (". | keys | len", 2),
+        ('has "a" (keys .)', 2),
+        ('keys . | has "a"', 2),
+        ("sortAlpha (keys .)", 2),
+        ("keys . . | uniq | sortAlpha", 2),
+        ("keys .", 4),
+        ("keys . | uniq | first", 4),
+        ("keys . | rest | sortAlpha", 4),
+        ('has "a" (keys . | rest)', 4),
+        ('has ((keys .)) (list (splitList "," "a,b"))', 4),
+        ('keys (dict "a" 1) (dict "b" 1)', 4),
+        ("keys (pick . (keys . | first)) | sortAlpha", 4),
+        (r'keys (dict "\xff" 1)', 4),
+    ],
+)
+async def test_the_result_is_that_of_the_sorted_copies(
+    tools: AgentTools, tmp_path: Path, pipeline: str, run_count: int
+) -> None:
+    inputs = make_inputs(tmp_path / "web", pipeline)
+    binary = await get_helm(tools)
+    expected = set()
+    for archive in pack_with_sorted_keys(inputs.chart.path).ordered:
+        (tmp_path / "copy.tgz").write_bytes(archive)
+        completed = await HelmClient(binary, tmp_path).run("template", "copy.tgz")
+        expected.add(completed.stdout.decode())
+
+    runner = HelmRunner()
+    output = await runner.template(tools, binary, inputs)
+    assert {output.text, output.second_render} == expected
+    assert runner.run_count == run_count
+
+
+async def test_other_random_values_are_still_found(tools: AgentTools, tmp_path: Path) -> None:
+    runner = HelmRunner()
+    inputs = make_inputs(tmp_path / "web", "randAlphaNum 20")
+    output = await runner.template(tools, await get_helm(tools), inputs)
+    assert output.second_render not in (None, output.text)
+    assert runner.run_count == 2
+
+
+async def test_a_release_fails_the_guard_only_once(tools: AgentTools, tmp_path: Path) -> None:
+    runner = HelmRunner()
+    inputs = make_inputs(tmp_path / "web", "keys .")
+    for cluster in ("east", "west"):
+        inputs = replace(inputs, values={"cluster": cluster})
+        output = await runner.template(tools, await get_helm(tools), inputs)
+        assert output.second_render not in (None, output.text)
+    assert runner.run_count == 4 + 3
