@@ -46,6 +46,8 @@ class KustomizeBuild:
         annotation_options: The user's `buildMetadata` options whose annotations stay in the
             output, such as `originAnnotations`.
         copies_fields: It may copy a field from one object to another, as `replacements` do.
+        has_own_schema: One of its kustomizations has `openapi` or `crds`.
+        patched_kinds: The regular expression in each patch's `target.kind`, or `.*` without one.
         deployer_patches: Set if the cached output of the same build without the patches of its
             Flux or Argo CD object may be reusable.
     """
@@ -60,6 +62,8 @@ class KustomizeBuild:
     file_names: dict[str, str] = field(default_factory=dict)
     annotation_options: list[str] = field(default_factory=list)
     copies_fields: bool = False
+    has_own_schema: bool = False
+    patched_kinds: list[str] = field(default_factory=list)
     deployer_patches: DeployerPatches | None = None
 
     @property

@@ -21,6 +21,11 @@ from foretell.frozen import replace
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.kustomize.build import ROOT_DIRECTORY, KustomizeBuild
+from foretell.kubernetes.kustomize.stub_schema import (
+    VERIFIED_VERSIONS,
+    add_stub_schema,
+    suits_stub_schema,
+)
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
@@ -78,11 +83,15 @@ async def run_kustomize(
         timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL
     )
 
+    attempts = [add_stub_schema(build), build] if await _can_use_stub(tools, build) else [build]
     with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as temp_dir:
         directory = Path(temp_dir).resolve()
-        await asyncio.to_thread(_write_files, directory, build)
         env = {"HOME": temp_dir, "TMPDIR": temp_dir, **GO_MEMORY_ENV}
-        completed = await run([*argv, ROOT_DIRECTORY], limits=limits, cwd=directory, env=env)
+        for attempt in attempts:
+            await asyncio.to_thread(_write_files, directory, attempt)
+            completed = await run([*argv, ROOT_DIRECTORY], limits=limits, cwd=directory, env=env)
+            if completed.returncode == 0:
+                break
 
     if completed.returncode != 0:
         reason = await tools.isolation.run(
@@ -108,6 +117,13 @@ async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
         return tuple(map(int, version.groups()))
 
     return await tools.cache.get_or_create(f"kustomize:{path}", read_version)
+
+
+async def _can_use_stub(tools: AgentTools, build: KustomizeBuild) -> bool:
+    try:
+        return suits_stub_schema(build) and await get_kustomize_version(tools) in VERIFIED_VERSIONS
+    except ToolUnusable:  # a kustomize that prints no version can still build
+        return False
 
 
 def _is_kubectl(path: Path) -> bool:

@@ -237,12 +237,16 @@ class KustomizationCopier:
         return rewritten
 
     def _record_effects(self, name: str, value: object) -> None:
-        """Record in the build whether a field renames objects, or copies values between them."""
+        """Record in the build whether a field renames, patches or copies between objects."""
         # `prefix` and `suffix` are fields of plug-ins, such as PrefixTransformer.
         if name in ("nameprefix", "namesuffix", "prefix", "suffix"):
             self._build.name_affixes.append(str(value))
         if name in ("replacements", "vars", "transformers") and value:
             self._build.copies_fields = True
+        if name in ("openapi", "crds"):
+            self._build.has_own_schema = True
+        if name in ("patches", "patchesstrategicmerge") and isinstance(value, list):
+            self._build.patched_kinds += map(_get_target_kind, value)
 
     def _rewrite_field(self, fields: Fields, key: str) -> object:
         """Copy the files that a field refers to, and return its value with the new paths."""
@@ -410,6 +414,14 @@ class KustomizationCopier:
         if original and not self._is_remote:
             self._build.origins[path] = posixpath.relpath(original, self._outermost)
         return name
+
+
+def _get_target_kind(patch: object) -> str:
+    match patch:
+        case {"target": {"kind": str(kind)}}:
+            return kind
+        case _:
+            return ".*"
 
 
 def _copy_each(entries: Sequence[str], copy: Callable[[str], str | None]) -> list[str]:
