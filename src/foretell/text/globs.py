@@ -13,8 +13,6 @@ take exponential time for a pattern such as `*a*a*a*a*a*a*b`, which a pull reque
 from collections.abc import Callable, Iterable
 from functools import lru_cache
 
-from pathspec.patterns.gitignore.spec import GitIgnoreSpecPattern
-
 from foretell.text.paths import join, list_parents
 from foretell.text.patterns import make_matcher
 
@@ -25,6 +23,8 @@ def compile_gitignore_pattern(pattern: str) -> Callable[[str], bool]:
     Raises:
         ValueError: The pattern is invalid, for example `[z-a]`.
     """
+    from pathspec.patterns.gitignore.spec import GitIgnoreSpecPattern  # slow to import
+
     expression, _ = GitIgnoreSpecPattern.pattern_to_regex(pattern)
     if expression is None:  # git ignores a line with an unclosed bracket
         return lambda path: False

@@ -139,7 +139,8 @@ def test_the_steps_of_a_plan_import_nothing_for_requests_or_terminals() -> None:
     imports = "".join(f"import foretell.{name}; " for name in steps)
     code = f"import sys; {imports}print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
-    assert not {"httpx", "jinja2", "jwt", "rich", "structlog"}.intersection(modules)
+    slow = {"httpx", "jinja2", "jwt", "pathspec", "rapidfuzz", "rich", "structlog"}
+    assert not slow.intersection(modules)
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,6 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from rapidfuzz.distance import OSA
-
 from foretell.frozen import Frozen
 from foretell.kubernetes.diff.chart_versions import ChartVersion, ClusterRead, UnreadValue
 from foretell.kubernetes.helm.cluster_queries import find_value_queries
@@ -144,6 +142,8 @@ class _PathSuggester:
 
     def suggest(self, path: ValuePath) -> ValuePath:
         """Return a similar known path, or the empty path if there is none."""
+        from rapidfuzz.distance import OSA  # slow to import
+
         key = path[-1]
 
         # First try a typo: `cache.replica` for `cache.replicas`.
