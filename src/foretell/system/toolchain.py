@@ -172,6 +172,7 @@ class Toolchain:
         }
         self._lock = asyncio.Lock()
         self._tool_by_shim: dict[Path, Path] = {}
+        self._version_by_path: dict[Path, str] = {}
         self._failures: dict[ExternalTool, _DownloadFailure] = {}
 
     async def find(self, tool: ExternalTool, variant: str = "") -> Path:
@@ -207,11 +208,16 @@ class Toolchain:
         pins = read_pins(self._pins_file)
         pin = pins.get(f"{tool.name}-{variant}") or pins[tool.name]
         path = self._settings.cache_dir / "programs" / f"{tool.name}-{pin.version}" / tool.name
+        self._version_by_path[path] = pin.version
         if not path.exists():
             async with self._lock:
                 if not path.exists():  # another task may have downloaded it meanwhile
                     await self._download(tool, pin, path)
         return path
+
+    def get_pinned_version(self, path: Path) -> str | None:
+        """Return the version of an executable from `find`, or None if the user installed it."""
+        return self._version_by_path.get(path)
 
     @cached_property
     def _channel(self) -> "Channel":

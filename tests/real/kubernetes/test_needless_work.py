@@ -8,12 +8,16 @@ from typing import Any
 
 import pytest
 
+from foretell.kubernetes.helm.client import get_helm, inspect_helm
 from foretell.kubernetes.kustomize import renderer
 from foretell.kubernetes.kustomize.build import ROOT_FILE
 from foretell.kubernetes.kustomize.cli import run_kustomize
 from foretell.system.api_server import CannotStart
 from foretell.system.isolation import process, sandbox
 from foretell.system.isolation.sandbox_pool import SandboxPool
+from foretell.system.settings import make_settings
+from foretell.system.toolchain import read_pins
+from foretell.testing.agents import agent_tools
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.sources import (
     BLUE,
@@ -216,3 +220,19 @@ async def test_the_api_server_starts_only_if_it_could_refuse_something(
     shop.propose(make_cluster() | others | {MANIFEST: text}, {MANIFEST: text.replace(*edit)})
     assert (await shop.plan_on_laptop()).changes
     assert bool(dry_runs) == starts
+
+
+async def test_the_pinned_helm_isnt_run_to_get_its_version(
+    real_tool, work: Work, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = tmp_path / "programs" / f"helm-{read_pins()['helm'].version}" / "helm"
+    path.parent.mkdir(parents=True)
+    path.symlink_to(real_tool("helm4"))
+
+    async with agent_tools(make_settings(cache_dir=tmp_path)) as tools:
+        with monkeypatch.context() as without_helm:
+            without_helm.setenv("PATH", str(tmp_path))
+            helm = await get_helm(tools)
+
+    assert not work.tools
+    assert helm.version == (await inspect_helm(path)).version.partition("+")[0]

@@ -61,6 +61,8 @@ class HelmBinary(Frozen):
 async def get_helm(tools: AgentTools) -> HelmBinary:
     """Return helm. Raises ToolUnusable if it's missing or too old."""
     path = await tools.toolchain.find(HELM)
+    if version := tools.toolchain.get_pinned_version(path):
+        return HelmBinary(path, version)  # `helm version` takes as long as a small render
     return await tools.cache.get_or_create(f"helm:{path}", lambda: inspect_helm(path))
 
 
