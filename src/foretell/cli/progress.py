@@ -40,11 +40,19 @@ _PAUSES_SECONDS = (15, 15, 30, 60, 60, 120, 300)
 
 def run_with_progress(plan: Callable[[ProgressCallback], Coroutine[Any, Any, T]]) -> T:
     """Run `plan`, and show its progress. Raises CommandExit if a signal stops it."""
+    # `asyncio.run` in early Python 3.11 formats the `repr` of its result twice, which is slow for a
+    # large report. So the main task returns nothing.
+    results: list[T] = []
+
+    async def run(progress: ProgressCallback) -> None:
+        results.append(await _cancel_on_signals(plan(progress)))
+
     with show_progress() as progress:
         try:
-            return asyncio.run(_cancel_on_signals(plan(progress)))
+            asyncio.run(run(progress))
         except asyncio.CancelledError:
             raise CommandExit(EXIT_TERMINATED) from None
+    return results[0]
 
 
 async def _cancel_on_signals(plan: Coroutine[Any, Any, T]) -> T:

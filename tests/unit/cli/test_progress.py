@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from foretell.cli.progress import show_progress
+from foretell.cli.progress import run_with_progress, show_progress
 from foretell.planning.planner import sum_progress
 from foretell.system.tool_log import describe_activity, report_activity
 
@@ -53,3 +53,17 @@ def test_a_terminal_gets_one_line_that_is_erased(monkeypatch: pytest.MonkeyPatch
     output = show_a_slow_plan(monkeypatch)
     assert "Now: dns/prod, tofu plan" in output
     assert output.endswith("\x1b[2K")
+
+
+def test_the_result_of_a_plan_isnt_formatted() -> None:
+    class LargeReport:
+        is_formatted = False
+
+        def __repr__(self) -> str:
+            self.is_formatted = True
+            return "…"
+
+    async def plan(_progress: object) -> LargeReport:
+        return LargeReport()
+
+    assert not run_with_progress(plan).is_formatted
