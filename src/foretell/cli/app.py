@@ -79,7 +79,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     # Files that we and our child processes create may contain secrets or private source code.
     os.umask(0o077)
     # Run the garbage collector less often. Imports create many objects, but no garbage.
-    gc.set_threshold(100_000, 20, 20)
+    gc.set_threshold(300_000, 20, 20)
     code = run(arguments)
     # Skip Python's garbage collection at exit, which takes about 0.1 s.
     gc.freeze()

@@ -57,7 +57,7 @@ def main() -> None:
     responses = os.fdopen(os.dup(1), "wb")
     _silence_standard_streams()
 
-    gc.set_threshold(100_000, 20, 20)  # with the defaults, collecting takes a tenth of the time
+    gc.set_threshold(300_000, 20, 20)  # with the defaults, collecting takes a tenth of the time
     _set_fixed_limits(limits.memory_bytes, limits.file_bytes)
     extend_cpu_limit(limits.cpu_seconds)
 
