@@ -30,7 +30,6 @@ from foretell.model.conclusion import choose_exit_code
 from foretell.model.plan import PlanStatus
 from foretell.report.comparison import TargetReport
 from foretell.report.diffs.side_by_side import Layout, LinePair, PaddedLine, format_side_by_side
-from foretell.report.markdown.comparison import format_comparison_comment
 from foretell.report.sections.object_table import (
     CHANGE_COLUMNS,
     format_change_heading,
@@ -221,6 +220,8 @@ def _write_diff(result: FileDiff, display: DisplayOptions) -> None:
         case DiffOutput.JSON:
             write_json(report.make_document(full=display.full))
         case DiffOutput.MARKDOWN:
+            from foretell.report.markdown.comparison import format_comparison_comment
+
             write(format_comparison_comment(report).removesuffix("\n"))
         case DiffOutput.HTML:
             from foretell.report.html.files import render_comparison_file  # Jinja is slow to import

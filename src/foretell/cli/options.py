@@ -3,6 +3,7 @@
 import os
 import shutil
 import sys
+from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
 from pathlib import Path
@@ -11,7 +12,6 @@ from typing import Annotated, Final
 import typer
 
 from foretell.errors import InvalidRequest
-from foretell.frozen import Frozen, NoRepr
 from foretell.text.durations import EXPECTED_DURATION, parse_duration
 
 EXIT_ERROR: Final = 1
@@ -107,11 +107,12 @@ class Output(StrEnum):
     JSON = "json"
 
 
-class Server(Frozen):
+@dataclass(frozen=True, slots=True, repr=False)
+class Server:
     """A server's URL and its API token."""
 
     url: str
-    token: NoRepr[str]
+    token: str
 
 
 def require_options(*, hint: str = "", **options: str) -> None:

@@ -14,14 +14,12 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from datetime import timedelta
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 
 from pydantic import ValidationError
 
 from foretell.errors import AgentRejected, InvalidRequest, Problem
 from foretell.frozen import replace
-from foretell.inventory.load.schema import IgnoreModel
-from foretell.inventory.load.source_file import SourceFile, parse_source_file
 from foretell.inventory.validation import describe_field_errors
 from foretell.kubernetes.diff import CompareOptions, IgnoreRule
 from foretell.kubernetes.diff.identity import KubeObject
@@ -32,6 +30,10 @@ from foretell.system.isolation.process import Limits, ProcessError
 from foretell.system.isolation.sandbox import FunctionFailed, Sandbox
 from foretell.text.nested import MISSING, replace_at
 from foretell.text.wording import pluralize
+
+if TYPE_CHECKING:
+    from foretell.inventory.load.schema import IgnoreModel
+    from foretell.inventory.load.source_file import SourceFile
 
 _ENTRY_POINT: Final = "foretell.kubernetes.jq_child:select_paths"
 
@@ -75,6 +77,8 @@ class IgnoreRules:
 
         Raises InvalidRequest whose `problems` name file, line and field.
         """
+        from foretell.inventory.load.source_file import parse_source_file  # slow to import
+
         source = parse_source_file(name, text, default=[])
         models, problems = _parse_ignore_entries(source)
         for rule_index, model in models:
@@ -216,9 +220,11 @@ def _make_object_title(value: KubeObject) -> str:
 
 
 def _parse_ignore_entries(
-    source: SourceFile,
-) -> tuple[list[tuple[int, IgnoreModel]], list[Problem]]:
+    source: "SourceFile",
+) -> tuple[list[tuple[int, "IgnoreModel"]], list[Problem]]:
     """Return the valid entries with their indexes, and the problems of the invalid ones."""
+    from foretell.inventory.load.schema import IgnoreModel  # slow to import
+
     if not isinstance(source.value, list):
         raise InvalidRequest(
             "the ignore rules have a problem",

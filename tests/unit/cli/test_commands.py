@@ -128,6 +128,12 @@ def test_a_pipeline_can_start_its_sandbox_before_it_imports_the_planner() -> Non
 
 
 @pytest.mark.slow
+def test_a_diff_imports_no_inventory_loader_and_the_help_no_serializer() -> None:
+    assert "foretell.inventory.load" not in list_imported_modules("diff", "--help")
+    assert "msgspec" not in list_imported_modules("--help")
+
+
+@pytest.mark.slow
 def test_the_steps_of_a_plan_import_nothing_for_requests_or_terminals() -> None:
     """Each process of the sandbox imports them again."""
     steps = (
