@@ -17,7 +17,7 @@ from foretell.text.yaml import dump
 CLUSTERS = ("east", "west", "test")
 UPGRADED_APPS = 60
 APPS_WITH_BACKUP = 12
-_URL = "https://git.example.test/acme/fleet"
+URL = "https://git.example.test/acme/fleet"
 _VERSIONS = ("1.0.0", "1.1.0")
 _METADATA = """\
 metadata:
@@ -157,13 +157,14 @@ def make_overlays(directory: Path) -> Fleet:
 def _make_clusters(apps: Sequence[str], chart_url: str) -> dict[str, str]:
     component = "{apiVersion: kustomize.config.k8s.io/v1alpha1, kind: Component, "
     component += "resources: [objects.yaml]}\n"
-    pod = {"spec": {"containers": [{"name": "backup", "image": "backup:1"}]}}
+    container = {"name": "backup", "image": "backup:1"}
+    pod = {"spec": {"restartPolicy": "Never", "containers": [container]}}
     job = {"schedule": "@daily", "jobTemplate": {"spec": {"template": pod}}}
     policy = {"podSelector": {"matchLabels": {"app": "${APP}"}}, "policyTypes": ["Ingress"]}
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     config = {
         "path": "clusters/{{ resource.name }}",
-        "repoAliases": [_URL],
+        "repoAliases": [URL],
         "applicationRows": True,
     }
     agent = {"type": "manifests", "config": config}
@@ -200,7 +201,7 @@ def _make_clusters(apps: Sequence[str], chart_url: str) -> dict[str, str]:
             "namespace: flux-system\nresources: [flux.yaml]\n"
         )
         files[f"clusters/{cluster}/flux.yaml"] = (
-            _make_object("source.toolkit.fluxcd.io/v1 GitRepository", "fleet", spec={"url": _URL})
+            _make_object("source.toolkit.fluxcd.io/v1 GitRepository", "fleet", spec={"url": URL})
             + _make_object("v1 ConfigMap", "variables", data=variables)
             + _make_kustomization("flux-system", f"clusters/{cluster}")
             + _make_kustomization("sources", "sources")

@@ -1,8 +1,9 @@
 """Compare `foretell plan --local` on large repositories with bare helm and kustomize.
 
 The unit is the CPU time that `helm template` and `kustomize build` need for one whole revision.
-Foretell starts with empty caches, and its child processes count. `BENCH_APPS=60,600` sets the
-numbers of apps in each of the three clusters. The goals are for 60.
+Foretell has default settings and empty caches, and its child processes count. `BENCH_APPS=60,600`
+sets the numbers of apps in each of the three clusters. The goals are for 60. If flate is on the
+PATH, it plans the same changes, one cluster at a time.
 """
 
 import json
@@ -11,6 +12,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from asyncio import run as run_async
 from asyncio import to_thread
 from collections import Counter
@@ -21,7 +23,7 @@ from typing import Any
 
 from bench import Line, _fleets
 from foretell.system.settings import read_settings
-from foretell.system.toolchain import HELM, HELMFILE, KUSTOMIZE, Toolchain
+from foretell.system.toolchain import ETCD, HELM, HELMFILE, KUBE_APISERVER, KUSTOMIZE, Toolchain
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
     make_github,
@@ -41,6 +43,8 @@ GOALS = {
 }
 COMMENT_GOAL = 0.24
 """For one app: twice a local plan, because the files are read in a sandbox."""
+FLATE_GOAL = 2.4
+FLATE_BRANCHES = ("one-app", "upgrades")
 MAX_MEMORY_MB = 300
 MAX_GIT_PROCESSES = 20
 
@@ -49,6 +53,7 @@ MAX_GIT_PROCESSES = 20
 class _Usage:
     """What a command and its descendants used. `memory_mb` is that of the largest process."""
 
+    seconds: float
     cpu_seconds: float
     memory_mb: float
     output: bytes
@@ -79,7 +84,7 @@ class Bench:
             "FORETELL_LOG_FORMAT": "json",
         }
         foretell = Path(sys.executable).with_name("foretell")
-        options = ("--local", "--no-validate", "--base", "main", "--head", branch, "-o", "json")
+        options = ("--local", "--base", "main", "--head", branch, "-o", "json")
         argv = [str(foretell), "plan", *options, *(["--comment"] if job else [])]
         usage = _measure(argv, repository, {**env, **(job or {})})
         assert _count_changed_targets(json.loads(usage.output)) == changes, usage.output[:2000]
@@ -97,6 +102,23 @@ class Bench:
             job["FORETELL_PRIVATE_HOSTS"] = "127.0.0.1"  # the chart repository
             return await to_thread(self.plan, repository, branch, changes, job)
 
+    def run_flate(self, flate: str, repository: Path, branch: str) -> float:
+        """Return the CPU seconds of `flate diff` for all clusters, without the checkouts."""
+        home = Path(tempfile.mkdtemp(dir=self.directory))
+        git = str(self.tools["git"])
+        for name in ("main", branch):
+            _measure([git, "clone", f"--branch={name}", str(repository), name], home, {})
+            _measure([git, "remote", "set-url", "origin", _fleets.URL], home / name, {})
+
+        cpu_seconds = 0.0
+        for cluster in _fleets.CLUSTERS:
+            base, head = (home / name / "clusters" / cluster for name in ("main", branch))
+            argv = [flate, "diff", "all", f"--path={head}", f"--path-orig={base}"]
+            usage = _measure(argv, home / branch, {"HOME": str(home)})
+            assert b"app1" in usage.output, usage.log[-2000:]
+            cpu_seconds += usage.cpu_seconds
+        return cpu_seconds
+
     def run_bare(self, repository: Path, commands: Sequence[Sequence[str]]) -> float:
         """Return the CPU seconds of helm and kustomize commands."""
         env = {"HOME": str(self.directory)}
@@ -108,12 +130,9 @@ class Bench:
 
 def run() -> Iterator[Line]:
     finder = Toolchain(read_settings())
-    tools = {
-        "helm": run_async(finder.find_pinned(HELM)),
-        "kustomize": run_async(finder.find_pinned(KUSTOMIZE)),
-        "helmfile": run_async(finder.find_pinned(HELMFILE)),
-        "git": Path(shutil.which("git") or "git"),
-    }
+    pinned = (HELM, KUSTOMIZE, HELMFILE, ETCD, KUBE_APISERVER)
+    tools = {tool.name: run_async(finder.find_pinned(tool)) for tool in pinned}
+    tools["git"] = Path(shutil.which("git") or "git")
     with tempfile.TemporaryDirectory(prefix="foretell-bench-") as directory:
         bench = Bench(Path(directory), tools)
         for count in os.environ.get("BENCH_APPS", "60,600").split(","):
@@ -131,6 +150,10 @@ def _measure_flux(bench: Bench, app_count: int) -> Iterator[Line]:
             memory_mb = max(memory_mb, usage.memory_mb)
             note = _describe(usage, started, unit)
             yield Line(f"fleet-{app_count}-{branch}", usage.cpu_seconds / unit, goal, note)
+            if branch in FLATE_BRANCHES and (flate := shutil.which("flate")):
+                peer = bench.run_flate(flate, fleet.path, branch)
+                name = f"fleet-{app_count}-{branch}-flate"
+                yield Line(name, usage.cpu_seconds / peer, FLATE_GOAL, f"flate: {peer:.1f} CPU s")
         changes = fleet.changed_targets["one-app"]
         usage, started = run_async(bench.comment(fleet.path, "one-app", changes))
         note = _describe(usage, started, unit)
@@ -152,7 +175,8 @@ def _describe(usage: _Usage, started: Counter[str], unit: float) -> str:
     counts = ", ".join(
         f"{started[name]} {name}" for name in ("helm", "kustomize", "helmfile", "git")
     )
-    return f"{usage.cpu_seconds:.1f} CPU s, {counts}; one bare revision: {unit:.1f} CPU s"
+    times = f"{usage.seconds:.1f} s, {usage.cpu_seconds:.1f} CPU s"
+    return f"{times}, {counts}; one bare revision: {unit:.1f} CPU s"
 
 
 def _count_tools(log: bytes) -> Counter[str]:
@@ -168,6 +192,7 @@ def _count_changed_targets(output: Any) -> int:
 
 
 def _measure(argv: Sequence[str], cwd: Path, env: Mapping[str, str]) -> _Usage:
+    started = time.perf_counter()
     with (
         tempfile.TemporaryFile() as stderr,
         subprocess.Popen(argv, cwd=cwd, env=env, stdout=subprocess.PIPE, stderr=stderr) as process,
@@ -180,4 +205,10 @@ def _measure(argv: Sequence[str], cwd: Path, env: Mapping[str, str]) -> _Usage:
         log = stderr.read()
     assert process.returncode == 0, (argv, output[:2000])
     memory_mb = usage.ru_maxrss / (1024**2 if sys.platform == "darwin" else 1024)
-    return _Usage(usage.ru_utime + usage.ru_stime, memory_mb, output, log)
+    return _Usage(
+        seconds=time.perf_counter() - started,
+        cpu_seconds=usage.ru_utime + usage.ru_stime,
+        memory_mb=memory_mb,
+        output=output,
+        log=log,
+    )

@@ -1,4 +1,4 @@
-"""Measure how long the command line takes to start, and to plan one small chart."""
+"""Measure how long the command line takes to start, and to plan one chart with default settings."""
 
 import asyncio
 import subprocess
@@ -23,12 +23,17 @@ resources: [{identifier: eu-1}]
 deployments: [{name: Web}]
 """,
     "chart/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}\n",
-    "chart/values.yaml": "color: red\n",
-    "chart/templates/settings.yaml": """
-apiVersion: v1
-kind: ConfigMap
+    "chart/values.yaml": "{image: 'web:1', replicas: 1}",
+    "chart/templates/web.yaml": """
+apiVersion: apps/v1
+kind: Deployment
 metadata: {name: web}
-data: {color: "{{ .Values.color }}"}
+spec:
+  replicas: {{ .Values.replicas }}
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: web, image: "{{ .Values.image }}"}]}
 """,
 }
 
@@ -45,15 +50,20 @@ def run() -> Iterable[Line]:
             FORETELL,
             "plan",
             "--local",
-            "--no-validate",
             "--file",
             f"{directory}/foretell.yaml",
         ]
+        values = Path(directory, "chart/values.yaml")
+
+        values.write_text("{image: 'web:2', replicas: 1}")
         yield _compare("startup.plan-one-chart", plan, [helm, helm], 5)
+
+        values.write_text("{image: 'web:1', replicas: 2}")
+        yield _compare("startup.plan-with-api-server", plan, [helm, helm], 50)
 
 
 def _make_repository(directory: str) -> None:
-    """Write a chart, commit it and change one value."""
+    """Write a chart and commit it."""
     for name, text in FILES.items():
         path = Path(directory, name)
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -61,7 +71,6 @@ def _make_repository(directory: str) -> None:
     author = ["-c", "user.name=bench", "-c", "user.email=bench@example.test"]
     for command in (["init", "-q"], ["add", "."], [*author, "commit", "-qm", "first"]):
         subprocess.run(["git", *command], cwd=directory, check=True)
-    Path(directory, "chart/values.yaml").write_text("color: blue\n")
 
 
 def _compare(name: str, ours: Command, baselines: Sequence[Command], goal: float) -> Line:
