@@ -341,6 +341,14 @@ def retag(schema: Object, **siblings: Any) -> list[tuple[Object, Object]]:
     return [*keep(crd({"ref": ref})), bump(cage(), "spec", "ref", key="tag")]
 
 
+def break_profile(prefix: str) -> list[tuple[Object, Object]]:
+    """Return an update to an invalid security profile, for a container named `chart`."""
+    workload = web(pod={"containers": [{"name": "chart", "image": "app:1"}]})
+    path = ("spec", "template", *ANNOTATIONS)
+    key = f"container.{prefix}.kubernetes.io/chart"
+    return [(stamp(workload, "unconfined", *path, key=key), stamp(workload, "a", *path, key=key))]
+
+
 def cel(rule: str) -> Object:
     return {"x-kubernetes-validations": [{"rule": rule}]}
 
@@ -365,6 +373,9 @@ UPGRADES: dict[str, tuple[Edits, int, str]] = {
     "pod label": ([bump(web(), *POD_LABELS), bump(DATABASE, *POD_LABELS)], 0, ""),
     "checksum": ([bump(web(), "spec", "template", *ANNOTATIONS, key="checksum/a")], 0, ""),
     "label and image": ([(stamp(web(), "1"), stamp(web(image="app:2"), "2"))], 0, ""),
+    "app version": ([bump(web(), *POD_LABELS, key="app.kubernetes.io/version")], 0, ""),
+    "AppArmor": (break_profile("apparmor.security.beta"), 1, "fails"),
+    "seccomp": (break_profile("seccomp.security.alpha"), 1, "fails"),
     "number": ([bump(SETTINGS, to=1.20)], 1, "fails"),
     "build number": ([bump(SETTINGS, to="1+2")], 1, "fails"),
     "long label": ([bump(SETTINGS, to="1" * 64)], 1, "fails"),

@@ -59,6 +59,8 @@ _WORD = re.compile(r"[!-~]{1,1000}")
 _LABEL_VALUE = re.compile(r"[A-Za-z0-9](?:[-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?")
 _VERSION_KEY = re.compile(r"(?:[^/]++/)?(?:chart|version)|checksum/.++")
 """Labels and annotations that an upgrade changes, and that mean nothing to the API server."""
+_RESERVED_KEY = re.compile(r"(?!app\.)[^/]*kubernetes\.io/")
+"""The exceptions: `container.apparmor.security.beta.kubernetes.io/chart` names a container."""
 _SAFE_SIZE = 128 * 1024
 """An object of fewer bytes is far from all size limits. The lowest is 256 KiB, for annotations."""
 _RULES = "x-kubernetes-validations"
@@ -239,7 +241,9 @@ def _find_accepted_words(candidate: Candidate, path: FieldPath) -> re.Pattern[st
 
     match path:
         case (*parent, "metadata", "labels" | "annotations" as section, str(key)):
-            if not _VERSION_KEY.fullmatch(key) or tuple(parent) not in ((), template):
+            if not _VERSION_KEY.fullmatch(key) or _RESERVED_KEY.match(key):
+                return None
+            if tuple(parent) not in ((), template):
                 return None
             # Only a workload's own selector must match. The server evaluates no other one.
             selector = get_at(new.value, (*parent[:-1], "selector"))
