@@ -88,19 +88,19 @@ def triage_candidates(cluster: Transition) -> list[Triage]:
         return [Triage(candidate, is_sent=True, lacks_crd=False) for candidate in candidates]
 
     admission = _Admission(cluster, candidates)
-    without_crd = [admission.lacks_crd(candidate.new) for candidate in candidates]
-    uncertain = [
-        not lacks_crd and not admission.is_harmless(candidate)
-        for candidate, lacks_crd in zip(candidates, without_crd, strict=True)
-    ]
-    needs_server = any(uncertain)
-
     decisions = []
-    for candidate, lacks_crd, is_uncertain in zip(candidates, without_crd, uncertain, strict=True):
+    needs_server = False
+    for candidate in candidates:
+        lacks_crd = admission.lacks_crd(candidate.new)
+        may_be_refused = not (lacks_crd or admission.is_harmless(candidate))
+        needs_server |= may_be_refused
         # A server that runs anyway gets all workloads, to note pods that it already refuses.
-        is_wanted = is_uncertain or lacks_crd or bool(candidate.new.pod)
-        decisions.append(Triage(candidate, is_sent=needs_server and is_wanted, lacks_crd=lacks_crd))
-    return decisions
+        is_sent = may_be_refused or lacks_crd or bool(candidate.new.pod)
+        decisions.append(Triage(candidate, is_sent, lacks_crd))
+
+    if needs_server:
+        return decisions
+    return [decision._replace(is_sent=False) for decision in decisions]
 
 
 def is_image_update(
@@ -182,7 +182,8 @@ class _Admission:
 
     def _depends_on_others(self, resource: ClusterObject) -> bool:
         """Return whether another object may read this one, or conflict with it."""
-        groups = {resource.identity.group, *(kind[0] for kind in read_crd_scopes([resource.value]))}
+        defined_groups = (group for group, _ in read_crd_scopes([resource.value]))
+        groups = {resource.identity.group, *defined_groups}
         return (
             self._has_policy  # it can read any field
             or (resource.identity.namespace or "default") in self._restricted
@@ -247,7 +248,7 @@ def _find_accepted_words(candidate: Candidate, path: FieldPath) -> re.Pattern[st
                 return None
             # Only a workload's own selector must match. The server evaluates no other one.
             selector = get_at(new.value, (*parent[:-1], "selector"))
-            if parent and repr(key) in repr(selector):
+            if parent and repr(key) in repr(selector):  # in `matchLabels` or `matchExpressions`
                 return None
             return _LABEL_VALUE if section == "labels" else _WORD
         case _:
