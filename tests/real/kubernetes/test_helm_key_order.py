@@ -14,13 +14,12 @@ from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from tests.support.git import write_files
 
+UNUSED_CALL = '{{ define "unused" }}{{ keys . | first }}{{ end }}'
 
-def make_inputs(directory: Path, pipeline: str) -> HelmInputs:
+
+def make_inputs(directory: Path, pipeline: str, unused: str = UNUSED_CALL) -> HelmInputs:
     """The pipeline runs in a library's helper, which has no access to the chart's context."""
-    helper = (
-        '{{ define "unused" }}{{ keys . | first }}{{ end }}'
-        '{{ define "used" }}{{ printf "%#v" (@) }}{{ end }}'
-    )
+    helper = unused + '{{ define "used" }}{{ printf "%#v" (@) }}{{ end }}'
     files = {
         "Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
         "templates/a.yaml": 'a: {{ include "used" (dict "a" 1 "b" 2) | quote }}',
@@ -68,6 +67,27 @@ async def test_the_result_is_that_of_the_sorted_copies(
     runner = HelmRunner()
     output = await runner.template(tools, binary, inputs)
     assert {output.text, output.second_render} == expected
+    assert runner.run_count == run_count
+
+
+@pytest.mark.parametrize(
+    ("pipeline", "varies", "run_count"),
+    [
+        ("first (. | keys)", True, 4),
+        (".|keys|first", True, 4),
+        ("keys . | rest | sortAlpha", True, 4),
+        ("keys . | sortAlpha", False, 1),
+        ("keys . | uniq | sortAlpha", False, 1),
+        ("sortAlpha (keys .)", False, 2),
+    ],
+)
+async def test_the_only_call_of_a_chart_is_found(
+    tools: AgentTools, tmp_path: Path, pipeline: str, varies: bool, run_count: int
+) -> None:
+    runner = HelmRunner()
+    inputs = make_inputs(tmp_path / "web", pipeline, unused="")
+    output = await runner.template(tools, await get_helm(tools), inputs)
+    assert (output.second_render not in (None, output.text)) == varies
     assert runner.run_count == run_count
 
 

@@ -24,6 +24,8 @@ _TOKEN_PATTERNS = (
     rb"\Z",  # an empty token, which ends an unterminated action
 )
 _TOKEN = re.compile(b"|".join(_TOKEN_PATTERNS))
+MAP_FUNCTIONS = (b"keys", b"values")
+"""These list a map in a random order."""
 
 
 def separate_strings(template: bytes) -> bytes:
@@ -71,6 +73,22 @@ def extend_calls(
             parts += [template[position:end], b" | ", commands[words[call.start]], b" "]
             position = end
     return b"".join((*parts, template[position:]))
+
+
+def may_use_map_order(template: bytes) -> bool:
+    """Return whether the order of a list from `keys` or `values` may affect the output.
+
+    >>> may_use_map_order(b"{{ keys . | rest | sortAlpha }}")
+    True
+    """
+    if not any(name in template for name in MAP_FUNCTIONS):
+        return False
+
+    for tokens in _list_actions(template):
+        words = [token[0] for token in tokens]
+        if not all(_is_order_ignored(words, call) for call in _find_calls(words, MAP_FUNCTIONS)):
+            return True
+    return False
 
 
 def remove_comments(template: bytes) -> bytes:

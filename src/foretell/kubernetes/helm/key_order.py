@@ -21,7 +21,7 @@ from pathlib import Path
 from uuid import uuid4
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.helm.actions import extend_calls
+from foretell.kubernetes.helm.actions import MAP_FUNCTIONS, extend_calls
 from foretell.kubernetes.helm.archives import read_loaded_files
 from foretell.kubernetes.helm.schema import SCHEMA_FILE
 from foretell.kubernetes.helm.template_features import is_template, may_repeat_random_values
@@ -85,7 +85,7 @@ def _add_guard(templates: Mapping[str, bytes]) -> dict[str, bytes]:
 def _has_other_calls(name: str, template: bytes) -> bool:
     """Return whether a template has a call with few results that `extend_calls` doesn't reach."""
     # A call that is piped into `sortAlpha` no longer counts as random, so only the others remain.
-    marked = extend_calls(template, dict.fromkeys((b"keys", b"values"), b"sortAlpha"))
+    marked = extend_calls(template, dict.fromkeys(MAP_FUNCTIONS, b"sortAlpha"))
     return may_repeat_random_values(name, marked)
 
 

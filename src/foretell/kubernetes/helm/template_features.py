@@ -9,13 +9,13 @@ The functions are those of `funcMap` in pkg/engine/funcs.go (Helm 3.19.0), which
 
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Collection
 from contextlib import suppress
 from enum import Enum, auto
 from typing import Any
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.helm.actions import separate_strings
+from foretell.kubernetes.helm.actions import may_use_map_order, separate_strings
 from foretell.kubernetes.helm.metadata import parse_chart_file, read_extra_defaults
 
 
@@ -99,7 +99,7 @@ _TEMPLATE_COMMENT = re.compile(rb"\{\{(?:- )?/\*(?>[^*{]|\*(?!/)|\{(?!\{))*+\*/(
 
 
 def find_features(
-    name: str, content: bytes, candidates: Iterable[TemplateFeature]
+    name: str, content: bytes, candidates: Collection[TemplateFeature]
 ) -> set[TemplateFeature]:
     """Return the `candidates` that a file uses. `name` is its path in the chart."""
     is_plain_crd = "crds/" in name and b"{{" not in content
@@ -110,12 +110,15 @@ def find_features(
     features = {feature for feature in candidates if feature.is_used_in(code)}
 
     # Separating prose requires parsing the file, so do it only to confirm a match.
-    unconfirmed = features & _OFTEN_IN_PROSE
-    if not unconfirmed:
-        return features
-    searchable = _separate_prose(name, content)
-    confirmed = {feature for feature in unconfirmed if feature.is_used_in(searchable)}
-    return (features - unconfirmed) | confirmed
+    if unconfirmed := features & _OFTEN_IN_PROSE:
+        searchable = _separate_prose(name, content)
+        features -= {feature for feature in unconfirmed if not feature.is_used_in(searchable)}
+
+    # A pattern can't follow a pipeline, such as `first (. | keys)` or `keys . | rest | sortAlpha`.
+    is_wanted = TemplateFeature.LOW_ENTROPY in candidates
+    if is_wanted and is_template(name) and may_use_map_order(content):
+        features.add(TemplateFeature.LOW_ENTROPY)
+    return features
 
 
 def may_repeat_random_values(name: str, content: bytes) -> bool:
