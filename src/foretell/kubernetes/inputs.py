@@ -56,7 +56,7 @@ class Inputs(Frozen):
         has_remote_files: The same for other remote files.
         watched: Files and directories whose change affects it, although it doesn't read them.
         excluded: Files and directories that it finds, but leaves out on purpose.
-        covers_releases: `paths` includes the local charts of its HelmReleases, which are unchanged.
+        includes_charts: `paths` includes the local charts of its HelmReleases, which are unchanged.
     """
 
     paths: frozenset[str] = frozenset()
@@ -66,7 +66,7 @@ class Inputs(Frozen):
     has_remote_files: bool = False
     watched: frozenset[str] = frozenset()
     excluded: frozenset[str] = frozenset()
-    covers_releases: bool = False
+    includes_charts: bool = False
 
     def __or__(self, other: "Inputs") -> "Inputs":
         return Inputs(
@@ -77,7 +77,7 @@ class Inputs(Frozen):
             has_remote_files=self.has_remote_files or other.has_remote_files,
             watched=self.watched | other.watched,
             excluded=self.excluded | other.excluded,
-            covers_releases=self.covers_releases or other.covers_releases,
+            includes_charts=self.includes_charts or other.includes_charts,
         )
 
     def estimate_bytes(self) -> int:
@@ -141,11 +141,11 @@ class InputFinder:
         return await self._cache.get_or_create(key, lambda: self.isolation.run(step, *args))
 
     async def select(
-        self, root: Path, sources: Mapping[str, Inputs], matches: Callable[["TokenIndex"], T]
-    ) -> dict[str, T]:
-        """Return by key the results of `matches` that are true. It runs in the sandbox."""
+        self, root: Path, sources: Mapping[str, Inputs], matches: Callable[["TokenIndex"], bool]
+    ) -> list[str]:
+        """Return the keys of the sources whose words match. `matches` runs in the sandbox."""
         if not sources:
-            return {}
+            return []
         return await self.isolation.run(_select_sources, root, self._id, sources, matches)
 
     async def list_charts(self) -> frozenset[str]:
@@ -260,8 +260,7 @@ def _record_inputs(
 
 
 def _select_sources(
-    root: Path, finder_id: str, sources: Mapping[str, Inputs], matches: Callable[[TokenIndex], T]
-) -> dict[str, T]:
+    root: Path, finder_id: str, sources: Mapping[str, Inputs], matches: Callable[[TokenIndex], bool]
+) -> list[str]:
     checkout = _open_checkout(root, finder_id)
-    results = {key: matches(TokenIndex(inputs, checkout)) for key, inputs in sources.items()}
-    return {key: result for key, result in results.items() if result}
+    return [key for key, inputs in sources.items() if matches(TokenIndex(inputs, checkout))]

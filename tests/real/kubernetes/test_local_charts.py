@@ -14,7 +14,7 @@ from tests.support.kubernetes.affected import (
     count_runs,
     open_counting_planner,
 )
-from tests.support.kubernetes.deployers import IN_DEFAULT, OWN_SOURCE, ROOT
+from tests.support.kubernetes.deployers import OWN_SOURCE, ROOT
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
@@ -27,8 +27,10 @@ from tests.support.kubernetes.gitops import (
 
 VALUES = "charts/web/values.yaml"
 TEMPLATE = "charts/web/templates/more.yaml"
+KUSTOMIZATION = "shop/kustomization.yaml"
 RELEASE = "shop/release.yaml"
-FLEET_SOURCE = {"kind": "GitRepository", "name": "fleet"}
+FLEET_SOURCE = {"kind": "GitRepository", "name": "fleet", "namespace": "default"}
+REMOTE_CLUSTER = {"secretRef": {"name": "east"}}
 QUEUE = {path.replace("web", "queue"): text.replace("web", "queue") for path, text in CHART.items()}
 EDITED_QUEUE = {"charts/queue/values.yaml": "{a: edited}"}
 INCLUDING = manifest(
@@ -47,7 +49,13 @@ INCLUDING = manifest(
 
 
 def directory(name: str, **spec: Any) -> str:
-    return manifest("Kustomization", name, path=name, **IN_DEFAULT, **spec)
+    return manifest(
+        "Kustomization",
+        name,
+        path=name,
+        sourceRef=OWN_SOURCE,
+        **{"targetNamespace": "default", **spec},
+    )
 
 
 def release(name: str = "shop", chart: dict[str, Any] | None = None, **spec: Any) -> str:
@@ -63,7 +71,7 @@ FLEET = {
     **CHART,
     **QUEUE,
     ROOT: directory("shop") + directory("other"),
-    "shop/kustomization.yaml": "resources: [release.yaml]",
+    KUSTOMIZATION: "resources: [release.yaml]",
     RELEASE: release(),
     "other/notes.yaml": config_map("notes", text="old"),
 }
@@ -120,6 +128,21 @@ CHANGES: dict[str, tuple[Files, Files]] = {
         {RELEASE: release(chart={"sourceRef": FLEET_SOURCE})},
         {"other/release.yaml": release("new", {"sourceRef": FLEET_SOURCE})},
     ),
+    "object that a release has in another cluster": (
+        {
+            ROOT: directory("shop") + directory("other", kubeConfig=REMOTE_CLUSTER),
+            RELEASE: release(kubeConfig=REMOTE_CLUSTER),
+            TEMPLATE: config_map("more"),
+        },
+        {"other/more.yaml": config_map("more", a="new")},
+    ),
+    "path behind an anchor": (
+        {
+            RELEASE: release()
+            + release("b", {"chart": "PATH"}).replace('"PATH"', "&path charts/queue")
+        },
+        EDITED_QUEUE,
+    ),
     "object that the chart has too": (
         {TEMPLATE: config_map("more")},
         {"other/more.yaml": config_map("more", a="new")},
@@ -155,25 +178,43 @@ async def test_the_result_equals_that_of_rendering_everything(planner: Planner, 
     assert affected.results[0].findings == everything.results[0].findings
 
 
-@pytest.mark.parametrize(
-    "files",
-    [
-        {VALUES: f"password: {CANARY}"},
-        {RELEASE: release(values={"password": CANARY})},
-        {
-            RELEASE: release(values={"a": "b"}),
-            "shop/kustomization.yaml": "resources: [release.yaml]\n"
-            "patches: [{path: patch.yaml, target: {kind: HelmRelease}}]",
-            "shop/patch.yaml": f"- {{op: add, path: /spec/values/password, value: {CANARY}}}",
-        },
-    ],
-    ids=["in the chart", "in the release", "in a patch"],
-)
-async def test_a_secret_of_the_release_is_masked_in_other_sources(
-    planner: Planner, files: Files
-) -> None:
-    done = await planner.commit(
-        {**FLEET, **files}, {"other/notes.yaml": config_map("notes", text=CANARY)}
-    )
-    assert list_changes(done) == ["modify ConfigMap/default/notes"]
+async def test_only_the_chart_at_the_releases_path_counts(planner: Planner) -> None:
+    namesake = {f"examples/{path}": text for path, text in CHART.items()}
+    assert_unaffected(await planner.commit(FLEET | namesake, {f"examples/{VALUES}": "a: new"}))
+    assert count_runs(planner) == {}
+
+
+def patch(kind: str, path: str) -> dict[str, str]:
+    entry = f"{{path: patch.yaml, target: {{kind: {kind}}}}}"
+    return {
+        RELEASE: release(values={"a": "b"}),
+        KUSTOMIZATION: f"resources: [release.yaml]\npatches: [{entry}]",
+        "shop/patch.yaml": f"- {{op: add, path: {path}, value: {CANARY}}}",
+    }
+
+
+WITH_PASSWORD = release(values={"password": CANARY})
+WITH_SECRET = release() + manifest("Secret", "db", stringData={"a": "b"})
+SECRETS: dict[str, tuple[Files, int]] = {
+    "chart": ({VALUES: f"password: {CANARY}"}, 0),
+    "release": ({RELEASE: WITH_PASSWORD}, 0),
+    "large file": ({RELEASE: WITH_PASSWORD + "#" * 100_000}, 1),
+    "no extension": ({KUSTOMIZATION: "resources: [web]", "shop/web": WITH_PASSWORD}, 1),
+    "patch": (patch("HelmRelease", "/spec/values/password"), 1),
+    "patched Secret": (patch("Secret", "/stringData/x") | {RELEASE: WITH_SECRET}, 1),
+}
+"""The files that have a secret, and the number of builds that it takes to find it."""
+
+
+@pytest.mark.parametrize("name", SECRETS)
+async def test_a_secret_of_the_directory_is_masked_elsewhere(planner: Planner, name: str) -> None:
+    files, builds = SECRETS[name]
+    # In the same namespace, the checks would need the directory anyway.
+    apart = {ROOT: directory("shop") + directory("other", targetNamespace="other")}
+    edits = {"other/notes.yaml": config_map("notes", text=CANARY)}
+
+    done = await planner.commit({**FLEET, **apart, **files}, edits)
+
+    assert list_changes(done) == ["modify ConfigMap/other/notes"]
     assert_absent(CANARY, done.results[0].diff or "")
+    assert count_runs(planner) == {"build": 2 + builds}

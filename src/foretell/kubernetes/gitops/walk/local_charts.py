@@ -1,67 +1,118 @@
-"""Prove without building a directory that its HelmReleases deploy only unchanged charts.
+"""Avoid building a directory only to find that its HelmReleases deploy unchanged local charts.
 
     Kustomization/shop -> apps/shop         has a HelmRelease with `chart: ./charts/web`
     └── HelmRelease/shop -> charts/web
 
-Finding the HelmRelease takes a run of kustomize for each such directory, only to learn that
-`charts/web` is unchanged. Instead, the directory's inputs *cover* its releases: they include every
-chart that it names. It can then be skipped, and a word search for the chart's objects finds it.
+Instead, the files of `charts/web` become inputs of `apps/shop`. The directory can then be skipped:
+word searches find the chart's objects in it, and the chart's secrets are masked as its own.
 
-That's only valid if a release consists of nothing but the directory's text and its chart. In any
-other case the inputs stay as they are, and `may_deploy_files` selects the directory.
+That's only valid if the releases consist of nothing but this text:
+
+- The directory is unchanged, and has only small YAML files without a word of `_NEEDS_BUILD`.
+- Each `chart` in it is the literal path of a local chart.
+- Those charts are unchanged, and have neither remote dependencies nor Flux objects.
+
+Otherwise its inputs stay as they are, and `may_deploy_files` selects it. The selectors that use
+`WalkState.skipped_with_releases` also select it if they need to see the releases themselves.
 """
 
+import posixpath
 import re
-from collections.abc import Iterable, Mapping
-from functools import partial
+from collections.abc import Mapping
+from functools import cache
+from pathlib import Path
 
-from foretell.kubernetes.gitops.walk.word_search import list_named_charts, may_have_flux_objects
+from foretell.kubernetes.file_search import read_input
+from foretell.kubernetes.gitops.walk.values import is_fully_parsed
+from foretell.kubernetes.gitops.walk.word_search import may_have_flux_objects
 from foretell.kubernetes.helm.inputs import find_chart_inputs
 from foretell.kubernetes.inputs import InputFinder, Inputs, TokenIndex
+from foretell.kubernetes.sources.artifacts import IGNORE_FILE
 from foretell.kubernetes.sources.inspection import add_ignore_files
 
-_INDIRECTION = re.compile(
+_NEEDS_BUILD = re.compile(
     rb"""
-      valuesFile | valuesFrom | chartRef | HelmChart  # it reads other files or objects
+      valuesFile | valuesFrom | chartRef | HelmChart  # a release reads other files or objects
+    | kubeConfig                                      # or deploys to another cluster
     | \$[{(] | \{\{                                   # a variable or a template computes a field
-    | fieldPath | fieldSpecs                          # or a transformer of Kustomize does
-    | /spec/values                                    # a JSON patch separates a secret from its key
+    | fieldPath | fieldSpecs | \bop\b                 # or a transformer or a JSON patch does
+    | \bSecret\b | secretGenerator                    # only a build shows all values to mask
     """,
     re.VERBOSE,
 )
+_CHART_FIELD = re.compile(
+    rb"""
+    \bchart\b
+    (?! ["']?: [\s{]*+ ["']? spec ["']?: )                 # not the outer key of `chart.spec.chart`
+    (?: ["']?: [ ]*+ ["']? ([\w./-]++) ["']? [ ]*+ (?: [\r\n,}] | \Z ) )?
+    """,
+    re.VERBOSE,
+)
+_UNKNOWN = "/"
+"""No chart has this path."""
 
 
 async def find_unchanged_charts(
     finder: InputFinder, directories: Mapping[str, Inputs]
-) -> dict[str, list[Inputs]]:
-    """Return the inputs to add to each directory whose releases can be covered, by its key."""
+) -> dict[str, Inputs]:
+    """Return the inputs of the charts of each directory that needs no build, by its key."""
     changes = finder.changes
-    charts = await finder.list_charts()
-    if not charts:
+    local_charts = await finder.list_charts()
+    if not local_charts:
         return {}
 
     unchanged = {
         key: inputs for key, inputs in directories.items() if not inputs.may_differ(changes)
     }
-    named = await finder.select(changes.head, unchanged, partial(_list_release_charts, charts))
+    keys = await finder.select(changes.head, unchanged, _has_only_plain_releases)
+    if not keys:
+        return {}
+    files_by_key = {key: directories[key].paths for key in keys}
+    charts_by_key = await finder.isolation.run(_list_charts, changes.head, files_by_key)
 
-    coverable = {}
-    for path in {path for paths in named.values() for path in paths}:
-        inputs = add_ignore_files(await find_chart_inputs(finder, changes.head, path))
+    inputs_by_chart = {}
+    for chart in local_charts & set[str]().union(*charts_by_key.values()):
+        inputs = add_ignore_files(await find_chart_inputs(finder, changes.head, chart))
         if not (inputs.may_differ(changes) or inputs.has_remote_charts):
-            coverable[path] = inputs | Inputs(covers_releases=True)
-    for path in await finder.select(changes.head, coverable, may_have_flux_objects):
-        del coverable[path]  # it may lead to further charts
+            inputs_by_chart[chart] = inputs
+    for chart in await finder.select(changes.head, inputs_by_chart, may_have_flux_objects):
+        del inputs_by_chart[chart]
 
-    return {
-        key: [coverable[path] for path in paths]
-        for key, paths in named.items()
-        if coverable.keys() >= set(paths)
-    }
+    inputs_by_key = {}
+    for key, charts in charts_by_key.items():
+        if charts and charts <= inputs_by_chart.keys():
+            inputs_by_key[key] = Inputs(includes_charts=True)
+            for chart in charts:
+                inputs_by_key[key] |= inputs_by_chart[chart]
+    return inputs_by_key
 
 
-def _list_release_charts(charts: Iterable[str], source: TokenIndex) -> list[str]:
-    """Return the charts of a directory's releases, or [] if they may have other inputs too."""
-    if not source.mentions("GitRepository", "HelmRelease") or source.has_match(_INDIRECTION):
-        return []
-    return list_named_charts(charts, source)
+def _has_only_plain_releases(source: TokenIndex) -> bool:
+    if "chart" in source.inputs.settings:  # a patch of its deployer may set the chart
+        return False
+    return source.mentions("GitRepository", "HelmRelease") and not source.has_match(_NEEDS_BUILD)
+
+
+def _list_charts(root: Path, files_by_key: Mapping[str, frozenset[str]]) -> dict[str, set[str]]:
+    """Return the chart paths in each set of files. `_UNKNOWN` among them requires a build."""
+
+    @cache
+    def search(path: str) -> set[str]:
+        content = read_input(root, path)
+        if not content or posixpath.basename(path) == IGNORE_FILE:
+            return set()
+        return _find_chart_paths(content) if is_fully_parsed(path, content) else {_UNKNOWN}
+
+    return {key: set[str]().union(*map(search, files)) for key, files in files_by_key.items()}
+
+
+def _find_chart_paths(text: bytes) -> set[str]:
+    """Return the value of each field `chart`, and `_UNKNOWN` for any other use of that word.
+
+    >>> _find_chart_paths(b"chart: {spec: {chart: ./web/chart}}")
+    {'web/chart'}
+    >>> _find_chart_paths(b"chart: *anchor") == {_UNKNOWN}
+    True
+    """
+    paths = _CHART_FIELD.findall(text)
+    return {posixpath.normpath(path.decode()) if path else _UNKNOWN for path in paths}

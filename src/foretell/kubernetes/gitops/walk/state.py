@@ -131,7 +131,7 @@ class WalkState:
     @cached_property
     def skipped_with_releases(self) -> list[Node]:
         """The skipped directories that stand in for their HelmReleases: see `local_charts.py`."""
-        return [node for node in self.skipped if node.inputs.covers_releases]
+        return [node for node in self.skipped if node.inputs.includes_charts]
 
     @cached_property
     def pending(self) -> list[Node]:

@@ -361,7 +361,7 @@ async def _find_inputs(tree: Tree, nodes: Sequence[Node]) -> dict[Node, Inputs]:
     directories = {node.fingerprint: inputs[node] for node in nodes if _is_flux_directory(node)}
     charts = await find_unchanged_charts(tree.finder, directories) if directories else {}
     for node in nodes:
-        for chart in charts.get(node.fingerprint, ()):
+        if chart := charts.get(node.fingerprint):
             inputs[node] |= chart
             size_bytes += chart.estimate_bytes()
             _check_input_size(size_bytes)

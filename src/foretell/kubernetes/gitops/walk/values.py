@@ -21,6 +21,7 @@ from foretell.system.reads import Reads
 from foretell.text.nested import find_strings, get_maps
 from foretell.text.yaml import load_documents
 
+_YAML_ENDINGS = (".yaml", ".yml", ".json", "Kustomization")
 _MAX_FULLY_PARSED_BYTES = 100_000
 """A larger file, such as a bundle of CRDs, is slow to parse. Only its Secrets are read."""
 _DOCUMENT_START = re.compile(rb"\n(?=---\s)")
@@ -48,6 +49,11 @@ def list_values(source: ObjectSource) -> Iterator[Mapping[str, Any]]:
             yield from (layer for layer in source_spec.values if isinstance(layer, Mapping))
 
 
+def is_fully_parsed(path: str, content: bytes) -> bool:
+    """Return whether `read_possible_secrets` reads all documents of a file."""
+    return path.endswith(_YAML_ENDINGS) and len(content) <= _MAX_FULLY_PARSED_BYTES
+
+
 def read_possible_secrets(
     root: Path, paths: Sequence[str], names: SecretNames, only_secret_objects: bool
 ) -> dict[str, list[dict[str, Any]]]:
@@ -60,10 +66,10 @@ def read_possible_secrets(
     documents_by_path = {}
     generated_texts = set[str]()
     for path in paths:
-        if not path.endswith((".yaml", ".yml", ".json", "Kustomization")):
+        if not path.endswith(_YAML_ENDINGS):
             continue
         content = read_input(root, path)
-        if only_secret_objects or len(content) > _MAX_FULLY_PARSED_BYTES:
+        if only_secret_objects or not is_fully_parsed(path, content):
             texts = _DOCUMENT_START.split(content)
             content = b"\n".join(text for text in texts if _DEFINES_SECRET.search(text))
         if not content or not names.may_occur_in(content.decode(errors="replace")):

@@ -82,12 +82,8 @@ def may_deploy_files(charts: Iterable[str], source: TokenIndex) -> bool:
     # A Kustomization can deploy any path. A HelmRelease must name one of this repository's charts.
     if source.has_match(_DIRECTORY_DEPLOYER_API):
         return True
-    return not source.inputs.covers_releases and bool(list_named_charts(charts, source))
-
-
-def list_named_charts(charts: Iterable[str], source: TokenIndex) -> list[str]:
-    """Return the paths whose last segment a source mentions: `web` for `charts/web`."""
-    return [path for path in charts if source.mentions(posixpath.basename(path))]
+    names = set(map(posixpath.basename, charts))
+    return not source.inputs.includes_charts and any(map(source.mentions, names))
 
 
 def may_have_flux_objects(source: TokenIndex) -> bool:
