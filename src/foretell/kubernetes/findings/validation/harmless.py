@@ -69,7 +69,7 @@ _SHAPE_KEYWORDS = {
     "x-kubernetes-preserve-unknown-fields",
 }
 """The keywords of a schema that can't distinguish two strings."""
-_PRESENCE_TESTS = re.compile(r"(?:has\(self(?:\.\w++)++\)|[\s!&|()])++")
+_PRESENCE_TESTS = re.compile(r"(?>has\(self(?>\.\w++)++\)|[\s!&|()])++")
 """Matches a CEL rule that reads no value, such as `has(self.chart) || has(self.chartRef)`."""
 
 
