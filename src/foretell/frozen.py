@@ -75,7 +75,10 @@ def get_fields(value: Any) -> dict[str, Any]:
 
 
 def asdict(value: Any) -> dict[str, Any]:
-    """Like `get_fields`, but also convert the data in fields, lists, tuples and dicts."""
+    """Like `get_fields`, but also convert the data in fields, lists, tuples and dicts.
+
+    Unlike in `dataclasses`, other values aren't copied, and a named tuple becomes a plain one.
+    """
     return {name: _convert(item) for name, item in get_fields(value).items()}
 
 

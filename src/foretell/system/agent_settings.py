@@ -1,17 +1,15 @@
 """The settings that agents, and the tools that they use, can read."""
 
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
-
-from msgspec import field
-
-from foretell.frozen import Frozen
 
 T = TypeVar("T")
 
 
-class AgentSettings(Frozen):
+@dataclass(frozen=True, slots=True)
+class AgentSettings:
     """The settings that an agent (the code that plans with one tool, such as Helm) can read.
 
     Foretell runs in one of three modes:
