@@ -116,7 +116,7 @@ class GroupQueueManager(QueueManager):
             # pgqueuer polls after each change by any worker. For a full worker, that expensive
             # query returns nothing.
             if max_held_jobs and len(self.job_context) >= max_held_jobs:
-                self._driver.forward_next_change()
+                self._driver.forward_next_change()  # as a poll does, or notifications stop
                 return []
             return await self.queries.dequeue(
                 batch_size=count,
