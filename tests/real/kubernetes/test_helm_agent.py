@@ -599,6 +599,11 @@ async def test_a_chart_is_read_once_for_targets_with_different_values(
     # Two charts at two revisions.
     assert isolation.calls["open_chart"] == isolation.calls["find_dependencies_to_pull"] == 4
 
+    # A long plan can outlive the copies on disk.
+    shutil.rmtree(tools.settings.cache_dir / "charts")
+    side = make_side({**CONFIG, "chart": "charts/web"}, tag="v4", checkout=head)
+    assert await plan_results(trusted, make_context("helm", current=None, proposed=side))
+
 
 @HELM_4_ONLY
 async def test_the_next_plan_reads_an_edited_directory_again(

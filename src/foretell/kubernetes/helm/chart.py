@@ -1,5 +1,6 @@
 """Open a chart in a repository, and add its missing dependencies so that helm can render it."""
 
+import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
@@ -74,10 +75,16 @@ class ChartLoader(Frozen):
             }
 
         archives = [str(path) for path in pulled.values()]
-        return await self.results.get_or_create(
+        chart = await self.results.get_or_create(
             digest("open-chart", self.plan_id, encode(tree), archives),
             lambda: self._open_with_dependencies(tree, pulled),
         )
+        if chart.path.parent == self.cache:  # a copy with the dependencies, which may be evicted
+            try:
+                os.utime(chart.path)  # marks it as recently used
+            except FileNotFoundError:
+                return await self._open_with_dependencies(tree, pulled)
+        return chart
 
     async def _open_with_dependencies(self, tree: CheckoutTree, pulled: PulledCharts) -> Chart:
         await self.checkouts.cache_limit.evict_if_full()
