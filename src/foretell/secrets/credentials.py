@@ -50,6 +50,7 @@ _EXTRA_FORMATS: Final = {
     # `archivist.terraform.io/v1/object/SECRET`, but not `example.com/v1/object/a`.
     "HCP Terraform download": r"archivist[\w.:-]*/v1/object/([^\s\"'<>]+)",
 }
+_COUNTED_CLASS = re.compile(r"(?<=[^\\]\])\{(\d++)(?:,\d*+)?\}")  # the count in `[a-z]{50,1000}`
 _MIN_TOKEN_LENGTH: Final = 16  # shorter texts aren't searched for these formats
 
 # Upper bounds such as `{1,2048}` keep Python's `re` fast on hostile text.
@@ -142,20 +143,41 @@ def _find_header_credentials(text: str) -> Iterator[Span]:
             yield match.span("value")
 
 
-@cache
-def _compile_token_formats() -> PatternSet:
-    return PatternSet((*_EXTRA_FORMATS.values(), *PATTERNS.values()))
-
-
 def _find_tokens(text: str) -> Iterator[Span]:
     """Yield the spans of tokens and private keys, which may overlap."""
     if len(text) < _MIN_TOKEN_LENGTH:
         return
 
-    for pattern in _compile_token_formats().find_matching(text):
+    for pattern in _list_possible_formats(text):
         # RE2 can't read lone surrogates. Each becomes one `?`, so the offsets stay valid.
         without_surrogates = text.encode(errors="replace").decode()
         for match in re2.finditer(pattern, without_surrogates):
             # The named groups of gitleaks' `jwt-base64` only identify the token's header.
             captures_secret = match.re.groups and match[1] and not match.re.groupindex
             yield match.span(1) if captures_secret else match.span()
+
+
+def _list_possible_formats(text: str) -> list[str]:
+    """Return the token patterns that match a text, and perhaps some that almost do."""
+    prefilter, patterns_by_relaxed = _compile_token_formats()
+    matching = prefilter.find_matching(text)
+    return [pattern for relaxed in matching for pattern in patterns_by_relaxed[relaxed]]
+
+
+@cache
+def _compile_token_formats() -> tuple[PatternSet, dict[str, list[str]]]:
+    patterns_by_relaxed: dict[str, list[str]] = {}
+    for pattern in (*PATTERNS.values(), *_EXTRA_FORMATS.values()):
+        patterns_by_relaxed.setdefault(_relax_counts(pattern), []).append(pattern)
+    return PatternSet(patterns_by_relaxed), patterns_by_relaxed
+
+
+def _relax_counts(pattern: str) -> str:
+    """Return a pattern that matches at least the same texts. RE2 compiles large counts slowly.
+
+    >>> _relax_counts("id-[a-z]{4}-[a-z]{50,1000}")
+    'id-[a-z]{4,}-[a-z]{16,}'
+    """
+    return _COUNTED_CLASS.sub(
+        lambda count: f"{{{min(int(count[1]), _MIN_TOKEN_LENGTH)},}}", pattern
+    )

@@ -20,6 +20,7 @@ import pytest
 import re2
 
 import foretell.secrets
+from foretell.secrets.credentials import _list_possible_formats
 from foretell.secrets.masking import Secrets, mask_credentials
 from foretell.secrets.search import PatternSet
 
@@ -367,6 +368,7 @@ EXAMPLES = {
     "collector._SUBDOMAIN": match(["https://«abc».hooks.test"], ["https://localhost"]),
     "secret_set._URL_AUTHORITY": search(["http«://me:pw@db:80»/path"], ["db:80/path"]),
     **table("credentials._EXTRA_FORMATS", EXTRA_TOKENS),
+    "credentials._COUNTED_CLASS": search(["[a-z]{«50»,99}"], ["[a{2}]", r"[\]{2}]"]),
     "credentials._URL_USER": search(
         ["postgres://«u:s3»@h/db", "https://«abc»@host"], ["https://host/a@b"]
     ),
@@ -596,3 +598,12 @@ def test_a_token_is_masked_in_full(name: str) -> None:
             assert masked == "found https://a.webhook.office.com/webhookb2/***"
         else:
             assert masked == "found " + mask_marked_part(example)
+
+
+@pytest.mark.parametrize("name", [name for name in EXAMPLES if name.startswith(RE2_TABLES)])
+def test_no_prefilter_skips_a_token_format(name: str) -> None:
+    exact = PATTERNS[name]
+    for example in EXAMPLES[name].must_match:
+        texts = (remove_marks(example) + chars(length) for length in (0, 1, 20, 200))
+        for text in filter(exact.search, texts):
+            assert exact.pattern in _list_possible_formats(text)
