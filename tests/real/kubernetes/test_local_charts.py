@@ -143,6 +143,29 @@ CHANGES: dict[str, tuple[Files, Files]] = {
         },
         EDITED_QUEUE,
     ),
+    "escaped field": (
+        {
+            RELEASE: release(chart={"valuesFiles": ["prod.yaml"]}).replace("Files", r"\u0046iles"),
+            "prod.yaml": "a: old",
+        },
+        {"prod.yaml": "a: new"},
+    ),
+    "comma in the path": (
+        {path.replace("web", "web,v2"): text for path, text in CHART.items()}
+        | {RELEASE: release(chart={"chart": "charts/web,v2"})},
+        {"charts/web,v2/values.yaml": "a: new"},
+    ),
+    "prefixed ConfigMap of another deployer": (
+        {
+            ROOT: directory("shop")
+            + directory(
+                "other", postBuild={"substituteFrom": [{"kind": "ConfigMap", "name": "prodvars"}]}
+            ),
+            KUSTOMIZATION: "{namePrefix: prod, resources: [release.yaml]}",
+            RELEASE: release() + config_map("vars", A="known"),
+        },
+        {"other/notes.yaml": config_map("notes", text="${A}")},
+    ),
     "object that the chart has too": (
         {TEMPLATE: config_map("more")},
         {"other/more.yaml": config_map("more", a="new")},
@@ -200,6 +223,14 @@ SECRETS: dict[str, tuple[Files, int]] = {
     "release": ({RELEASE: WITH_PASSWORD}, 0),
     "large file": ({RELEASE: WITH_PASSWORD + "#" * 100_000}, 1),
     "no extension": ({KUSTOMIZATION: "resources: [web]", "shop/web": WITH_PASSWORD}, 1),
+    "generator": (
+        {
+            KUSTOMIZATION: "resources: [release.yaml]\n"
+            "configMapGenerator: [{name: a, envs: [a.yaml]}]",
+            "shop/a.yaml": f"PASSWORD={CANARY}",
+        },
+        1,
+    ),
     "patch": (patch("HelmRelease", "/spec/values/password"), 1),
     "patched Secret": (patch("Secret", "/stringData/x") | {RELEASE: WITH_SECRET}, 1),
 }

@@ -35,8 +35,8 @@ _NEEDS_BUILD = re.compile(
       valuesFile | valuesFrom | chartRef | HelmChart  # a release reads other files or objects
     | kubeConfig                                      # or deploys to another cluster
     | \$[{(] | \{\{                                   # a variable or a template computes a field
-    | fieldPath | fieldSpecs | \bop\b                 # or a transformer or a JSON patch does
-    | \bSecret\b | secretGenerator                    # only a build shows all values to mask
+    | (?i: patch | transformers | generator | replacements | name(?:prefix|suffix) )  # or Kustomize
+    | \bSecret\b                                      # only a build shows all values to mask
     """,
     re.VERBOSE,
 )
@@ -48,6 +48,8 @@ _CHART_FIELD = re.compile(
     """,
     re.VERBOSE,
 )
+_END_OF_PATH = re.compile(r"""[\s,}'"]""")
+"""`_CHART_FIELD` stops at these, so it would take the chart `web,v2` for `web`."""
 _UNKNOWN = "/"
 """No chart has this path."""
 
@@ -58,7 +60,7 @@ async def find_unchanged_charts(
     """Return the inputs of the charts of each directory that needs no build, by its key."""
     changes = finder.changes
     local_charts = await finder.list_charts()
-    if not local_charts:
+    if not local_charts or any(map(_END_OF_PATH.search, local_charts)):
         return {}
 
     unchanged = {
@@ -88,8 +90,6 @@ async def find_unchanged_charts(
 
 
 def _has_only_plain_releases(source: TokenIndex) -> bool:
-    if "chart" in source.inputs.settings:  # a patch of its deployer may set the chart
-        return False
     return source.mentions("GitRepository", "HelmRelease") and not source.has_match(_NEEDS_BUILD)
 
 
@@ -101,7 +101,9 @@ def _list_charts(root: Path, files_by_key: Mapping[str, frozenset[str]]) -> dict
         content = read_input(root, path)
         if not content or posixpath.basename(path) == IGNORE_FILE:
             return set()
-        return _find_chart_paths(content) if is_fully_parsed(path, content) else {_UNKNOWN}
+        if b"\\" in content or not is_fully_parsed(path, content):  # an escape can hide any word
+            return {_UNKNOWN}
+        return _find_chart_paths(content)
 
     return {key: set[str]().union(*map(search, files)) for key, files in files_by_key.items()}
 
