@@ -1,5 +1,6 @@
 """A directory whose HelmReleases have unchanged local charts is skipped, and nothing is missed."""
 
+from base64 import b64encode
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -16,7 +17,6 @@ from tests.support.kubernetes.affected import (
 )
 from tests.support.kubernetes.deployers import OWN_SOURCE, ROOT
 from tests.support.kubernetes.gitops import (
-    CANARY,
     CHART,
     URL,
     Planner,
@@ -25,6 +25,8 @@ from tests.support.kubernetes.gitops import (
     manifest,
 )
 
+CANARY = "plum7-Harbor93"
+"""It has no word such as `secret`, which would make a search find it by itself."""
 VALUES = "charts/web/values.yaml"
 TEMPLATE = "charts/web/templates/more.yaml"
 KUSTOMIZATION = "shop/kustomization.yaml"
@@ -217,10 +219,13 @@ def patch(kind: str, path: str) -> dict[str, str]:
 
 
 WITH_PASSWORD = release(values={"password": CANARY})
+ENCODED = b64encode(f"user: app\npassword: {CANARY}\n".encode()).decode()
 WITH_SECRET = release() + manifest("Secret", "db", stringData={"a": "b"})
 SECRETS: dict[str, tuple[Files, int]] = {
     "chart": ({VALUES: f"password: {CANARY}"}, 0),
     "release": ({RELEASE: WITH_PASSWORD}, 0),
+    "base64": ({RELEASE: release(values={"config": ENCODED})}, 0),
+    "URL without a release": ({RELEASE: config_map("db", url=f"postgres://app:{CANARY}@db")}, 0),
     "large file": ({RELEASE: WITH_PASSWORD + "#" * 100_000}, 1),
     "no extension": ({KUSTOMIZATION: "resources: [web]", "shop/web": WITH_PASSWORD}, 1),
     "generator": (

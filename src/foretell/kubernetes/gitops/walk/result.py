@@ -16,7 +16,7 @@ from foretell.kubernetes.gitops.walk.pairing import make_pairs
 from foretell.kubernetes.gitops.walk.related import count_over_budget
 from foretell.kubernetes.gitops.walk.state import WalkState
 from foretell.kubernetes.gitops.walk.tree import Node, Tree
-from foretell.kubernetes.gitops.walk.values import list_values, read_possible_secrets
+from foretell.kubernetes.gitops.walk.values import ValueFiles, list_values, read_possible_secrets
 from foretell.kubernetes.gitops.walk.word_search import has_admission_policies, may_generate_secrets
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -132,7 +132,10 @@ async def _read_values(
     # The result is cached, because many targets can have the same estimate.
     paths = sorted({path for node in nodes for path in node.inputs.paths})
     names = get_name_patterns(tree.context.compare)
-    arguments = tree.context.root, paths, names, only_secret_objects
+    # These files stand in for the values of releases, which are always searched.
+    with_releases = (node.inputs.paths for node in nodes if node.inputs.includes_charts)
+    files = ValueFiles(paths, always_parsed=sorted(set[str]().union(*with_releases)))
+    arguments = tree.context.root, files, names, only_secret_objects
     documents = await finder.compute(encode(arguments), read_possible_secrets, *arguments)
 
     values = {}

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.errors import ForetellError
+from foretell.frozen import Frozen
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -25,6 +26,7 @@ _YAML_ENDINGS = (".yaml", ".yml", ".json", "Kustomization")
 _MAX_FULLY_PARSED_BYTES = 100_000
 """A larger file, such as a bundle of CRDs, is slow to parse. Only its Secrets are read."""
 _DOCUMENT_START = re.compile(rb"\n(?=---\s)")
+_URL_USER = re.compile(rb"://[^\s@]{1,2048}+@")
 _DEFINES_SECRET = re.compile(
     rb"""
     kind ["']? : [ ]*+ ["']? Secret (?:Generator)? \b  # `kind: Secret`
@@ -32,6 +34,18 @@ _DEFINES_SECRET = re.compile(
     """,
     re.VERBOSE,
 )
+
+
+class ValueFiles(Frozen):
+    """The files to search for secrets.
+
+    Attributes:
+        always_parsed: Some of `paths`. The others are parsed only if they have a word such as
+            `password`, or a URL with a user.
+    """
+
+    paths: Sequence[str]
+    always_parsed: Sequence[str]
 
 
 def list_values(source: ObjectSource) -> Iterator[Mapping[str, Any]]:
@@ -55,9 +69,9 @@ def is_fully_parsed(path: str, content: bytes) -> bool:
 
 
 def read_possible_secrets(
-    root: Path, paths: Sequence[str], names: SecretNames, only_secret_objects: bool
+    root: Path, files: ValueFiles, names: SecretNames, only_secret_objects: bool
 ) -> dict[str, list[dict[str, Any]]]:
-    """Return by path the documents of each YAML file that has a word such as `password`.
+    """Return by path the documents of each YAML file that may have a secret.
 
     The documents of a kustomization include the Secrets that it generates. With
     `only_secret_objects`, a document that defines no Secret is skipped.
@@ -65,14 +79,15 @@ def read_possible_secrets(
     reads = Reads(root.resolve())
     documents_by_path = {}
     generated_texts = set[str]()
-    for path in paths:
+    always_parsed = set(files.always_parsed)
+    for path in files.paths:
         if not path.endswith(_YAML_ENDINGS):
             continue
         content = read_input(root, path)
         if only_secret_objects or not is_fully_parsed(path, content):
             texts = _DOCUMENT_START.split(content)
             content = b"\n".join(text for text in texts if _DEFINES_SECRET.search(text))
-        if not content or not names.may_occur_in(content.decode(errors="replace")):
+        if not (path in always_parsed or _may_have_secret(content, names)):
             continue
 
         with suppress(ForetellError):  # a Helm template, for example, isn't valid YAML
@@ -93,6 +108,10 @@ def read_possible_secrets(
         if read_input(root, path).decode(errors="replace") in generated_texts:
             documents_by_path[path] = list(filter(is_secret_manifest, documents_by_path[path]))
     return documents_by_path
+
+
+def _may_have_secret(content: bytes, names: SecretNames) -> bool:
+    return bool(_URL_USER.search(content)) or names.may_occur_in(content.decode(errors="replace"))
 
 
 def _list_secret_generators(document: Mapping[str, Any]) -> Iterable[Mapping[str, Any]]:
