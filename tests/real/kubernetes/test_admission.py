@@ -135,3 +135,25 @@ async def test_an_image_update_of_repaired_pods_stays_routine(shop: Shop) -> Non
     result = await plan(shop, files, {WEB_FILE: WEB.replace("1.0.0", "1.0.1")})
 
     assert result.risk == "routine"
+
+
+@pytest.mark.parametrize(
+    ("secret_type", "key"),
+    [
+        ("dockerconfigjson", ".dockerconfigjson"),
+        ("dockercfg", ".dockercfg"),
+        ("ssh-auth", "ssh-privatekey"),
+    ],
+)
+async def test_the_stand_in_for_an_ignored_file_isnt_refused(
+    shop: Shop, secret_type: str, key: str
+) -> None:
+    path = "web/kustomization.yaml"
+    files = {WEB_FILE: WEB, "web/.gitignore": "login", path: "resources: [web.yaml]\n"}
+    generator = {"name": "login", "type": f"kubernetes.io/{secret_type}", "files": [f"{key}=login"]}
+    edit = f"{files[path]}namespace: shop\nsecretGenerator: [{json.dumps(generator)}]"
+
+    result = await plan(shop, files, {path: edit})
+
+    assert result.changes
+    assert "refused" not in {finding["check"] for finding in result.findings}

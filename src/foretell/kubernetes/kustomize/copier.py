@@ -56,6 +56,8 @@ _EDITED_FIELDS = (
     "labels", "commonLabels", "commonAnnotations", "resources", "buildMetadata",
 )  # fmt: skip
 """Foretell reads or edits these by their exact name, so they must be spelled in this case."""
+_VALIDATED_SECRET_KEYS = (".dockercfg", ".dockerconfigjson", "ssh-privatekey")
+"""The API server refuses a Secret of the matching type if one of these is empty."""
 
 
 class _FieldType(Enum):
@@ -365,10 +367,12 @@ class KustomizationCopier:
     def _copy_keyed_file(self, entry: str) -> str:
         """Copy a generator's `[KEY=]PATH`. Always set the key, whose default is the file name."""
         key, _, reference = entry.rpartition("=")
-        return f"{key or posixpath.basename(reference)}={self._copy_generator_input(reference)}"
+        key = key or posixpath.basename(reference)
+        stand_in = b"{}" if key in _VALIDATED_SECRET_KEYS else b""
+        return f"{key}={self._copy_generator_input(reference, stand_in)}"
 
-    def _copy_generator_input(self, reference: str) -> str:
-        """Copy a file that a generator reads. An empty one stands in for one that isn't in git."""
+    def _copy_generator_input(self, reference: str, stand_in: bytes = b"") -> str:
+        """Copy a file that a generator reads, or use `stand_in` if it isn't in git."""
         if parse_remote(reference) or self._is_remote:
             return self._copy_file(reference)
         path = self._reader.find(posixpath.join(self._directory.name, reference))
@@ -382,7 +386,7 @@ class KustomizationCopier:
             is_expected=is_ignored_by_git(self._reader.reads or Reads(self._reader.root), name),
         )
         self._build.problems.append(problem)
-        return self._add_file(f"missing/{name}", b"")
+        return self._add_file(f"missing/{name}", stand_in)
 
     def _copy_patch(self, entry: str) -> str:
         return self._add_inline_file(entry) if is_inline(entry) else self._copy_file(entry)
