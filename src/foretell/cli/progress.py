@@ -18,17 +18,12 @@ from rich.console import Console
 from rich.text import Text
 
 from foretell.cli.options import CommandExit
+from foretell.planning.options import ProgressCallback
 from foretell.report.terminal import make_console
 from foretell.system.tool_log import describe_activity
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import pluralize
 
-ProgressCallback = Callable[[str, int, int, str], None]
-"""Called with (deployment name, settled invocations, total invocations, wait reason).
-
-An invocation is one call of an agent for a target. The total is 0 if it's unknown. The wait reason
-describes what an agent is waiting for, or is "" if there is nothing to report.
-"""
 T = TypeVar("T")
 
 EXIT_TERMINATED: Final = 128 + signal.SIGTERM

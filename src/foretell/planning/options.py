@@ -9,7 +9,11 @@ from foretell.model.plan import InvocationId
 from foretell.model.plan_report import PlanReport
 
 ProgressCallback = Callable[[str, int, int, str], None]
-"""Called with a deployment's name, its settled and its total invocations, and a reason to wait."""
+"""Called with (deployment name, settled invocations, total invocations, wait reason).
+
+An invocation is one call of an agent for a target. The total is 0 if it's unknown. The wait reason
+describes what an agent is waiting for, or is "" if there is nothing to report.
+"""
 ResultsCallback = Callable[
     [Sequence[PlanReport], Mapping[InvocationId, Invocation]], Awaitable[None]
 ]

@@ -4,13 +4,13 @@ from typing import Any
 
 from foretell.cli.client import ApiClient, DeploymentRef, open_client
 from foretell.cli.options import Server
-from foretell.cli.progress import ProgressCallback
 from foretell.cli.stored_plan import apply_context_lines
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.model.commit import CommitReport
 from foretell.model.plan import CommitRef
 from foretell.model.plan_report import PlanReport
+from foretell.planning.options import ProgressCallback
 from foretell.system.ids import new_id
 
 FIRST_WAIT_SECONDS = 5
