@@ -109,7 +109,7 @@ class Output(StrEnum):
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Server:
-    """A server's URL and its API token."""
+    """A server's URL and its API token. It isn't `Frozen`, so that `--help` needs no msgspec."""
 
     url: str
     token: str

@@ -94,6 +94,7 @@ class HelmRunner:
 
     def __init__(self) -> None:
         self._semaphore = asyncio.Semaphore(os.cpu_count() or 1)
+        # The chart digest and release name for which the guarded copy (`key_order.py`) has failed.
         self._failed_guards: deque[tuple[str, str]] = deque(maxlen=1000)
         self.run_count = 0
 

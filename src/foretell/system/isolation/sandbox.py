@@ -121,7 +121,8 @@ class FunctionSandbox(SandboxPool):
     """A sandbox that gets the function to run with each call. Servers use it as `Isolation`.
 
     Arguments and results are pickled, so a function has to be defined at module level. A child
-    imports the module `preload` when it starts, and other modules when a call needs them.
+    imports the module `preload` when it starts, and other modules when a call needs them. The
+    default imports nothing in advance.
     """
 
     def __init__(

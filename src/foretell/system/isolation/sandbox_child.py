@@ -1,4 +1,4 @@
-"""The child process of `sandbox`: set limits, import one function, and handle calls.
+"""The child process of `sandbox`: set limits, import the entry point, and handle calls.
 
 Parent and child exchange messages over stdin and stdout. Each message starts with its length
 (4 bytes, big-endian). The child first sends `{}` when it's ready, and then answers each request:

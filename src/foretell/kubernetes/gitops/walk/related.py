@@ -74,7 +74,9 @@ async def select_crd_charts(state: WalkState) -> Reasons:
         )
         if not groups:
             continue
-        if state.skipped_with_releases:  # each would count as a remote chart in the guesses below
+        # Build these directories first. The guesses below would take their local charts for remote
+        # ones, and exceed the budget.
+        if state.skipped_with_releases:
             return with_reason(state.skipped_with_releases, RenderReason.DEPLOYS_FILES)
 
         likely_names = [name for group in groups for name in guess_chart_names(group)]

@@ -132,7 +132,8 @@ async def _read_values(
     # The result is cached, because many targets can have the same estimate.
     paths = sorted({path for node in nodes for path in node.inputs.paths})
     names = get_name_patterns(tree.context.compare)
-    # These files stand in for the values of releases, which are always searched.
+    # A HelmRelease's values are always searched. If its directory wasn't built, only that
+    # directory's files have them.
     with_releases = (node.inputs.paths for node in nodes if node.inputs.includes_charts)
     files = ValueFiles(paths, always_parsed=sorted(set[str]().union(*with_releases)))
     arguments = tree.context.root, files, names, only_secret_objects
