@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER, has_cascade_finalizer
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import (
     DeployerRules,
     DeployTool,
@@ -46,6 +47,7 @@ def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> Deployer
     refuses_emptying = prunes and automated.get("allowEmpty") is not True
     cascades = has_cascade_finalizer(finalizers)
     options = tuple(find_strings(get_field(spec, "syncPolicy", "syncOptions")))
+    creates_namespace = "CreateNamespace=true" in options
 
     return DeployerRules(
         DeployTool.ARGO_CD,
@@ -53,10 +55,21 @@ def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> Deployer
         no_prune="until a manual sync prunes it" if not prunes else "",
         no_cascade="its Application has no finalizer" if not cascades else "",
         no_emptying="nothing would be left, and allowEmpty is off" if refuses_emptying else "",
-        creates_namespace="CreateNamespace=true" in options,
+        creates_namespace=creates_namespace,
+        managed_namespace=_read_managed_namespace(spec) if creates_namespace else None,
         ignored=tuple(map(_read_ignore_rule, get_maps(spec, "ignoreDifferences"))),
         sync_options=options,
     )
+
+
+def _read_managed_namespace(spec: JsonMap) -> KubeObject | None:
+    """Return the Namespace that `syncNamespace` in controller/sync_namespace.go applies."""
+    name = get_field(spec, "destination", "namespace")
+    managed = get_field(spec, "syncPolicy", "managedNamespaceMetadata")
+    if not (name and isinstance(name, str) and isinstance(managed, dict)):
+        return None
+    sections = {key: managed[key] for key in ("labels", "annotations") if get_map(managed, key)}
+    return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, **sections}}
 
 
 def read_application_set_rules(

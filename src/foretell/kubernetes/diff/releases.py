@@ -22,7 +22,7 @@ from msgspec import field
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.chart_versions import ChartVersion
-from foretell.kubernetes.diff.identity import Identity, ObjectKey
+from foretell.kubernetes.diff.identity import Identity, KubeObject, ObjectKey
 
 _NO_CHART = ChartVersion()
 
@@ -83,6 +83,7 @@ class DeployerRules(Frozen):
         no_cascade: Objects stay in the cluster if the deployer is deleted.
         no_emptying: Nothing is applied if no object would be left (Argo CD's `allowEmpty`).
         force: An object is recreated if an immutable field changes.
+        managed_namespace: The Namespace that Argo CD applies for `managedNamespaceMetadata`.
         sync_options: Argo CD's options for the whole Application, such as `Replace=true`.
         takes_ownership: Existing objects are adopted, as with Helm's `--take-ownership`.
         ownership_hint: Instructions for turning on `takes_ownership`.
@@ -102,6 +103,7 @@ class DeployerRules(Frozen):
     no_emptying: str = ""
     force: str = ""
     creates_namespace: bool = False
+    managed_namespace: NoRepr[KubeObject | None] = None
     ignored: tuple[IgnoredFields, ...] = ()
     sync_options: tuple[str, ...] = ()
 

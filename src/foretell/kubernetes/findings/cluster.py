@@ -68,10 +68,17 @@ class ComparedApplication:
 
     @property
     def changes_deployers(self) -> bool:
-        """Whether a release gets other charts, values or objects, even if no object changes."""
+        """Whether a release gets other charts, values, objects or namespace metadata."""
         old = [(release.name, release.charts, release.members) for release in self.old_releases]
         new = [(release.name, release.charts, release.members) for release in self.new_releases]
-        return old != new
+        return old != new or self.changes_managed_namespace
+
+    @property
+    def changes_managed_namespace(self) -> bool:
+        """Whether `managedNamespaceMetadata` changes. The diff of that may be another cluster's."""
+        old = [release.deployer_rules.managed_namespace for release in self.old_releases]
+        new = (release.deployer_rules.managed_namespace for release in self.new_releases)
+        return any(namespace and namespace not in old for namespace in new)
 
     def find_release(self, identity: Identity) -> ReleaseObjects | None:
         """Return the release that deploys a proposed object."""
@@ -89,6 +96,16 @@ class ComparedApplication:
                 if release.deployer or other is None or not other.deployer:
                     by_member[identity] = release
         return by_member
+
+
+class ManagedNamespaces(Frozen):
+    """By name, the Namespaces that Argo CD applies for `managedNamespaceMetadata`."""
+
+    old: NoRepr[Mapping[str, KubeObject]]
+    new: NoRepr[Mapping[str, KubeObject]]
+
+
+NO_MANAGED_NAMESPACES = ManagedNamespaces({}, {})
 
 
 class ClusterInput(Frozen):
@@ -118,6 +135,7 @@ class ClusterInput(Frozen):
     placeholders: frozenset[str] = frozenset()
     rendered_deployers: Collection[ObjectKey | None] = ()
     argo_objects: NoRepr[Sequence[KubeObject]] = ()
+    managed_namespaces: ManagedNamespaces = NO_MANAGED_NAMESPACES
     catalog_crds: NoRepr[Sequence[KubeObject]] = ()
     validates_all: bool = False
 
@@ -165,11 +183,13 @@ class ClusterObject:
     Attributes:
         value: The manifest.
         application: None for one of `ClusterInput.related_objects`.
+        has_manifest: False for a Namespace that only `managedNamespaceMetadata` describes.
     """
 
     identity: Identity
     value: KubeObject = field(repr=False, compare=False)
     application: ComparedApplication | None = field(default=None, repr=False, compare=False)
+    has_manifest: bool = field(default=True, compare=False)
 
     @classmethod
     def read(cls, value: KubeObject, application: ComparedApplication | None = None) -> Self:
@@ -297,6 +317,11 @@ class ClusterState:
         return self.by_address.get(address) or self.by_address.get(
             address._replace(namespace=_ANY_NAMESPACE)
         )
+
+    def find_namespace_manifest(self, name: str) -> ClusterObject | None:
+        """Return a Namespace, unless Argo CD merely adds metadata to it."""
+        namespace = self.find(Address("Namespace", "", name))
+        return namespace if namespace and namespace.has_manifest else None
 
     def select(
         self, namespace: str, selector: KubeObject, kinds: Sequence[GroupKind]

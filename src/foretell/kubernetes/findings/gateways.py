@@ -79,7 +79,7 @@ def _may_select_namespace(state: ClusterState, selector: KubeObject, name: str) 
     if required_name not in (None, name):
         return not name  # an unset namespace may be the required one
 
-    namespace = state.find(Address("Namespace", "", name))
+    namespace = state.find_namespace_manifest(name)
     if namespace is None:
         return True
     labels = namespace.selectable_labels

@@ -15,7 +15,13 @@ functions for that, which `lookups.py` defines.
 from collections.abc import Iterator, Sequence
 
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH, KubeObject, read_crd_scopes
-from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, read_related_objects
+from foretell.kubernetes.findings.cluster import (
+    NO_MANAGED_NAMESPACES,
+    ClusterObject,
+    ClusterState,
+    ManagedNamespaces,
+    read_related_objects,
+)
 from foretell.kubernetes.findings.custom_kinds import needs_crd
 from foretell.kubernetes.findings.lookups import (
     ADMISSION,
@@ -23,6 +29,7 @@ from foretell.kubernetes.findings.lookups import (
     ObjectUpdate,
     list_alternatives,
 )
+from foretell.kubernetes.findings.managed_namespaces import make_states
 from foretell.kubernetes.findings.surroundings import LookupKey, find_namespace, list_surroundings
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
 from foretell.kubernetes.findings.validation.dry_run import CLAIM, LIMIT_KINDS, POLICY_AND_BINDING
@@ -40,14 +47,14 @@ def list_lookup_keys(
     *,
     validates: bool,
     checks: Sequence[CheckEntry] = CHECKS,
+    managed: ManagedNamespaces = NO_MANAGED_NAMESPACES,
 ) -> set[LookupKey]:
     """Return the lookup keys of a change, given the cluster's objects that are rendered so far.
 
     Args:
         validates: Whether an API server validates the change too, and so needs CRDs and policies.
     """
-    base = ClusterState(read_related_objects(current))
-    head = ClusterState(read_related_objects(proposed))
+    base, head = make_states(read_related_objects(current), read_related_objects(proposed), managed)
     key_functions = {function for check in checks for function in check.lookups}
     if validates:
         key_functions.update(ADMISSION)

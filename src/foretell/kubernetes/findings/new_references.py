@@ -137,7 +137,7 @@ def _is_expected_in_manifests(
         return False  # people often create Secrets by hand, beside those in git
     if any(map(target.is_sibling, defined)):
         return True
-    namespace = state.find(Address("Namespace", "", target.namespace))
+    namespace = state.find_namespace_manifest(target.namespace)
     return namespace is not None and target.kind in _DEPLOYED_WITH_NAMESPACE
 
 

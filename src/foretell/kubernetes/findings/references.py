@@ -162,7 +162,7 @@ def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
     new_names = _list_namespaces(cluster.head)
     lasting_names = sorted(old_names & new_names)
     for name in sorted(new_names - old_names - {_NO_NAMESPACE}):
-        if is_unresolved(name) or cluster.head.find(Address("Namespace", _NO_NAMESPACE, name)):
+        if is_unresolved(name) or cluster.head.find_namespace_manifest(name):
             continue
         intended = next((other for other in lasting_names if is_typo(name, other)), None)
         if intended is None:
@@ -173,7 +173,7 @@ def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
         is_move = any(new.identity._replace(namespace=intended) in removed for new in misplaced)
         is_certain = (
             is_move
-            and cluster.head.find(Address("Namespace", _NO_NAMESPACE, intended))
+            and cluster.head.find_namespace_manifest(intended)
             and not operators.may_exist_elsewhere(cluster, name, [name])
         )
 
@@ -187,7 +187,8 @@ def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
 def _list_namespaces(state: ClusterState) -> set[str]:
     """Return the names of the namespaces that objects are in, or that a manifest defines."""
     used = {resource.address.namespace for resource in state.objects.values()}
-    return used | {resource.identity.name for resource in state.list_kind(NAMESPACE)}
+    namespaces = state.list_kind(NAMESPACE)
+    return used | {resource.identity.name for resource in namespaces if resource.has_manifest}
 
 
 def check_missing_parts(cluster: Transition) -> Iterator[RawFinding]:

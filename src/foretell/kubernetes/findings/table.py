@@ -242,5 +242,9 @@ def _choose_application(finding: RawFinding, cluster: Transition) -> str:
             return resource.application.name
 
     applications = cluster.input.applications
-    changed = (application for application in applications if application.changes)
+    changed = (
+        application
+        for application in applications
+        if application.changes or application.changes_managed_namespace
+    )
     return next(changed, applications[0]).name

@@ -9,14 +9,14 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import GroupKind
+from foretell.kubernetes.diff.identity import NAMESPACE, GroupKind
 from foretell.kubernetes.findings.cluster import (
     ClusterInput,
     ClusterObject,
-    ClusterState,
     ComparedApplication,
     read_related_objects,
 )
+from foretell.kubernetes.findings.managed_namespaces import make_states
 from foretell.model.change import Effect, ResourceChange
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
@@ -43,6 +43,8 @@ class ObjectChange(Frozen):
 
 class Transition:
     """A cluster before and after the deployment.
+
+    Only `base` and `head` include the namespaces and labels of `managed_namespaces.py`.
 
     Attributes:
         base: The objects in the current manifests, which the cluster is assumed to have.
@@ -77,8 +79,8 @@ class Transition:
                 key=lambda resource: (resource.identity in self._changed, resource.identity)
             )
         self.declared = proposed
-        self.base = ClusterState(current)
-        self.head = ClusterState(_apply_effects(proposed, all_changes))
+        deployed = _apply_effects(proposed, all_changes)
+        self.base, self.head = make_states(current, deployed, cluster.managed_namespaces)
 
     def is_changed(self, resource: ClusterObject) -> bool:
         """Return whether the deployer creates, updates or deletes the object."""
@@ -110,8 +112,20 @@ class Transition:
 
     @cached_property
     def added(self) -> list[ClusterObject]:
-        """The objects that exist only afterwards."""
-        return [new for key, new in self.head.objects.items() if key not in self.base.objects]
+        """The objects that exist only afterwards, and have a manifest."""
+        objects = self.head.objects.items()
+        return [new for key, new in objects if key not in self.base.objects and new.has_manifest]
+
+    @cached_property
+    def relabeled_namespaces(self) -> list[tuple[ClusterObject | None, ClusterObject]]:
+        """`(old, new)` for each Namespace that only `managedNamespaceMetadata` changes."""
+        relabeled = []
+        for new in self.head.list_kind(NAMESPACE):
+            old = self.base.objects.get(new.identity)
+            is_managed = new.identity.name in self.input.managed_namespaces.new
+            if is_managed and not self.is_changed(new) and (old is None or old.value != new.value):
+                relabeled.append((old, new))
+        return relabeled
 
     @cached_property
     def removed(self) -> list[ClusterObject]:

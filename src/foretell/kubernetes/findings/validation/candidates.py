@@ -11,6 +11,7 @@ from foretell.kubernetes.diff.identity import NAMESPACE, read_crd_scopes, read_h
 from foretell.kubernetes.diff.ignored_fields import list_ignore_rules, respects_ignored_fields
 from foretell.kubernetes.diff.object_rules import read_object_rules
 from foretell.kubernetes.findings.cluster import ClusterObject
+from foretell.kubernetes.findings.managed_namespaces import add_managed_metadata
 from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.refusals import is_forced_by_unknown_tool
 from foretell.kubernetes.findings.transition import Transition
@@ -24,7 +25,7 @@ class Candidate(Frozen):
 
     Attributes:
         old: None for a new object.
-        change: Its diff, or None if the object itself is unchanged.
+        change: Its diff, or None if no manifest of the object changes.
     """
 
     old: ClusterObject | None
@@ -66,12 +67,15 @@ class Candidate(Frozen):
 
 def list_candidates(cluster: Transition) -> list[Candidate]:
     """Return the objects to validate, always in the same order for the same input."""
+    managed = cluster.input.managed_namespaces
     changed = []
     for change in cluster.changes:
         old = change.old
         new = change.new
         if new and (old is None or not is_equal(old.value, new.value)):
-            changed.append(Candidate(old, new, change.facts))
+            old = old and add_managed_metadata(old, managed.old)
+            changed.append(Candidate(old, add_managed_metadata(new, managed.new), change.facts))
+    changed += (Candidate(old, new) for old, new in cluster.relabeled_namespaces)
 
     return [
         candidate
@@ -88,10 +92,12 @@ def _list_affected(cluster: Transition, changed: Sequence[Candidate]) -> Iterato
     redefined_kinds = read_crd_scopes(candidate.new.value for candidate in changed)
     versions = (version for change in cluster.changes for version in (change.old, change.new))
     namespaces = {read_restricted_namespace(version) for version in versions if version}
+    relabeled = {new for _, new in cluster.relabeled_namespaces}
+    namespaces.update(map(read_restricted_namespace, relabeled))
 
     for identity, new in cluster.head.objects.items():
         old = cluster.base.objects.get(identity)
-        if not old or cluster.is_changed(new):
+        if not old or cluster.is_changed(new) or new in relabeled:
             continue
         has_changed_crd = identity.group_kind in redefined_kinds
         has_changed_pod_rules = (

@@ -27,6 +27,7 @@ from foretell.kubernetes.gitops.compare.failed_sources import FailedSources
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.duplicates import find_overwritten_objects, join_unique
 from foretell.kubernetes.gitops.incomparable import LeftOut
+from foretell.kubernetes.gitops.managed_namespaces import changes_managed_namespace
 from foretell.kubernetes.gitops.pairs import SourcePairs
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
@@ -51,7 +52,9 @@ class ClusterDiff(Frozen):
 
 def list_clusters(application: ApplicationObjects) -> list[str]:
     """Return the clusters to compare. There is at least one, even without any objects."""
-    clusters = set[str]()
+    clusters = {
+        pair.source.cluster for pair in application.pairs if changes_managed_namespace(pair)
+    }
     for revision in application.revisions:
         clusters.update(obj.cluster for obj in (*revision.objects, *revision.variants))
     return sorted(clusters) or [OWN_CLUSTER]

@@ -43,6 +43,7 @@ from foretell.kubernetes.gitops.compare.uses import (
     list_uses,
 )
 from foretell.kubernetes.gitops.incomparable import LeftOut
+from foretell.kubernetes.gitops.managed_namespaces import find_managed_namespaces
 from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
 from foretell.kubernetes.sources.objects import OWN_CLUSTER
@@ -358,6 +359,7 @@ async def _add_findings(
             placeholders=target.placeholders,
             rendered_deployers=fully_rendered,
             argo_objects=argo_objects,
+            managed_namespaces=find_managed_namespaces(pairs, cluster, compared),
         )
         review = await collect_findings(cluster_input, tools.isolation, tools.api_servers)
 

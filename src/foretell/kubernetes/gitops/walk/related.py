@@ -15,6 +15,10 @@ from itertools import islice
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.custom_kinds import guess_chart_names, needs_crd
 from foretell.kubernetes.findings.lookup_keys import list_groups_without_crd, list_lookup_keys
+from foretell.kubernetes.gitops.managed_namespaces import (
+    changes_managed_namespace,
+    find_managed_namespaces,
+)
 from foretell.kubernetes.gitops.pairs import Render, list_objects
 from foretell.kubernetes.gitops.walk.state import (
     Reasons,
@@ -107,6 +111,9 @@ async def count_over_budget(state: WalkState) -> dict[str, int]:
 def _list_changed_clusters(state: WalkState) -> list[str]:
     """Return the clusters that have both a changed object and a skipped source."""
     changed = {manifest.cluster for manifest in state.changed_objects}
+    changed |= {
+        pair.source.cluster for pair in state.pairs.pairs if changes_managed_namespace(pair)
+    }
     return sorted(changed & {node.source.cluster for node in state.skipped})
 
 
@@ -117,6 +124,7 @@ async def _find_related(state: WalkState, cluster: str) -> Reasons:
         _list_manifests(state.pairs.base, cluster),
         _list_manifests(state.pairs.head, cluster),
         validates=_has_api_server(state),
+        managed=find_managed_namespaces(state.pairs, cluster),
     )
     # The budget is spent in this order, and a source that matches both keeps the first reason.
     most_relevant_first = [
