@@ -32,9 +32,17 @@ from foretell.kubernetes.findings.lookups import (
 from foretell.kubernetes.findings.managed_namespaces import make_states
 from foretell.kubernetes.findings.surroundings import LookupKey, find_namespace, list_surroundings
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
-from foretell.kubernetes.findings.validation.dry_run import CLAIM, LIMIT_KINDS, POLICY_AND_BINDING
+from foretell.kubernetes.findings.validation.dry_run import (
+    CLAIM,
+    LIMIT_KINDS,
+    POLICY,
+    POLICY_AND_BINDING,
+    POLICY_BINDING,
+    read_parameter_kind,
+)
 from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL, is_image_update
 from foretell.kubernetes.findings.validation.mutations import list_mutation_lookup_keys
+from foretell.text.nested import get_map
 
 _ADMISSION_POLICIES = LookupKey(names=("ValidatingAdmissionPolicy",))
 _STORAGE_CLASSES = LookupKey(names=("StorageClass", "provisioner"))
@@ -129,6 +137,7 @@ def _list_admission_keys(resource: ClusterObject, head: ClusterState) -> Iterato
     group, kind = resource.identity.group_kind
     # A changed policy can refuse any object in the cluster.
     yield _EVERYTHING if (group, kind) in POLICY_AND_BINDING else _ADMISSION_POLICIES
+    yield from _list_policy_input_keys(head)
     yield from list_mutation_lookup_keys(resource, head)
     if namespace:
         yield find_namespace(namespace)
@@ -139,3 +148,15 @@ def _list_admission_keys(resource: ClusterObject, head: ClusterState) -> Iterato
         yield LookupKey(names=(group, kind, "openAPIV3Schema"))
     if (group, kind) == CLAIM:
         yield _STORAGE_CLASSES
+
+
+def _list_policy_input_keys(head: ClusterState) -> Iterator[LookupKey]:
+    """Yield the keys of the bindings and parameters of the known admission policies."""
+    for policy in head.list_kind(POLICY):
+        yield LookupKey(names=("ValidatingAdmissionPolicyBinding",))
+        if parameter_kind := read_parameter_kind(policy.value):
+            for binding in head.list_kind(POLICY_BINDING):
+                spec = get_map(binding.value, "spec")
+                if spec.get("policyName") == policy.identity.name:
+                    name = str(get_map(spec, "paramRef").get("name") or "")
+                    yield LookupKey(names=(name,), kind=parameter_kind[1])
