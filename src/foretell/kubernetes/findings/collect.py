@@ -18,6 +18,7 @@ from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import list_candidates
 from foretell.kubernetes.findings.validation.catalog import list_types_without_crd, make_crds
+from foretell.kubernetes.findings.validation.deletions import list_deletions
 from foretell.kubernetes.findings.validation.dry_run import DryRun, DryRunResult, Validation
 from foretell.kubernetes.findings.validation.harmless import is_image_update
 from foretell.kubernetes.findings.validation.selection import plan_baseline, plan_dry_run
@@ -92,11 +93,14 @@ def _check_or_plan_dry_run(cluster: ClusterInput, *, has_catalog: bool) -> Revie
     """
     transition = Transition(cluster)
     candidates = list_candidates(transition)
-    if all(is_image_update(update.old, update.new, transition.head) for update in candidates):
+    image_updates = (
+        is_image_update(update.old, update.new, transition.head) for update in candidates
+    )
+    if all(image_updates) and not list_deletions(transition):
         return Review(run_checks(cluster, Validation()))
 
     dry_run = plan_dry_run(cluster)
-    if dry_run.steps or has_catalog:  # a catalog may provide a missing CRD
+    if dry_run.needs_server or has_catalog:  # a catalog may provide a missing CRD
         return dry_run
     return Review(run_checks(cluster, _NOTHING_SENT))
 
@@ -126,7 +130,7 @@ async def _validate(
     Returns:
         The input that the last dry run was planned from, and the outcome.
     """
-    if not dry_run.steps:
+    if not dry_run.needs_server:
         return cluster, _NOTHING_SENT
 
     from foretell.kubernetes.findings.validation.session import perform_dry_run  # slow to import

@@ -10,5 +10,7 @@ removes them all. `findings/collect.py` calls its three stages:
 3. `list_verdicts` in `verdicts.py` parses the responses (`errors.py`) and reports the new refusals.
    One that the real cluster may not repeat is only a note (`caveats.py`).
 
+Deleted objects that an admission policy may protect (`deletions.py`) pass through the same stages.
+
 Start reading at `dry_run.py`, which has the data that passes between the stages.
 """

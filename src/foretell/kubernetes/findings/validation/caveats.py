@@ -12,12 +12,15 @@ from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import Candidate
+from foretell.kubernetes.findings.validation.deletions import may_deny_deletion
 from foretell.kubernetes.findings.validation.dry_run import POLICY_AND_BINDING
 from foretell.kubernetes.findings.validation.errors import UNKNOWN_FIELD
 from foretell.kubernetes.findings.validation.mutations import find_mutating_policy
 from foretell.kubernetes.findings.validation.refusal import ObjectRefusal
-from foretell.text.nested import find_maps, get_map, get_maps
+from foretell.kubernetes.findings.validation.selection import list_policy_parameters
+from foretell.text.nested import find_maps, get_field, get_map, get_maps
 
+_UNKNOWN_LABELS = "The labels of its namespace are unknown"
 _NAME_LABEL = "kubernetes.io/metadata.name"
 """Kubernetes sets this label on every namespace, so its value is known without a manifest."""
 
@@ -55,6 +58,29 @@ def list_caveats(
     yield from _list_missing_input(refusal, candidate, cluster.head)
 
 
+def list_deletion_caveats(refusal: ObjectRefusal, cluster: Transition) -> Iterator[str]:
+    """Yield the caveats of a deletion that an admission policy denies."""
+    old = refusal.resource
+    reason = refusal.problem.reason
+    if old.is_hook or get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None:
+        yield "It may be gone already"
+    if not may_deny_deletion(cluster.base, old):
+        yield "It may be deleted before the policy takes effect"
+    if "oldObject" in reason and "no such key" in reason:
+        yield "The live object may have that field"
+
+    states = (cluster.base, cluster.head)
+    if old.address.namespace and all(_lacks_namespace_labels(old, state) for state in states):
+        yield _UNKNOWN_LABELS
+
+    # The server has kept these, if it had to try their deletion too.
+    policies = cluster.head.list_kind(*POLICY_AND_BINDING)
+    denying = [policy for policy in policies if f"'{policy.identity.name}'" in reason]
+    for parameter in list_policy_parameters(denying, ClusterState(cluster.removed)):
+        if parameter != old:
+            yield f"Deleting {parameter} may relax the policy"
+
+
 def _list_missing_input(
     refusal: ObjectRefusal, candidate: Candidate, state: ClusterState
 ) -> Iterator[str]:
@@ -71,7 +97,7 @@ def _list_missing_input(
 
     is_denied_by_policy = "ValidatingAdmissionPolicy" in refusal.problem.reason
     if is_denied_by_policy and _lacks_namespace_labels(refusal.resource, state):
-        yield "The labels of its namespace are unknown"
+        yield _UNKNOWN_LABELS
 
 
 def _lacks_namespace_labels(resource: ClusterObject, state: ClusterState) -> bool:

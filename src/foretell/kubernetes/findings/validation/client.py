@@ -133,6 +133,13 @@ class DryRunClient:
             return await self.create(value)
         return await self._write(_Operation.MERGE, value, body=_make_merge_patch(old, value))
 
+    async def try_deletion(self, value: KubeObject) -> Response | None:
+        """Dry-run the deletion of an object. Return None unless this client has stored it."""
+        path = await self._format_path(value)
+        if path not in self.stored:
+            return None
+        return _require_available(await self._http.request("DELETE", path, params=_DRY_RUN))
+
     async def remove(self, path: str) -> bool:
         """Delete a stored object, or reset a Namespace. Return whether that succeeded."""
         value = self.stored.pop(path)
@@ -216,9 +223,7 @@ class DryRunClient:
             headers={"Content-Type": operation.value},
             params=options,
         )
-        if response.status in UNAVAILABLE_STATUSES:
-            raise Unavailable(f"kube-apiserver responded with status {response.status}")
-        return response
+        return _require_available(response)
 
     async def _set_status(self, path: str, value: KubeObject) -> None:
         """Give a stored claim or quota the status that a controller would."""
@@ -265,6 +270,12 @@ class DryRunClient:
         for version in spec["versions"]:
             if version["served"]:
                 self._resources.setdefault(f"{group}/{version['name']}", {})[kind] = resource
+
+
+def _require_available(response: Response) -> Response:
+    if response.status in UNAVAILABLE_STATUSES:
+        raise Unavailable(f"kube-apiserver responded with status {response.status}")
+    return response
 
 
 def _make_merge_patch(old: KubeObject, new: KubeObject) -> KubeObject:

@@ -49,17 +49,29 @@ class DryRunStep(Frozen):
         before: The version to store first, or None to validate a creation.
         after: The version to apply and validate. None for an object that is only stored because
             others need it, such as a CRD.
+        is_deletion: Validate the deletion of `before`. A refusal is a `client_side` error.
     """
 
     before: NoRepr[KubeObject | None]
     after: NoRepr[KubeObject | None]
+    is_deletion: bool = False
 
 
 class DryRun(Frozen):
-    """One deployment to an empty cluster. Equal dry runs have equal results."""
+    """One deployment to an empty cluster. Equal dry runs have equal results.
+
+    Attributes:
+        deletions: The steps of a second dry run. Among `steps`, a deleted object would still count
+            towards a quota, hold its node port, or limit other objects.
+    """
 
     steps: tuple[DryRunStep, ...]
     kube_version: str = ""
+    deletions: tuple[DryRunStep, ...] = ()
+
+    @property
+    def needs_server(self) -> bool:
+        return bool(self.steps or self.deletions)
 
 
 class MissingApi(Enum):
@@ -103,11 +115,14 @@ class DryRunResult(Frozen):
     Attributes:
         version: The server's version, such as `1.34.3`. Empty if no object needed a server.
         stored: The steps whose `before` passed server-side apply, so that `after` was an update.
+            Also the deletions whose object could be stored in any way.
+        deletions: The result of `DryRun.deletions`, if there are any.
     """
 
     version: str
     failures: Mapping[int, StepFailure]
     stored: frozenset[int] = frozenset()
+    deletions: "DryRunResult | None" = None
 
     @property
     def has_refusals(self) -> bool:

@@ -25,10 +25,11 @@ _LIST_KEY = re.compile(rf"\b(\w++)=({QUOTED}|[^,\]]*+)")
 
 
 class ObjectRefusal(Frozen):
-    """One reason why the API server refused an object or its pod."""
+    """One reason why the API server refused an object, its pod or its deletion."""
 
     resource: ClusterObject
     problem: FieldProblem
+    is_deletion: bool = False
 
     @property
     def path(self) -> FieldPath:
@@ -57,6 +58,8 @@ class ObjectRefusal(Frozen):
         # Mask first: a secret that is cut in half would no longer be recognized.
         text = shorten(_mask(text, secrets, versions).replace("`", "'"), _MAX_DETAIL_LENGTH)
 
+        if self.is_deletion:
+            return f"{self.resource} can't be deleted: {text}"
         subject = f"{self.resource} can't create pods" if problem.is_in_pod else str(self.resource)
         return f"{subject}: `{self.field}`: {text}" if self.field else f"{subject}: {text}"
 

@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import (
     CRD,
     NAMESPACE,
@@ -33,6 +34,7 @@ from foretell.kubernetes.findings.validation.candidates import (
     list_allocations,
     read_restricted_namespace,
 )
+from foretell.kubernetes.findings.validation.deletions import list_deletions, make_missing_crds
 from foretell.kubernetes.findings.validation.dry_run import (
     CLAIM,
     DEFAULT_CLASS_ANNOTATION,
@@ -79,7 +81,35 @@ def plan_dry_run(cluster_input: ClusterInput) -> DryRun:
     ]
     services = [new for _, new in pairs if new.identity.group_kind == SERVICE]
     conflicting = _list_conflicting_services(services, cluster)
-    return _make_dry_run(pairs, cluster_input, cluster.head, conflicting_services=conflicting)
+    dry_run = _make_dry_run(pairs, cluster_input, cluster.head, conflicting_services=conflicting)
+    return replace(dry_run, deletions=_plan_deletions(cluster))
+
+
+def _plan_deletions(cluster: Transition) -> tuple[DryRunStep, ...]:
+    """Return a step for each deletion, followed by their context after the change."""
+    deleted = list_deletions(cluster)
+    if not deleted:
+        return ()
+
+    # A deleted Namespace keeps its labels until its objects are gone.
+    state = ClusterState([*cluster.base.list_kind(NAMESPACE), *cluster.head.objects.values()])
+    validated = set(deleted)
+    needed = dict.fromkeys(_list_context(validated, state))
+    context = [resource.value for resource in needed if resource not in validated]
+    context += make_missing_crds(deleted, state)
+
+    prepare = StandIns(cluster.input.placeholders, renames_namespaces=False).prepare
+    steps = [DryRunStep(prepare(old.value), after=None, is_deletion=True) for old in deleted]
+    steps += (DryRunStep(prepare(value), after=None) for value in context)
+    return tuple(steps)
+
+
+def match_deletions(cluster: Transition, result: DryRunResult) -> Iterator[CandidateResult]:
+    """Pair each deletion with its result. Both versions of the candidate are the deleted object."""
+    if deletions := result.deletions:
+        for index, old in enumerate(list_deletions(cluster)):
+            failure = deletions.failures.get(index)
+            yield CandidateResult(Candidate(old, old), failure, index in deletions.stored)
 
 
 def match_results(cluster: Transition, result: DryRunResult) -> Iterator[CandidateResult]:
@@ -222,7 +252,7 @@ def _list_context(validated: set[ClusterObject], state: ClusterState) -> Iterato
     policies = [
         policy for policy in state.list_kind(*POLICY_AND_BINDING) if not depends_on_user(policy)
     ]
-    parameters = _list_policy_parameters(policies, state)
+    parameters = list_policy_parameters(policies, state)
     yield from policies
     yield from parameters
 
@@ -251,7 +281,7 @@ def depends_on_user(policy: ClusterObject) -> bool:
     return any("userInfo" in text or "authorizer" in text for text in texts)
 
 
-def _list_policy_parameters(
+def list_policy_parameters(
     policies_and_bindings: Sequence[ClusterObject], state: ClusterState
 ) -> list[ClusterObject]:
     """Return the objects that any policy's `paramKind` and any binding's `paramRef` may select."""

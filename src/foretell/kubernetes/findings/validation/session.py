@@ -13,6 +13,7 @@ from collections.abc import Collection, Sequence
 from time import monotonic
 
 from foretell.errors import ForetellError, Unavailable
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject, read_group_kind
 from foretell.kubernetes.findings.validation.client import (
     POLL_SECONDS,
@@ -57,12 +58,21 @@ async def perform_dry_run(servers: ApiServers, dry_run: DryRun) -> DryRunResult:
         CannotStart: No server could be started.
         Unavailable: The server failed during the dry run, and the one retry failed too.
     """
+    result = await _perform_steps(servers, dry_run.steps, dry_run.kube_version)
+    if not dry_run.deletions:
+        return result
+    deletions = await _perform_steps(servers, dry_run.deletions, dry_run.kube_version)
+    return replace(result, deletions=deletions)
 
+
+async def _perform_steps(
+    servers: ApiServers, steps: Sequence[DryRunStep], kube_version: str
+) -> DryRunResult:
     async def run_once() -> DryRunResult:
-        async with servers.borrow(dry_run.kube_version) as server:
+        async with servers.borrow(kube_version) as server:
             try:
                 async with asyncio.timeout(_TIMEOUT_SECONDS):
-                    return await _Session(server, dry_run.steps).run()
+                    return await _Session(server, steps).run()
             except TimeoutError as error:
                 raise Unavailable("it didn't finish in time") from error
             except ForetellError as error:
@@ -80,8 +90,8 @@ async def perform_dry_run(servers: ApiServers, dry_run: DryRun) -> DryRunResult:
                 # A crash blocks the change, and must not pass for a missing server, which doesn't.
                 raise crash from None
 
-    content = dumps([[step.before, step.after, step.after is None] for step in dry_run.steps])
-    key = digest("trial", dry_run.kube_version, content)
+    content = dumps([[step.before, step.after, step.is_deletion] for step in steps])
+    key = digest("trial", kube_version, content)
     return await servers.results.get_or_create(key, run_with_retry)
 
 
@@ -106,6 +116,7 @@ class _Session:
         await self._enforce_policies()
         await self._apply(self._ordinary_kinds)
         await self._retry_services()
+        await self._try_deletions()
 
         if self._server.is_reusable:
             await self._remove_all()
@@ -167,6 +178,19 @@ class _Session:
             new = self._steps[index].after
             if new and read_group_kind(new) == SERVICE:
                 await self._apply_step(index, new)
+
+    async def _try_deletions(self) -> None:
+        for index, step in enumerate(self._steps):
+            old = step.before
+            if not (old and step.is_deletion) or await self._client.find_missing_api(old):
+                continue
+            response = await self._client.try_deletion(old)
+            if response is None:
+                self._stored.discard(index)  # some kinds are accepted, but never stored
+                continue
+            self._stored.add(index)
+            if not is_accepted(response):
+                self._failures[index] = StepErrors(client_side=_read_body(response))
 
     async def _apply_step(self, index: int, value: KubeObject) -> None:
         """Apply a proposed version. The outcome replaces that of an earlier attempt."""

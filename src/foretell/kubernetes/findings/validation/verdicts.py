@@ -28,12 +28,13 @@ from foretell.kubernetes.findings.validation.candidates import (
     is_encrypted,
     list_allocations,
 )
-from foretell.kubernetes.findings.validation.caveats import list_caveats
+from foretell.kubernetes.findings.validation.caveats import list_caveats, list_deletion_caveats
 from foretell.kubernetes.findings.validation.dry_run import (
     POLICY,
     SERVICE,
     DryRunResult,
     MissingApi,
+    StepErrors,
     StepFailure,
     Validation,
 )
@@ -43,6 +44,7 @@ from foretell.kubernetes.findings.validation.refusal import ObjectRefusal
 from foretell.kubernetes.findings.validation.selection import (
     depends_on_user,
     match_baseline_errors,
+    match_deletions,
     match_results,
 )
 from foretell.kubernetes.findings.validation.unknown_values import (
@@ -53,6 +55,7 @@ from foretell.model.finding import NOT_VALIDATED, Check, Severity
 from foretell.text.versions import read_minor_version
 
 _MISSING_PARAMETER_ERRORS = ("failed to configure", "no params found", "not yet synced")
+_NO_PARAMETERS = "the parameters of an admission policy aren't in the manifests"
 _UNRESOLVED = "some values are unresolved"
 _ALREADY_REFUSED = "The current version has this problem too, but the new pods may be rejected"
 
@@ -77,6 +80,7 @@ def list_verdicts(
     elif validation.result:
         reader = _ResultReader(cluster, validation.result, validation.baseline)
         yield from reader.check_candidates(built_in)
+        yield from reader.check_deletions()
         yield from reader.list_limitations()
 
     if validation.catalog_problem:
@@ -156,6 +160,26 @@ class _ResultReader:
         for (_, skip_reason), objects in unchecked.items():
             yield report_unchecked(skip_reason, objects)
 
+    def check_deletions(self) -> Iterator[RawFinding]:
+        """Yield the deletions that a policy denies, and a note for each that couldn't be tried."""
+        for candidate, failure, was_stored in match_deletions(self.cluster, self.result):
+            if not was_stored:
+                yield report_unchecked("an admission policy may deny the deletion", [candidate.new])
+            elif isinstance(failure, StepErrors):
+                for problem in list_problems(failure):
+                    refusal = ObjectRefusal(candidate.new, problem, is_deletion=True)
+                    yield self._report_deletion(refusal, candidate)
+
+    def _report_deletion(self, refusal: ObjectRefusal, candidate: Candidate) -> RawFinding:
+        match self._find_cause(refusal, candidate):
+            case _Cause.UNKNOWN_VALUE:
+                caveat: str | None = _UNRESOLVED.capitalize()
+            case _Cause.MISSING_PARAMETERS:
+                return report_unchecked(_NO_PARAMETERS, [refusal.resource])
+            case _:  # the baseline deletes nothing, so no denial is pre-existing
+                caveat = next(list_deletion_caveats(refusal, self.cluster), None)
+        return self._report(refusal, candidate, caveat=caveat)
+
     def list_limitations(self) -> Iterator[RawFinding]:
         """Yield the "not checked" notes that apply to the whole cluster."""
         if policies := list(filter(depends_on_user, self.cluster.head.list_kind(POLICY))):
@@ -188,7 +212,7 @@ class _ResultReader:
                 case _Cause.UNKNOWN_VALUE:
                     skip_reason = _UNRESOLVED
                 case _Cause.MISSING_PARAMETERS:
-                    skip_reason = "the parameters of an admission policy aren't in the manifests"
+                    skip_reason = _NO_PARAMETERS
                 case _Cause.PREEXISTING if self._endangers_new_pods(refusal, candidate):
                     findings.append(self._report(refusal, candidate, caveat=_ALREADY_REFUSED))
                 case _Cause.PREEXISTING | _Cause.RANDOM_COLLISION:
