@@ -748,3 +748,18 @@ def test_a_catalog_stands_in_for_a_crd(
     validate.expect([], [cage("v2")], ["note no CRD"])
     monkeypatch.setattr(validate.servers, "catalog", SchemaCatalog(str(tmp_path / "missing")))
     validate.expect([], [cage()], ["note no CRD", "note FORETELL_CRD_SCHEMAS can't be read"])
+
+
+@pytest.mark.parametrize("tool", [DeployTool.APPLY, DeployTool.UNKNOWN])
+def test_a_forced_job_of_an_undetected_deployer_is_recreated(
+    validate: Validate, tool: DeployTool
+) -> None:
+    def make_job(image: str) -> Object:
+        metadata = {"name": "seed", "annotations": {"kustomize.toolkit.fluxcd.io/force": "enabled"}}
+        pod = {"restartPolicy": "Never", "containers": [{"name": "seed", "image": image}]}
+        spec = {"template": {"spec": pod}}
+        return {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec}
+
+    findings = validate.find([make_job("seed:1")], [make_job("seed:2")], DeployerRules(tool))
+
+    assert "fails" not in [finding.severity for finding in findings]

@@ -55,8 +55,10 @@ class Candidate(Frozen):
             return False  # the finished Job may be gone
         if new.is_hook or (self.change and self.change.action is Action.REPLACE):
             return False
+        if is_forced_by_unknown_tool(new):
+            return False
         if new.release is None:
-            return not is_forced_by_unknown_tool(new)
+            return True
 
         rules = new.release.deployer_rules
         ignore_rules = list_ignore_rules(rules, new.value, jq_filters={})
