@@ -25,14 +25,16 @@ POD_PATHS: Mapping[GroupKind, FieldPath] = {
     ("", "Pod"): (),
 }
 """Where each kind of workload has its pod template."""
-_CONTROLLER_LABELS = (
+NAMESPACE_NAME_LABEL = "kubernetes.io/metadata.name"
+"""Kubernetes sets this label on every namespace, so its value is known without a manifest."""
+CONTROLLER_LABELS = (
     "pod-template-hash",
     "controller-revision-hash",
     "statefulset.kubernetes.io/pod-name",
     "apps.kubernetes.io/pod-index",
     "job-name",
     "controller-uid",
-    "kubernetes.io/metadata.name",
+    NAMESPACE_NAME_LABEL,
 )
 """Suffixes of the labels that controllers add to pods and namespaces."""
 _NUMBER = re.compile(r"\d++")
@@ -121,22 +123,23 @@ def matches_selector(selector: Mapping[str, Any], labels: Mapping[str, Any]) -> 
     """
     if any(labels.get(key) != value for key, value in list_required_labels(selector)):
         return False
-    expressions = get_maps(selector, "matchExpressions")
-    return all(_matches_expression(expression, labels) for expression in expressions)
+    return all(
+        matches_expression(expression, labels)
+        for expression in get_maps(selector, "matchExpressions")
+        if not str(expression.get("key")).endswith(CONTROLLER_LABELS)
+    )
 
 
 def list_required_labels(selector: Mapping[str, Any]) -> list[tuple[str, Any]]:
     """Return the `matchLabels`, without those that controllers add to pods."""
     labels = selector.get("matchLabels")
     pairs = labels.items() if isinstance(labels, dict) else ()
-    return [(key, value) for key, value in pairs if not str(key).endswith(_CONTROLLER_LABELS)]
+    return [(key, value) for key, value in pairs if not str(key).endswith(CONTROLLER_LABELS)]
 
 
-def _matches_expression(expression: KubeObject, labels: Mapping[str, Any]) -> bool:
+def matches_expression(expression: KubeObject, labels: Mapping[str, Any]) -> bool:
+    """Return whether the labels satisfy one entry of `matchExpressions`."""
     key = str(expression.get("key"))
-    if key.endswith(_CONTROLLER_LABELS):
-        return True
-
     values = list(find_strings(expression.get("values")))
     match expression.get("operator"):
         case "In":

@@ -69,6 +69,16 @@ class Candidate(Frozen):
 
 def list_candidates(cluster: Transition) -> list[Candidate]:
     """Return the objects to validate, always in the same order for the same input."""
+    changed = list_changed(cluster)
+    return [
+        candidate
+        for candidate in (*changed, *_list_affected(cluster, changed))
+        if not is_encrypted(candidate.new) and not is_helm_test(candidate.new)
+    ]
+
+
+def list_changed(cluster: Transition) -> list[Candidate]:
+    """Return the created and updated objects."""
     managed = cluster.input.managed_namespaces
     changed = []
     for change in cluster.changes:
@@ -78,12 +88,7 @@ def list_candidates(cluster: Transition) -> list[Candidate]:
             old = old and add_managed_metadata(old, managed.old)
             changed.append(Candidate(old, add_managed_metadata(new, managed.new), change.facts))
     changed += (Candidate(old, new) for old, new in cluster.relabeled_namespaces)
-
-    return [
-        candidate
-        for candidate in (*changed, *_list_affected(cluster, changed))
-        if not is_encrypted(candidate.new) and not _is_helm_test(candidate.new)
-    ]
+    return changed
 
 
 def _list_affected(cluster: Transition, changed: Sequence[Candidate]) -> Iterator[Candidate]:
@@ -129,7 +134,8 @@ def is_encrypted(resource: ClusterObject) -> bool:
     return isinstance(resource.value.get("sops"), dict)
 
 
-def _is_helm_test(resource: ClusterObject) -> bool:
+def is_helm_test(resource: ClusterObject) -> bool:
+    """Return whether only `helm test` creates the object."""
     phases = [
         phase.strip() for text in read_hook_phases(resource.value) for phase in text.split(",")
     ]

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from foretell.kubernetes.diff.identity import NAMESPACE, read_crd_scopes
 from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
+from foretell.kubernetes.findings.pods import NAMESPACE_NAME_LABEL
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import Candidate
 from foretell.kubernetes.findings.validation.deletions import may_deny_deletion
@@ -21,8 +22,6 @@ from foretell.kubernetes.findings.validation.selection import list_policy_parame
 from foretell.text.nested import find_maps, get_field, get_map, get_maps
 
 _UNKNOWN_LABELS = "The labels of its namespace are unknown"
-_NAME_LABEL = "kubernetes.io/metadata.name"
-"""Kubernetes sets this label on every namespace, so its value is known without a manifest."""
 
 
 def list_caveats(
@@ -86,9 +85,7 @@ def _list_missing_input(
 ) -> Iterator[str]:
     """Yield the caveats about fields that the real cluster has, and the private server lacked."""
     annotations = refusal.resource.annotations
-    skips_validation = "Validate=false" in str(annotations.get("argocd.argoproj.io/sync-options"))
-    is_merged = str(annotations.get("kustomize.toolkit.fluxcd.io/ssa")).lower() == "merge"
-    if skips_validation or is_merged:
+    if may_be_patch(refusal.resource):
         yield "The manifest may be a patch for an existing object"
     if candidate.change and candidate.change.is_suppressed:
         yield "An ignore rule hides fields"
@@ -98,6 +95,14 @@ def _list_missing_input(
     is_denied_by_policy = "ValidatingAdmissionPolicy" in refusal.problem.reason
     if is_denied_by_policy and _lacks_namespace_labels(refusal.resource, state):
         yield _UNKNOWN_LABELS
+
+
+def may_be_patch(resource: ClusterObject) -> bool:
+    """Return whether the deployer may merge a partial manifest into an existing object."""
+    annotations = resource.annotations
+    skips_validation = "Validate=false" in str(annotations.get("argocd.argoproj.io/sync-options"))
+    is_merged = str(annotations.get("kustomize.toolkit.fluxcd.io/ssa")).lower() == "merge"
+    return skips_validation or is_merged
 
 
 def _lacks_namespace_labels(resource: ClusterObject, state: ClusterState) -> bool:
@@ -114,7 +119,7 @@ def _lacks_namespace_labels(resource: ClusterObject, state: ClusterState) -> boo
         if "namespaceObject" in str(section.get("expression")):
             return True
         requirements = find_maps(section.get("namespaceSelector"))
-        if any("key" in entry and entry["key"] != _NAME_LABEL for entry in requirements):
+        if any("key" in entry and entry["key"] != NAMESPACE_NAME_LABEL for entry in requirements):
             return True
     return False
 

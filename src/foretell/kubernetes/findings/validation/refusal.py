@@ -55,8 +55,7 @@ class ObjectRefusal(Frozen):
         value = "" if self.field.startswith("spec.clusterIP") else problem.value
         summary = f"{problem.reason} {value}".strip()
         text = ": ".join(filter(None, (summary, problem.detail)))
-        # Mask first: a secret that is cut in half would no longer be recognized.
-        text = shorten(_mask(text, secrets, versions).replace("`", "'"), _MAX_DETAIL_LENGTH)
+        text = quote_safely(text, secrets, versions)
 
         if self.is_deletion:
             return f"{self.resource} can't be deleted: {text}"
@@ -114,6 +113,12 @@ def _resolve_brackets(node: object, selector: str) -> str | int:
         ):
             return index
     return selector
+
+
+def quote_safely(text: str, secrets: Secrets, objects: Sequence[ClusterObject]) -> str:
+    """Return a tool's message about these objects, masked and shortened for a finding."""
+    # Mask first: a secret that is cut in half would no longer be recognized.
+    return shorten(_mask(text, secrets, objects).replace("`", "'"), _MAX_DETAIL_LENGTH)
 
 
 def _mask(text: str, secrets: Secrets, versions: Sequence[ClusterObject]) -> str:

@@ -20,7 +20,7 @@ _FREE_TEXT = {"command", "args", "value", "image", "annotations", "data", "descr
 
 def has_unchecked_values(resource: ClusterObject, placeholders: Collection[str]) -> bool:
     """Return whether a variable or placeholder is in an image, or anywhere outside of free text."""
-    paths = _find_unknown_values(resource.value, placeholders)
+    paths = find_unknown_values(resource.value, placeholders)
     return any(_FREE_TEXT.isdisjoint(path) or path[-1] == "image" for path in paths)
 
 
@@ -29,7 +29,7 @@ def may_hide_unchecked_values(resource: ClusterObject, placeholders: Collection[
 
     For example, `value: ${POOL}` passes for free text, but the server refuses it in a toleration.
     """
-    for path in _find_unknown_values(resource.value, placeholders):
+    for path in find_unknown_values(resource.value, placeholders):
         match path:
             case (*_, "annotations" | "data" | "command" | "args", key) if not is_unresolved(key):
                 pass
@@ -45,7 +45,7 @@ def is_due_to_unknown_value(
 ) -> bool:
     """Return whether a variable such as `${COUNT}`, or a placeholder, may explain the refusal."""
     problem = refusal.problem
-    if any(_find_unknown_values([problem.value, problem.field], placeholders)):
+    if any(find_unknown_values([problem.value, problem.field], placeholders)):
         return True
     if problem.reason == UNKNOWN_FIELD:
         return False
@@ -62,7 +62,7 @@ def is_due_to_unknown_value(
     # The old version counts too: `${CLASS}` to `fast` may only seem to change an immutable field.
     # The price is that `${COUNT}` to `-1` gets a "not checked" note instead of a failure.
     for version in candidate.versions:
-        for unknown_path in _find_unknown_values(version.value, placeholders):
+        for unknown_path in find_unknown_values(version.value, placeholders):
             if unknown_path == path and not is_about_key:
                 return True
             if unknown_path[: len(scope)] == scope and _FREE_TEXT.isdisjoint(unknown_path):
@@ -77,12 +77,12 @@ def is_unknown_text(text: str, placeholders: Collection[str]) -> bool:
     return is_unresolved(forms) or any(word in form for word in placeholders for form in forms)
 
 
-def _find_unknown_values(
+def find_unknown_values(
     value: object, placeholders: Collection[str], path: FieldPath = ()
 ) -> Iterator[FieldPath]:
     """Yield the paths of the keys and values whose real text is unknown.
 
-    >>> list(_find_unknown_values({"replicas": "${COUNT}", "args": ["-p", "dummy"]}, ["dummy"]))
+    >>> list(find_unknown_values({"replicas": "${COUNT}", "args": ["-p", "dummy"]}, ["dummy"]))
     [('replicas',), ('args', 1)]
     """
     if isinstance(value, str) and is_unknown_text(value, placeholders):
@@ -92,4 +92,4 @@ def _find_unknown_values(
         for key, child in children:
             if is_unresolved(key):
                 yield (*path, key)
-            yield from _find_unknown_values(child, placeholders, (*path, key))
+            yield from find_unknown_values(child, placeholders, (*path, key))
