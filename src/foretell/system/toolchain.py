@@ -75,6 +75,7 @@ HELMFILE: Final = ExternalTool(
 KUSTOMIZE: Final = ExternalTool(
     "kustomize", "Install kustomize 5 or kubectl on PATH, or set FORETELL_KUSTOMIZE", ("kubectl",)
 )
+KYVERNO: Final = ExternalTool("kyverno", "Install the Kyverno CLI 1.17 or newer on PATH")
 OPA: Final = ExternalTool("opa", "Install opa 1.0 or newer on PATH, or set FORETELL_OPA")
 TOFU: Final = ExternalTool("tofu", "Install OpenTofu on PATH")
 TERRAGRUNT: Final = ExternalTool("terragrunt", "Install terragrunt 1.0 or newer on PATH")

@@ -27,6 +27,7 @@ from foretell.system.toolchain import (
     HELMFILE,
     KUBE_APISERVER,
     KUSTOMIZE,
+    KYVERNO,
     OPA,
     PLATFORMS,
     TERRAGRUNT,
@@ -268,7 +269,7 @@ async def test_nothing_is_downloaded_for_a_platform_without_a_pin(
 
 def test_the_pinned_archives_have_the_pinned_versions() -> None:
     pins = read_pins()
-    toolchain = (ETCD, HELM, HELMFILE, KUBE_APISERVER, KUSTOMIZE, OPA, TERRAGRUNT, TOFU)
+    toolchain = (ETCD, HELM, HELMFILE, KUBE_APISERVER, KUSTOMIZE, KYVERNO, OPA, TERRAGRUNT, TOFU)
     assert {name.partition("-1.")[0] for name in pins} == {tool.name for tool in toolchain}
     for pin in pins.values():
         assert pin.archives

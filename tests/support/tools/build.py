@@ -172,6 +172,7 @@ TOOLS: Mapping[str, ExternalTool] = {
     "helm4": _from_channel("helm", "version", "--short"),
     "helmfile": _from_channel("helmfile", "--version"),
     "kustomize": _from_channel("kustomize", "version"),
+    "kyverno": _from_channel("kyverno", "version"),
     "opa": _from_channel("opa", "version"),
     "conftest": _from_channel("conftest", "--version"),
     "tofu": _from_channel("tofu", "version"),
