@@ -55,7 +55,7 @@ ValidateOption = Annotated[
     bool,
     typer.Option(
         "--validate/--no-validate",
-        help="Validate the changed objects with a temporary, local kube-apiserver.",
+        help="Validate the changed objects with a local kube-apiserver and the Kyverno CLI.",
     ),
 ]
 ContextLinesOption = Annotated[

@@ -103,11 +103,11 @@ def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
 def is_preexisting_limit(finding: Finding) -> bool:
     """Return whether a check was skipped for a lasting reason, such as a CRD that isn't in git.
 
-    These `not-checked` notes have a `reason`. One about a transient failure, such as a
+    These notes have a `reason`, and reports fold them. One about a transient failure, such as a
     kube-apiserver that didn't start, has none.
     """
-    is_note = finding.check == Check.NOT_CHECKED and finding.severity is Severity.NOTE
-    return is_note and bool(finding.reason)
+    is_skipped = finding.check in (Check.NOT_CHECKED, Check.POLICY_NOT_EVALUATED)
+    return is_skipped and finding.severity is Severity.NOTE and bool(finding.reason)
 
 
 # Users refer to these values in their configuration, so don't change them. A "deployer" is the Helm
@@ -129,10 +129,12 @@ class Check(StrEnum):
     Correct the error in the message. If nothing deploys these files, list their path under
     `discovery.apps` with no environments."""
     REFUSED = "refused"
-    """The Kubernetes API server rejects the object, so the deployment fails. If a feature gate
-    could allow the field, the finding is only a `note`.
+    """The Kubernetes API server or a [Kyverno policy](#kyverno-policies) rejects the object or its
+    deletion, so the deployment fails. If your cluster may still accept it, for example because of a
+    feature gate, the finding is only a `note`. If your change tightens a Kyverno policy, each
+    existing object that newly violates it gets the severity `breaks`.
 
-    Correct the field that the message names."""
+    Correct the field or the policy that the message names."""
     REFUSED_PODS = "refused-pods"
     """The API server accepts a workload, but its pods can't start. Running pods keep running, and
     new ones never replace them. The causes are:
@@ -460,6 +462,14 @@ class Check(StrEnum):
 
     Restore `prevent_destroy`. To stop managing the object without destroying it, use a `removed`
     block with `lifecycle { destroy = false }`."""
+    POLICY_NOT_EVALUATED = "policy-not-evaluated"
+    """An enforced admission policy matches the kind of a changed object or its pods, but Foretell
+    [couldn't evaluate it](#policies-that-arent-evaluated). The cluster may reject the change, so
+    its risk is `review` instead of `routine`.
+
+    Check the change against the policies that the message names. To accept the risk for all
+    changes, [turn off this check](#change-a-severity-or-turn-off-a-check). Foretell still evaluates
+    the other policies."""
     NOT_CHECKED = "not-checked"
     """Foretell couldn't check an object, so it may have missed a problem. The message gives the
     reason. Common reasons are:
@@ -470,8 +480,8 @@ class Check(StrEnum):
 
     - kube-apiserver isn't available.
 
-    If the API server crashes twice while it checks your change, this finding has the severity
-    `fails`.
+    If the API server or the Kyverno CLI crashes twice while it checks your change, this finding has
+    the severity `fails`.
 
     Review the object yourself. For a missing CRD, you can [provide its
     schema](#custom-resources)."""

@@ -35,7 +35,7 @@ class LocalPlanOptions(Frozen):
         tag: The name of the planned version, or "" for the head's revision.
         context_lines: The number of unchanged lines around each change, or None for the default.
         plans_all: Also render the sources that the change can't affect.
-        validates: Validate the changed objects with a local kube-apiserver.
+        validates: Validate the changed objects with a local kube-apiserver and the Kyverno CLI.
     """
 
     inventory: Path | None

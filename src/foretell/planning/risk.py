@@ -121,7 +121,9 @@ def _passes_checks(rollup: TargetRollup) -> bool:
 
 def _is_routine(finding: Finding) -> bool:
     # Restarts are normal for an update. So is a check that the base skips too, as without a CRD.
-    return finding.check in (Check.RESTART, Check.DOWNTIME) or is_preexisting_limit(finding)
+    if finding.check == Check.NOT_CHECKED:
+        return is_preexisting_limit(finding)
+    return finding.check in (Check.RESTART, Check.DOWNTIME)
 
 
 def _list_changes(rollup: TargetRollup) -> list[ResourceChange]:

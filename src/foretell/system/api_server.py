@@ -159,12 +159,13 @@ class ApiServers:
     Attributes:
         catalog: Schemas for custom resources whose CRD is missing, if a catalog is configured.
         results: A cache in which borrowers can keep their validation results.
+        toolchain: Also finds the tools that stand in for the webhooks of a cluster.
     """
 
     def __init__(self, toolchain: Toolchain, crd_schemas: str | None = None) -> None:
         self.catalog = SchemaCatalog(crd_schemas) if crd_schemas else None
         self.results = MemoryCache(max_results=4096)
-        self._toolchain = toolchain
+        self.toolchain = toolchain
         self._lock = asyncio.Lock()
         # Both are keyed by the kube-apiserver executable, of which each version has its own.
         self._running: dict[Path, _RunningServer] = {}
@@ -200,9 +201,9 @@ class ApiServers:
         """Start the server for a version unless it's running, and return its executable."""
         try:
             variant = f"1.{read_minor_version(kube_version)}"
-            tool = await self._toolchain.find(KUBE_APISERVER, variant)
+            tool = await self.toolchain.find(KUBE_APISERVER, variant)
             if tool not in self._running:
-                await self._start(tool, await self._toolchain.find(ETCD))
+                await self._start(tool, await self.toolchain.find(ETCD))
         except ForetellError as error:
             raise CannotStart(error.message) from error
         return tool

@@ -9,7 +9,7 @@ from tests.support.walkthrough import START_MARKER, Terminal, follow_steps
 
 TOOLS = (
     *("helm4", "helmfile", "kustomize", "tofu", "terragrunt"),
-    *("opa", "conftest", "kube-apiserver", "etcd"),
+    *("opa", "conftest", "kube-apiserver", "etcd", "kyverno"),
 )
 PAGES_WITH_SERVICES = ("argo-cd-server.md", "terraform-cloud.md")
 """These have their own tests, which start the service first."""

@@ -76,10 +76,12 @@ class RepositoryServer:
 @asynccontextmanager
 async def serve_shop(shop: Shop, database: str) -> AsyncIterator[RepositoryServer]:
     """Run a server with its own cache. It fetches the repository over HTTP, with a password."""
-    tools = {}
+    settings: dict[str, Any] = {
+        "validate_objects": os.getenv("FORETELL_VALIDATE_OBJECTS") == "true"
+    }
     for name in ("helm", "kustomize", "helmfile", "opa"):
         if path := os.environ.get(f"FORETELL_{name.upper()}"):
-            tools[name] = Path(path)
+            settings[name] = Path(path)
     with serve_git(shop.directory) as address, shop.monkeypatch.context() as patch:
         url = address.replace("//", f"//robot:{PASSWORD}@")
         patch.setenv("SHOP_REPOSITORY", f"{url}/shop/.git")
@@ -87,7 +89,7 @@ async def serve_shop(shop: Shop, database: str) -> AsyncIterator[RepositoryServe
         patch.setattr(
             "foretell.server.steps.pull_request.step._compute_debounce_delay", lambda *_: None
         )
-        async with run_server(database, shop.directory / "server", "acme/shop", **tools) as live:
+        async with run_server(database, shop.directory / "server", "acme/shop", **settings) as live:
             yield RepositoryServer(live)
     assert_absent(PASSWORD, dump_database(database) + "".join(shop.capsys.readouterr()))
 

@@ -15,6 +15,7 @@ from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
 from foretell.kubernetes.diff.identity import Identity, KubeObject, ObjectKey
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
+from foretell.kubernetes.findings.policies.batches import KyvernoRun
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.validation.dry_run import (
     DryRunResult,
@@ -27,6 +28,7 @@ from foretell.model.finding import Check, Finding
 from foretell.terraform.plan.result import make_plan_result
 from tests.support.golden import GOLDEN, assert_golden
 from tests.support.kubernetes.findings import compare_application, make, service, workload
+from tests.support.kubernetes.policies import constraint
 from tests.support.kubernetes.references import (
     CONFIG,
     FLUX,
@@ -58,7 +60,7 @@ class Cluster:
             old_releases=self.old_releases,
             new_releases=self.new_releases,
         )
-        return run_checks(ClusterInput([compared]), self.validation).get("", ())
+        return run_checks(ClusterInput([compared]), self.validation, KyvernoRun()).get("", ())
 
 
 @dataclass(frozen=True)
@@ -319,6 +321,7 @@ SCENARIOS: dict[Check, dict[str, Cluster | Terraform]] = {
     Check.LOST_PREVENT_DESTROY: {
         "destroyed": Terraform([DELETED_BUCKET], unguarded=["aws_s3_bucket.logs"])
     },
+    Check.POLICY_NOT_EVALUATED: {"gatekeeper": Cluster([], [workload()], unchanged=[constraint()])},
     Check.NOT_CHECKED: {
         "no-crd": validate(make("zoo.io/v1/Cage", "lions"), MissingApi.NO_CRD),
         "no-server": Cluster([], [CONFIG], validation=Validation(problem="CAUSE")),

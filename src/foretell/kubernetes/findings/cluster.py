@@ -108,6 +108,30 @@ class ManagedNamespaces(Frozen):
 NO_MANAGED_NAMESPACES = ManagedNamespaces({}, {})
 
 
+class KyvernoChart(Frozen):
+    """A release of Kyverno's own chart. `config` is that section of its values."""
+
+    namespace: str
+    config: NoRepr[KubeObject]
+
+
+class UnrenderedPolicies(Frozen):
+    """The effect on admission of a cluster's sources that can't be rendered.
+
+    Attributes:
+        sources: The titles of those that may have an enforced policy.
+        may_exempt: One may have an exception, a mutation, or settings that aren't in `chart`.
+        chart: Set if Kyverno's own chart is among them.
+    """
+
+    sources: Sequence[str] = ()
+    may_exempt: bool = False
+    chart: KyvernoChart | None = None
+
+
+NO_UNRENDERED_POLICIES = UnrenderedPolicies()
+
+
 class ClusterInput(Frozen):
     """Everything that a plan has rendered for one cluster.
 
@@ -136,6 +160,7 @@ class ClusterInput(Frozen):
     rendered_deployers: Collection[ObjectKey | None] = ()
     argo_objects: NoRepr[Sequence[KubeObject]] = ()
     managed_namespaces: ManagedNamespaces = NO_MANAGED_NAMESPACES
+    unrendered_policies: UnrenderedPolicies = NO_UNRENDERED_POLICIES
     catalog_crds: NoRepr[Sequence[KubeObject]] = ()
     validates_all: bool = False
 

@@ -1,19 +1,22 @@
 """Collect the findings for the change of one cluster.
 
 The built-in checks of `table.py` always run. If a private kube-apiserver could refuse a part of
-the change, it first tries the change in a *dry run* (see `validation/`).
+the change, it first tries the change in a *dry run* (see `validation/`). Independently of that, the
+Kyverno CLI evaluates the cluster's policies (see `policies/`).
 
 Manifests are untrusted, so they're analyzed in `isolation.run`, which may use a sandboxed process.
 The functions passed to it must be at module level, with picklable arguments and results.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import field, structs
 
 from foretell.errors import InvalidRequest, Unavailable
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.findings.cluster import ClusterInput
+from foretell.kubernetes.findings.policies.batches import KyvernoBatch, KyvernoRun
+from foretell.kubernetes.findings.policies.evaluation import PolicyEvaluation
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import list_candidates
@@ -58,6 +61,13 @@ class Review(Frozen):
         return replace(result, findings=findings, resources=self.correct(result.resources))
 
 
+class _ToolWork(Frozen):
+    """The input for the API server, unless its outcome is known, and for the Kyverno CLI."""
+
+    validation: DryRun | Validation
+    batches: Sequence[KyvernoBatch]
+
+
 async def collect_findings(
     cluster: ClusterInput, isolation: Isolation, servers: ApiServers | None
 ) -> Review:
@@ -74,35 +84,58 @@ async def collect_findings(
         cluster = replace(cluster, validates_all=True)
 
     has_catalog = servers.catalog is not None
-    outcome = await isolation.run(_check_or_plan_dry_run, cluster, has_catalog=has_catalog)
-    if isinstance(outcome, Review):
-        return outcome
+    work = await isolation.run(_check_or_plan_work, cluster, has_catalog=has_catalog)
+    if isinstance(work, Review):
+        return work
+
+    kyverno = await _evaluate_policies(work.batches, servers)
+    if isinstance(work.validation, Validation):
+        return await _review(cluster, work.validation, kyverno, isolation)
 
     cluster, catalog_problem = await _add_catalog(cluster, isolation, servers.catalog)
-    # The first plan of the dry run lacks the catalog's CRDs.
-    dry_run = await isolation.run(plan_dry_run, cluster) if cluster.catalog_crds else outcome
+    dry_run = work.validation
+    if cluster.catalog_crds:  # the first plan of the dry run lacks them
+        dry_run = await isolation.run(plan_dry_run, cluster)
     with explain_tools("to let an API server validate the change"):
         cluster, validation = await _validate(cluster, dry_run, isolation, servers)
-    return await _review(cluster, replace(validation, catalog_problem=catalog_problem), isolation)
+    validation = replace(validation, catalog_problem=catalog_problem)
+    return await _review(cluster, validation, kyverno, isolation)
 
 
-def _check_or_plan_dry_run(cluster: ClusterInput, *, has_catalog: bool) -> Review | DryRun:
-    """Return a dry run if the change may need one, or else the final review.
+def _check_or_plan_work(cluster: ClusterInput, *, has_catalog: bool) -> Review | _ToolWork:
+    """Return the work for the tools if the change may need any, or else the final review.
 
-    Both are in one function, so that a change without a dry run takes a single sandbox call.
+    Both are in one function, so that a change without such work takes a single sandbox call.
     """
     transition = Transition(cluster)
-    candidates = list_candidates(transition)
-    image_updates = (
-        is_image_update(update.old, update.new, transition.head) for update in candidates
-    )
-    if all(image_updates) and not list_deletions(transition):
-        return Review(run_checks(cluster, Validation()))
+    validation = _plan_validation(transition, has_catalog=has_catalog)
+    batches = list(PolicyEvaluation(transition).write_batches())
+    if batches or isinstance(validation, DryRun):
+        return _ToolWork(validation, batches)
+    return Review(run_checks(cluster, validation, KyvernoRun()))
 
-    dry_run = plan_dry_run(cluster)
+
+def _plan_validation(cluster: Transition, *, has_catalog: bool) -> DryRun | Validation:
+    """Return a dry run, or the outcome if the change needs no API server."""
+    candidates = list_candidates(cluster)
+    image_updates = (is_image_update(update.old, update.new, cluster.head) for update in candidates)
+    if all(image_updates) and not list_deletions(cluster):
+        return Validation()
+
+    dry_run = plan_dry_run(cluster.input)
     if dry_run.needs_server or has_catalog:  # a catalog may provide a missing CRD
         return dry_run
-    return Review(run_checks(cluster, _NOTHING_SENT))
+    return _NOTHING_SENT
+
+
+async def _evaluate_policies(batches: Sequence[KyvernoBatch], servers: ApiServers) -> KyvernoRun:
+    if not batches:
+        return KyvernoRun()
+
+    from foretell.kubernetes.findings.policies.cli import run_kyverno  # few plans need it
+
+    with explain_tools("to evaluate the cluster's Kyverno policies"):
+        return await run_kyverno(batches, servers.toolchain, servers.results)
 
 
 async def _add_catalog(
@@ -151,10 +184,12 @@ async def _validate(
         return cluster, Validation(problem=error.message, has_crashed=has_crashed)
 
 
-async def _review(cluster: ClusterInput, validation: Validation, isolation: Isolation) -> Review:
+async def _review(
+    cluster: ClusterInput, validation: Validation, kyverno: KyvernoRun, isolation: Isolation
+) -> Review:
     """Run the checks, after the API server has overruled the diff about immutable fields."""
     if not validation.result or not _predicts_refusal(cluster):
-        return Review(await isolation.run(run_checks, cluster, validation))
+        return Review(await isolation.run(run_checks, cluster, validation, kyverno))
 
     accepted = await isolation.run(find_accepted_updates, cluster, validation.result)
     applications = [
@@ -162,7 +197,7 @@ async def _review(cluster: ClusterInput, validation: Validation, isolation: Isol
         for application in cluster.applications
     ]
     corrected = replace(cluster, applications=applications)
-    return Review(await isolation.run(run_checks, corrected, validation), accepted)
+    return Review(await isolation.run(run_checks, corrected, validation, kyverno), accepted)
 
 
 def _predicts_refusal(cluster: ClusterInput) -> bool:

@@ -30,6 +30,7 @@ from foretell.kubernetes.findings.lookups import (
     list_alternatives,
 )
 from foretell.kubernetes.findings.managed_namespaces import make_states
+from foretell.kubernetes.findings.policies.evaluation import list_policy_lookup_keys
 from foretell.kubernetes.findings.surroundings import LookupKey, find_namespace, list_surroundings
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
 from foretell.kubernetes.findings.validation.dry_run import (
@@ -67,7 +68,7 @@ def list_lookup_keys(
     if validates:
         key_functions.update(ADMISSION)
 
-    keys = set[LookupKey]()
+    keys = list_policy_lookup_keys(base, head) if validates else set()
     for identity in base.objects.keys() | head.objects.keys():
         old = base.objects.get(identity)
         new = head.objects.get(identity)
@@ -92,6 +93,14 @@ def list_lookup_keys(
         elif old:
             keys.update(list_surroundings([old], head))
     return keys
+
+
+def concerns_policies(
+    current: Sequence[KubeObject], proposed: Sequence[KubeObject], managed: ManagedNamespaces
+) -> bool:
+    """Return whether one of the policies that are rendered so far may refuse a part of a change."""
+    base, head = make_states(read_related_objects(current), read_related_objects(proposed), managed)
+    return bool(list_policy_lookup_keys(base, head))
 
 
 def list_groups_without_crd(

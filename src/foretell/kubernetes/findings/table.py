@@ -44,6 +44,8 @@ from foretell.kubernetes.findings import (
 )
 from foretell.kubernetes.findings.cluster import ClusterInput, ClusterState, RawFinding
 from foretell.kubernetes.findings.lookups import Lookup
+from foretell.kubernetes.findings.policies.batches import KyvernoRun
+from foretell.kubernetes.findings.policies.verdicts import list_policy_verdicts
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.dry_run import Validation
 from foretell.kubernetes.findings.validation.verdicts import list_verdicts
@@ -180,14 +182,16 @@ CHECKS: Sequence[CheckEntry] = (
 
 
 def run_checks(
-    cluster: ClusterInput, validation: Validation | None = None
+    cluster: ClusterInput, validation: Validation | None = None, kyverno: KyvernoRun | None = None
 ) -> dict[str, tuple[Finding, ...]]:
-    """Return the masked findings by the name of their application, with those of the API server."""
+    """Return the masked findings by application name, with those of the API server and Kyverno."""
     transition = Transition(cluster)
     findings = [finding for check in CHECKS for finding in check.run(transition)]
     if validation:
         server_findings = list_verdicts(transition, validation, built_in=findings)
         findings = [*server_findings, *findings]
+    if kyverno:
+        findings += list_policy_verdicts(transition, kyverno)
     return _publish_findings(findings, transition)
 
 

@@ -16,6 +16,7 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.identity import ObjectKey, format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.findings.cluster import UnrenderedPolicies
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, DeployerChain, RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -209,7 +210,9 @@ class SourcePairs:
         has_base: False if the target is new, or its deployed version is unknown.
         has_head: False if the target is removed.
         tracks_files: The changed files are known, so `SourcePair.changed_files` is meaningful.
-        has_admission_policies: A source seems to have Kyverno or Gatekeeper policies.
+        skips_admission_policies: Validation is off, and a source seems to have Kyverno or
+            Gatekeeper policies.
+        unrendered_policies: By cluster, the policies and exemptions that failed renders may have.
         skipped_related_sources: By cluster, the number of remote charts that the checks could have
             used, but that exceeded the limit.
         assumed_repositories: The GitRepositories that no file defines, and that the walk has
@@ -220,7 +223,8 @@ class SourcePairs:
     has_base: bool = True
     has_head: bool = True
     tracks_files: bool = False
-    has_admission_policies: bool = False
+    skips_admission_policies: bool = False
+    unrendered_policies: Mapping[str, UnrenderedPolicies] = field(default_factory=dict)
     skipped_related_sources: Mapping[str, int] = field(default_factory=dict)
     assumed_repositories: frozenset[str] = frozenset()
 

@@ -120,8 +120,10 @@ def _make_line(finding: Finding, note: str) -> FindingLine:
     if finding.check in PRIVILEGE_CHECKS and finding.severity is Severity.NOTE:
         return line._replace(severity=Severity.BREAKS, label=MORE_PRIVILEGES, note="")
 
+    if line.is_preexisting:
+        return line._replace(label=NOT_CHECKED)
     if finding.check == Check.NOT_CHECKED:
-        return line._replace(label=NOT_CHECKED if line.is_preexisting else "Not validated")
+        return line._replace(label="Not validated")
     return line
 
 

@@ -7,7 +7,7 @@ missing. The change doesn't cause them, so reports collapse them instead of show
 from collections.abc import Iterator, Sequence
 
 from foretell.model.diagnostic import describe_diagnostics
-from foretell.model.finding import is_preexisting_limit
+from foretell.model.finding import Check, is_preexisting_limit
 from foretell.model.rollup import TargetRollup
 from foretell.report.changes.sentences import join_objects, reword_titles
 from foretell.report.sections.findings import (
@@ -36,7 +36,8 @@ def _describe_unchecked_objects(targets: Sequence[TargetRollup]) -> Iterator[str
     names_by_reason: dict[str, list[str]] = {}
     for rollup in targets:
         for finding in filter(is_preexisting_limit, rollup.findings):
-            names = names_by_reason.setdefault(finding.reason, [])
+            suffix = "" if finding.check == Check.NOT_CHECKED else f" ({finding.check})"
+            names = names_by_reason.setdefault(finding.reason + suffix, [])
             is_about_object = finding.message != finding.reason
             if is_about_object:
                 names.append(name_finding_object(finding))

@@ -279,6 +279,11 @@ def _find_unshare_prefix() -> tuple[str, ...]:
     return prefix if completed.returncode == 0 else ()
 
 
+def can_isolate_network() -> bool:
+    """Return whether `Limits.network` can disconnect a tool on this machine."""
+    return bool(_find_unshare_prefix())
+
+
 def isolate_network(argv: Sequence[str]) -> list[str]:
     """Wrap `argv` so that it runs in an empty network namespace, if the system supports that."""
     return [*_find_unshare_prefix(), *argv]
@@ -286,7 +291,7 @@ def isolate_network(argv: Sequence[str]) -> list[str]:
 
 def describe_network_isolation() -> str:
     """Describe how child processes are isolated from the network, for messages."""
-    if _find_unshare_prefix():
+    if can_isolate_network():
         return "unshare (user and network namespaces)"
     return "none (unshare -Urn doesn't work here, so tools can access the network)"
 

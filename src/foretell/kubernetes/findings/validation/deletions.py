@@ -7,7 +7,7 @@ a rule may match. The server itself evaluates the selectors, conditions and expr
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
 from foretell.kubernetes.diff.identity import CRD, GroupKind, KubeObject, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
@@ -40,7 +40,8 @@ def may_deny_deletion(state: ClusterState, resource: ClusterObject) -> bool:
         _includes(rule, "operations", "DELETE")
         and _includes(rule, "apiGroups", resource.identity.group)
         and _includes(rule, "resources", _find_plural(state, kind))
-        for rule in _list_enforced_rules(state)
+        for policy in list_enforced_policies(state)
+        for rule in get_maps(policy.value, "spec", "matchConstraints", "resourceRules")
     )
 
 
@@ -76,14 +77,13 @@ def _make_crd(objects: list[ClusterObject]) -> KubeObject:
     )
 
 
-def _list_enforced_rules(state: ClusterState) -> Iterator[KubeObject]:
+def list_enforced_policies(state: ClusterState) -> list[ClusterObject]:
+    """Return the ValidatingAdmissionPolicies that have a binding with the action `Deny`."""
     bindings = (get_map(binding.value, "spec") for binding in state.list_kind(POLICY_BINDING))
     names = [
         spec.get("policyName") for spec in bindings if _includes(spec, "validationActions", "Deny")
     ]
-    for policy in state.list_kind(POLICY):
-        if policy.identity.name in names:
-            yield from get_maps(policy.value, "spec", "matchConstraints", "resourceRules")
+    return [policy for policy in state.list_kind(POLICY) if policy.identity.name in names]
 
 
 def _includes(section: KubeObject, field: str, name: str) -> bool:

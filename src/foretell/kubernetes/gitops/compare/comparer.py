@@ -16,7 +16,11 @@ from foretell.kubernetes.agent.base import UNAFFECTED
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.deleted_scopes import find_scope
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
+from foretell.kubernetes.findings.cluster import (
+    NO_UNRENDERED_POLICIES,
+    ClusterInput,
+    ComparedApplication,
+)
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
 from foretell.kubernetes.gitops.cascade import Cascade
@@ -228,7 +232,7 @@ async def _combine_cluster_diffs(
     for diff in diffs:
         diagnostics += diff.diagnostics
     if result.has_changes:
-        if comparer.pairs.has_admission_policies:
+        if comparer.pairs.skips_admission_policies:
             diagnostics.append(_ADMISSION_POLICIES)
         if any(diff.cluster in comparer.pairs.skipped_related_sources for diff in diffs):
             diagnostics.append(_SKIPPED_RELATED_SOURCES)
@@ -359,6 +363,7 @@ async def _add_findings(
             placeholders=target.placeholders,
             rendered_deployers=fully_rendered,
             argo_objects=argo_objects,
+            unrendered_policies=pairs.unrendered_policies.get(cluster, NO_UNRENDERED_POLICIES),
             managed_namespaces=find_managed_namespaces(pairs, cluster, compared),
         )
         review = await collect_findings(cluster_input, tools.isolation, tools.api_servers)

@@ -14,12 +14,18 @@ from itertools import islice
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.custom_kinds import guess_chart_names, needs_crd
-from foretell.kubernetes.findings.lookup_keys import list_groups_without_crd, list_lookup_keys
+from foretell.kubernetes.findings.lookup_keys import (
+    concerns_policies,
+    list_groups_without_crd,
+    list_lookup_keys,
+)
+from foretell.kubernetes.findings.policies.rules import KYVERNO_GROUPS
 from foretell.kubernetes.gitops.managed_namespaces import (
     changes_managed_namespace,
     find_managed_namespaces,
 )
 from foretell.kubernetes.gitops.pairs import Render, list_objects
+from foretell.kubernetes.gitops.walk.policies import may_enforce_policies, may_set_up_kyverno
 from foretell.kubernetes.gitops.walk.state import (
     Reasons,
     RenderReason,
@@ -37,6 +43,25 @@ from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 MAX_REMOTE_RELATED_SOURCES = 10
 """The budget: how many sources with a remote chart are rendered for the checks of one cluster."""
 _OPERATOR_WORDS = ("operator", "controller", "installCRDs")
+
+
+async def select_policies(state: WalkState) -> Reasons:
+    """Select the enforced policies. If one may apply, also select the rest of Kyverno's setup.
+
+    The budget doesn't apply, because a skipped policy would pass for a satisfied one.
+    """
+    if not _has_api_server(state):
+        return {}
+
+    nodes = []
+    for cluster in _list_changed_clusters(state):
+        nodes += await state.search(may_enforce_policies, cluster)
+        if not any(manifest.group in KYVERNO_GROUPS for manifest in list_objects(state.pairs.head)):
+            continue
+        setup = await state.search(may_set_up_kyverno, cluster)
+        if setup and await _concerns_policies(state, cluster):
+            nodes += setup
+    return with_reason(nodes, RenderReason.POLICIES)
 
 
 async def select_related(state: WalkState) -> Reasons:
@@ -140,10 +165,19 @@ async def _find_related(state: WalkState, cluster: str) -> Reasons:
     return related
 
 
+async def _concerns_policies(state: WalkState, cluster: str) -> bool:
+    return await state.isolation.run(
+        concerns_policies,
+        _list_manifests(state.pairs.base, cluster),
+        _list_manifests(state.pairs.head, cluster),
+        find_managed_namespaces(state.pairs, cluster),
+    )
+
+
 def _compute_budget(state: WalkState, cluster: str) -> int:
     """Return how many more remote charts may be rendered for the checks of a cluster."""
     selected = _find_remote_charts(state, cluster) & state.reasons.keys()
-    spent = sum(state.reasons[fingerprint].is_for_checks for fingerprint in selected)
+    spent = sum(state.reasons[fingerprint].uses_budget for fingerprint in selected)
     return max(MAX_REMOTE_RELATED_SOURCES - spent, 0)
 
 

@@ -13,11 +13,15 @@ from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
 from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePairs
 from foretell.kubernetes.gitops.walk.own_repositories import list_unconfirmed_repositories
 from foretell.kubernetes.gitops.walk.pairing import make_pairs
+from foretell.kubernetes.gitops.walk.policies import (
+    find_unrendered_policies,
+    has_admission_policies,
+)
 from foretell.kubernetes.gitops.walk.related import count_over_budget
 from foretell.kubernetes.gitops.walk.state import WalkState
 from foretell.kubernetes.gitops.walk.tree import Node, Tree
 from foretell.kubernetes.gitops.walk.values import ValueFiles, list_values, read_possible_secrets
-from foretell.kubernetes.gitops.walk.word_search import has_admission_policies, may_generate_secrets
+from foretell.kubernetes.gitops.walk.word_search import may_generate_secrets
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec
@@ -77,19 +81,20 @@ async def _pair_with_unrendered_data(state: WalkState, finder: InputFinder) -> S
 
     pairs = make_pairs(state.trees, state.is_affected, get_render)
     generators = await _find_secret_generators(state, finder)
+    marked = [
+        replace(pair, generates_secrets=pair.source.key in generators) for pair in pairs.pairs
+    ]
+    pairs = replace(pairs, pairs=marked)
+    if finder.validates:
+        return replace(pairs, unrendered_policies=await find_unrendered_policies(state, finder))
+
     inputs = {
         node.fingerprint: node.inputs
         for node in state.nodes
         if isinstance(node.source.spec, DeploySpec)
     }
     policy_sources = await finder.select(finder.changes.head, inputs, has_admission_policies)
-    return replace(
-        pairs,
-        pairs=[
-            replace(pair, generates_secrets=pair.source.key in generators) for pair in pairs.pairs
-        ],
-        has_admission_policies=bool(policy_sources),
-    )
+    return replace(pairs, skips_admission_policies=bool(policy_sources))
 
 
 async def _read_unrendered_values(

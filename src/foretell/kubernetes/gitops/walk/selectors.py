@@ -30,7 +30,11 @@ from foretell.kubernetes.gitops.walk.deploying_charts import (
     may_have_deploying_chart,
 )
 from foretell.kubernetes.gitops.walk.own_repositories import find_missing_repositories
-from foretell.kubernetes.gitops.walk.related import select_crd_charts, select_related
+from foretell.kubernetes.gitops.walk.related import (
+    select_crd_charts,
+    select_policies,
+    select_related,
+)
 from foretell.kubernetes.gitops.walk.state import Reasons, RenderReason, WalkState, with_reason
 from foretell.kubernetes.gitops.walk.tree import Node, Tree
 from foretell.kubernetes.gitops.walk.word_search import (
@@ -95,6 +99,7 @@ def _list_selectors(state: WalkState) -> Iterator[_Selector]:
     yield _select_whole_applications
 
     # For the checks. These come last, so that their budget isn't spent on the sources above.
+    yield select_policies
     yield select_related
     yield select_crd_charts
 

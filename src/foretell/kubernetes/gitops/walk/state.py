@@ -42,7 +42,8 @@ class RenderReason(StrEnum):
 
         AFFECTED          each side has its own render, with the file of each object
         UNPAIRED          the render has the file of each object
-        `is_for_checks`   random values aren't detected, and a remote chart uses up the budget
+        `is_for_checks`   random values aren't detected
+        `uses_budget`     a remote chart counts towards the limit in `related.py`
 
     A source that becomes affected after a shared render keeps it. Its spec and the files that it
     has read are the same on both sides, so a second render would have the same objects.
@@ -59,12 +60,17 @@ class RenderReason(StrEnum):
     PROJECT = "it may define the project of a changed Application"
     APIS = "it may define a CRD, and a chart asks for the cluster's APIs"
     RULES = "a mandatory rule reads all objects"
+    POLICIES = "it may have admission policies, or exempt objects from them"
     RELATED = "a check needs it, because it may name or define what a changed object does"
     SAME_NAMESPACE = "a check needs it, because it shares a namespace with the change"
     SCHEMA = "it may install the CRD of a changed object"
 
     @property
     def is_for_checks(self) -> bool:
+        return self.uses_budget or self is RenderReason.POLICIES
+
+    @property
+    def uses_budget(self) -> bool:
         return self in (RenderReason.RELATED, RenderReason.SAME_NAMESPACE, RenderReason.SCHEMA)
 
 

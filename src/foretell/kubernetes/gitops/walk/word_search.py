@@ -31,13 +31,6 @@ _DIRECTORY_DEPLOYER_API = re.compile(
     re.VERBOSE,
 )
 _CLUSTER_LABEL = re.compile(re.escape(CLUSTER_LABEL.encode()))
-_ADMISSION_POLICY = re.compile(
-    rb"""
-    apiVersion ["']? : [ ]*+ ["']?  # as in `apiVersion: kyverno.io/v1`
-    (?: (?:policies\.)? kyverno\.io | constraints\.gatekeeper\.sh ) /
-    """,
-    re.VERBOSE,
-)
 _SECRET_GENERATOR = re.compile(b"secretGenerator")
 _REFERRING_WORDS = ("fluxcd", "sourceRef", "chartRef", "valuesFrom", "substituteFrom")
 
@@ -118,12 +111,6 @@ def may_install_any_chart(source: TokenIndex) -> bool:
 def may_generate_secrets(source: TokenIndex) -> bool:
     """Return whether a source may have a `secretGenerator` of Kustomize."""
     return source.has_match(_SECRET_GENERATOR, KUSTOMIZATION_FILES)
-
-
-def has_admission_policies(source: TokenIndex) -> bool:
-    """Return whether a source seems to have a policy of Kyverno or a constraint of Gatekeeper."""
-    is_mentioned = source.mentions("kyverno.io") or source.mentions("gatekeeper.sh")
-    return is_mentioned and source.has_match(_ADMISSION_POLICY)
 
 
 def has_any_lookup_key(lookup_keys: Iterable[LookupKey], source: TokenIndex) -> bool:

@@ -1,0 +1,148 @@
+"""Fill in the defaults that an API server sets before it calls a webhook.
+
+Policies rely on them. For example, a common one requires a probe by testing `periodSeconds > 0`,
+which few manifests set. Starting a real API server for this would take several times as long as
+the policies do. A test compares these tables with one.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from foretell.kubernetes.diff.identity import GroupKind, KubeObject, read_group_kind
+from foretell.kubernetes.findings.pods import POD_PATHS, list_containers
+from foretell.text.nested import find_by_pointer, get_at, get_field, get_map
+
+POD = ("", "Pod")
+
+_Defaults = Mapping[str, KubeObject]
+"""The default fields of the maps at each JSON pointer. They're applied in order."""
+
+_PROBE = {"timeoutSeconds": 1, "periodSeconds": 10, "successThreshold": 1, "failureThreshold": 3}
+_CONTAINER: _Defaults = {
+    "/ports/*": {"protocol": "TCP"},
+    **dict.fromkeys(("/livenessProbe", "/readinessProbe", "/startupProbe"), _PROBE),
+    "/*/httpGet": {"path": "/", "scheme": "HTTP"},
+}
+_CONTAINER_FIELDS = {
+    "resources": {},
+    "terminationMessagePath": "/dev/termination-log",
+    "terminationMessagePolicy": "File",
+}
+_POD_TEMPLATE: _Defaults = {
+    "/spec": {
+        "dnsPolicy": "ClusterFirst",
+        "restartPolicy": "Always",
+        "schedulerName": "default-scheduler",
+        "securityContext": {},
+        "terminationGracePeriodSeconds": 30,
+    },
+    "/spec/containers/*": _CONTAINER_FIELDS,
+    "/spec/initContainers/*": _CONTAINER_FIELDS,
+}
+_BY_KIND: Mapping[GroupKind, _Defaults] = {
+    POD: {"/spec": {"enableServiceLinks": True}},
+    ("", "Service"): {
+        "/spec": {"type": "ClusterIP", "sessionAffinity": "None"},
+        "/spec/ports/*": {"protocol": "TCP"},
+    },
+    ("", "PersistentVolumeClaim"): {"/spec": {"volumeMode": "Filesystem"}},
+    ("apps", "Deployment"): {
+        "/spec": {
+            "replicas": 1,
+            "progressDeadlineSeconds": 600,
+            "revisionHistoryLimit": 10,
+            "strategy": {},
+        },
+        "/spec/strategy": {"type": "RollingUpdate"},
+    },
+    ("apps", "StatefulSet"): {
+        "/spec": {
+            "replicas": 1,
+            "podManagementPolicy": "OrderedReady",
+            "revisionHistoryLimit": 10,
+            "updateStrategy": {},
+        },
+        "/spec/updateStrategy": {"type": "RollingUpdate"},
+    },
+    ("apps", "DaemonSet"): {
+        "/spec": {"revisionHistoryLimit": 10, "updateStrategy": {}},
+        "/spec/updateStrategy": {"type": "RollingUpdate"},
+    },
+    ("autoscaling", "HorizontalPodAutoscaler"): {"/spec": {"minReplicas": 1}},
+    ("batch", "Job"): {"/spec": {"backoffLimit": 6, "parallelism": 1, "suspend": False}},
+    ("batch", "CronJob"): {
+        "/spec": {
+            "concurrencyPolicy": "Allow",
+            "failedJobsHistoryLimit": 1,
+            "successfulJobsHistoryLimit": 3,
+            "suspend": False,
+        }
+    },
+}
+
+ASSIGNED_FIELDS = frozenset(
+    {
+        *("status", "creationTimestamp", "managedFields", "generation"),
+        *("storageClassName", "ingressClassName", "policyTypes", "defaultMode"),
+        *("clusterIP", "nodePort", "targetPort", "externalTrafficPolicy", "ipFamilyPolicy"),
+        *("maxSurge", "maxUnavailable", "completions", "priority"),
+    }
+)
+"""Fields that a cluster may set too, depending on its state or on other fields."""
+
+
+def add_defaults(manifest: KubeObject) -> KubeObject:
+    """Return a copy of a manifest with the defaults of its kind, and without nulls."""
+    value: KubeObject = _copy_without_nulls(manifest)
+    kind = read_group_kind(value)
+    _fill(value, _BY_KIND.get(kind, {}))
+    if kind == ("", "Secret"):
+        value.setdefault("type", "Opaque")
+    if kind not in POD_PATHS:
+        return value
+
+    pod = get_at(value, POD_PATHS[kind])
+    _fill(pod, _POD_TEMPLATE)
+    for _, container in list_containers(pod):
+        _fill(container, _CONTAINER)
+        container.setdefault("imagePullPolicy", _choose_pull_policy(str(container.get("image"))))
+        resources = get_map(container, "resources")
+        limits = get_map(resources, "limits")
+        requests = get_map(resources, "requests")
+        for quantities in (limits, requests):
+            quantities.update({name: str(amount) for name, amount in quantities.items()})
+        if kind == POD and limits:
+            resources["requests"] = limits | requests
+
+    # `serviceAccount` is the deprecated name of the field.
+    account = get_field(pod, "spec", "serviceAccount")
+    if account or kind == POD:
+        _fill(pod, {"/spec": {"serviceAccountName": account or "default"}})
+    return value
+
+
+def _fill(value: object, defaults: _Defaults) -> None:
+    for pointer, fields in defaults.items():
+        for path in list(find_by_pointer(value, pointer)):
+            section = get_at(value, path)
+            if isinstance(section, dict):
+                section.update(_copy_without_nulls(fields) | section)
+
+
+def _choose_pull_policy(image: str) -> str:
+    """Return the default, which is `Always` for the tag `latest`, even if it's implied.
+
+    >>> _choose_pull_policy("registry:5000/web"), _choose_pull_policy("web@sha256:1")
+    ('Always', 'IfNotPresent')
+    """
+    name, _, digest = image.rpartition("/")[2].partition("@")
+    _, _, tag = name.partition(":")
+    return "Always" if tag == "latest" or not (tag or digest) else "IfNotPresent"
+
+
+def _copy_without_nulls(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {
+            key: _copy_without_nulls(child) for key, child in value.items() if child is not None
+        }
+    return list(map(_copy_without_nulls, value)) if isinstance(value, list) else value

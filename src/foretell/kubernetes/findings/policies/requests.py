@@ -1,0 +1,150 @@
+"""List the *requests* that a webhook gets when an object is deployed.
+
+An edit of a Deployment causes two: an UPDATE of the Deployment, and a CREATE of each new pod.
+"""
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Self
+
+from foretell.frozen import Frozen
+from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, NAMESPACE, GroupKind, KubeObject
+from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState
+from foretell.kubernetes.findings.custom_kinds import is_built_in_group
+from foretell.kubernetes.findings.pods import (
+    NAMESPACE_NAME_LABEL,
+    STATEFUL_SET,
+    is_unresolved,
+    matches_expression,
+)
+from foretell.kubernetes.findings.policies.defaults import POD
+from foretell.kubernetes.findings.validation.stand_ins import make_pod
+from foretell.text.nested import get_map, get_maps
+
+_POD_OWNERS = {
+    "Deployment": ("apps/v1", "ReplicaSet"),
+    "Rollout": ("apps/v1", "ReplicaSet"),
+    "CronJob": ("batch/v1", "Job"),
+}
+"""The workloads that create their pods through another object."""
+
+
+class AdmissionOperation(StrEnum):
+    """The `operation` of an admission request."""
+
+    CREATE = "CREATE"
+    UPDATE = "UPDATE"
+    DELETE = "DELETE"
+
+
+class RequestNamespace(Frozen):
+    """The namespace of a request. As in Kubernetes, that of a Namespace is the Namespace itself.
+
+    Attributes:
+        name: Empty for a cluster-scoped object, and None if it's unknown.
+        definition: None if the Namespace has no manifest, so that its labels are unknown.
+    """
+
+    name: str | None
+    definition: ClusterObject | None = None
+
+    @classmethod
+    def find(cls, resource: ClusterObject, state: ClusterState) -> Self:
+        """Return the namespace of an object."""
+        identity = resource.identity
+        if identity.group_kind == NAMESPACE:
+            return cls(identity.name, resource)
+        if identity.group_kind in CLUSTER_SCOPED:
+            return cls("")
+        if not identity.namespace or is_unresolved(identity.namespace):
+            return cls(None)
+        return cls(identity.namespace, state.find(Address("Namespace", "", identity.namespace)))
+
+    @property
+    def labels(self) -> KubeObject:
+        """The labels that it's known to have."""
+        labels = self.definition.selectable_labels if self.definition else {}
+        return labels | {NAMESPACE_NAME_LABEL: self.name}
+
+    def is_selected_by(self, selector: KubeObject) -> bool | None:
+        """Test a `namespaceSelector`. Return None if the result depends on an unknown label."""
+        if self.name == "":
+            return True  # as for a webhook, the selector doesn't restrict cluster-scoped objects
+
+        expressions = get_maps(selector, "matchExpressions")
+        for key, value in get_map(selector, "matchLabels").items():
+            expressions.append({"key": key, "operator": "In", "values": [value]})
+
+        decidable = [entry for entry in expressions if self._is_known(str(entry.get("key")))]
+        if not all(matches_expression(entry, self.labels) for entry in decidable):
+            return False
+        return True if decidable == expressions else None
+
+    def _is_known(self, label: str) -> bool:
+        if label == NAMESPACE_NAME_LABEL:
+            return self.name is not None
+        if label in self.labels:
+            return not is_unresolved(self.labels[label])
+        return self.definition is not None and "toolkit.fluxcd.io/" not in label  # Flux adds those
+
+
+@dataclass(frozen=True, eq=False)
+class AdmissionRequest:
+    """One call of a webhook.
+
+    Attributes:
+        manifest: The deployed object that causes the request.
+        resource: The object to admit: `manifest` itself, or one of its pods.
+    """
+
+    operation: AdmissionOperation
+    manifest: ClusterObject
+    resource: ClusterObject
+    namespace: RequestNamespace
+
+    @property
+    def is_for_pods(self) -> bool:
+        """Whether a controller sends it, rather than the deployer."""
+        return self.resource is not self.manifest
+
+    @property
+    def is_for_custom_kind(self) -> bool:
+        return not is_built_in_group(self.resource.identity.group)
+
+    @property
+    def kinds(self) -> set[GroupKind]:
+        """The kinds whose rules apply. Kyverno's *autogen* extends those for pods to workloads."""
+        kind = self.resource.identity.group_kind
+        return {kind, POD} if self.resource.pod and not self.is_for_custom_kind else {kind}
+
+
+def list_requests(
+    manifest: ClusterObject, operation: AdmissionOperation, state: ClusterState
+) -> list[AdmissionRequest]:
+    """Return the request for an object, followed by one for its pods if it creates any."""
+    namespace = RequestNamespace.find(manifest, state)
+    requests = [AdmissionRequest(operation, manifest, manifest, namespace)]
+    if operation is not AdmissionOperation.DELETE and (pod := _make_owned_pod(manifest)):
+        requests.append(AdmissionRequest(AdmissionOperation.CREATE, manifest, pod, namespace))
+    return requests
+
+
+def _make_owned_pod(workload: ClusterObject) -> ClusterObject | None:
+    """Return a workload's pod with an owner, because policies often forbid pods without one."""
+    identity = workload.identity
+    metadata = {"name": identity.name, "namespace": identity.namespace}
+    pod = make_pod(workload.value | {"metadata": metadata})
+    if pod is None:
+        return None
+
+    own_type = workload.value["apiVersion"], identity.kind
+    api_version, kind = _POD_OWNERS.get(identity.kind, own_type)
+    owner = {"apiVersion": api_version, "kind": kind, "name": identity.name, "controller": True}
+    pod["metadata"] |= {"ownerReferences": [owner], "generateName": f"{identity.name}-"}
+    if identity.group_kind == STATEFUL_SET:
+        pod["metadata"]["name"] = f"{identity.name}-0"
+
+    # An API server omits empty collections, and a pattern for list entries fails on an empty list.
+    for section in ("metadata", "spec"):
+        pod[section] = {key: value for key, value in pod[section].items() if value not in ([], {})}
+    return ClusterObject.read(pod)

@@ -1,0 +1,255 @@
+"""Turn the Kyverno CLI's reports into findings.
+
+the change makes an object violate a rule          `refused`, fails
+the change tightens a rule for existing objects    `refused`, breaks
+either of these, with a caveat                     `refused`, note
+an old violation stands in the change's way        `refused`, note
+a rule that may apply wasn't evaluated             `policy-not-evaluated`, note
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import cached_property
+from typing import NamedTuple
+
+from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, join_objects
+from foretell.kubernetes.findings.policies.batches import KyvernoRun
+from foretell.kubernetes.findings.policies.caveats import RuleCaveats
+from foretell.kubernetes.findings.policies.evaluation import (
+    Matches,
+    PolicyEvaluation,
+    PolicySubject,
+    RuleStatus,
+)
+from foretell.kubernetes.findings.policies.requests import AdmissionOperation, AdmissionRequest
+from foretell.kubernetes.findings.policies.rules import AdmissionRule, PolicyDialect
+from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.findings.validation.refusal import quote_safely
+from foretell.model.finding import Check, Severity
+from foretell.text.nested import FieldPath, find_by_pointer, find_maps, get_field
+from foretell.text.wording import join_names
+
+_PREFIX = re.compile(r"validation (?:error|failure): |Validation rule '[^']*+' failed\. ")
+_LOCATION = re.compile(r"\brule \S++ failed(?: at path (\S++)|$)")
+"""Kyverno appends this to a policy's own message."""
+
+
+class _Violation(NamedTuple):
+    """`caveat` is a sentence on why the real cluster may admit the request."""
+
+    request: AdmissionRequest
+    rule: AdmissionRule
+    caveat: str | None
+    may_be_repaired: bool
+
+
+def list_policy_verdicts(cluster: Transition, run: KyvernoRun) -> Iterator[RawFinding]:
+    """Find objects that the cluster's policies refuse, and policies that weren't evaluated.
+
+        image: web:latest    # a ClusterPolicy with `failureAction: Enforce` forbids that tag
+
+    Args:
+        run: The outcome of the batches from `PolicyEvaluation.write_batches`.
+    """
+    if run.has_crashed:
+        # This blocks, because a manifest that crashes the CLI would otherwise pass.
+        message = f"the Kyverno CLI failed twice while it checked this change: {run.problem}"
+        yield RawFinding(Severity.FAILS, Check.NOT_CHECKED, subject=None, field="", message=message)
+        return
+
+    evaluation = PolicyEvaluation(cluster)
+    reader = _OutcomeReader(evaluation, run)
+    for subject in evaluation.subjects:
+        yield from reader.report_violations(subject)
+    yield from reader.report_unevaluated()
+
+
+class _OutcomeReader:
+    def __init__(self, evaluation: PolicyEvaluation, run: KyvernoRun) -> None:
+        self._evaluation = evaluation
+        self._cluster = evaluation.cluster
+        self._outcomes = evaluation.read_outcomes(run)
+
+    def report_violations(self, subject: PolicySubject) -> Iterator[RawFinding]:
+        """Yield at most one finding for each rule, although both a workload and its pods fail."""
+        by_rule = defaultdict[AdmissionRule, list[RawFinding]](list)
+        for violation in self._list_violations(subject.new):
+            if finding := self._assess(violation, subject):
+                by_rule[violation.rule].append(finding)
+        for findings in by_rule.values():
+            yield min(findings, key=lambda finding: list(Severity).index(finding.severity))
+
+    def report_unevaluated(self) -> Iterator[RawFinding]:
+        """Yield one note for all rules that may refuse the change, and have no reliable result."""
+        by_reason = defaultdict[str, set[ClusterObject]](set)
+        causes = []
+        for subject in self._evaluation.subjects:
+            for request, rule in _list_validations(subject.new):
+                if reason := self._find_skip_reason(subject, request, rule):
+                    by_reason[reason].add(rule.policy)
+                    causes.append(request.manifest.identity)
+
+        parts = [
+            f"{join_objects(sorted(policies, key=str))} may refuse this change, but {reason}"
+            for reason, policies in sorted(by_reason.items())
+        ]
+        if self._cluster.changes and (sources := self._cluster.input.unrendered_policies.sources):
+            parts.append(f"{join_names(sources)} may have enforced policies, but can't be rendered")
+        if parts:
+            message = ". ".join(parts)
+            yield RawFinding(
+                Severity.NOTE,
+                Check.POLICY_NOT_EVALUATED,
+                subject=None,
+                field="",
+                message=message,
+                cause=causes[0] if causes else None,
+                reason=message,
+            )
+
+    def _find_skip_reason(
+        self, subject: PolicySubject, request: AdmissionRequest, rule: AdmissionRule
+    ) -> str | None:
+        status, text = self._outcomes[request, rule]
+        if status is RuleStatus.NOT_EVALUATED:
+            return text
+        if status is RuleStatus.VIOLATED:
+            return None
+        old = self._cluster.base.objects.get(request.manifest.identity)
+        return self._find_caveats(subject.new, request, rule).qualify_compliance(old)
+
+    def _list_violations(self, matches: Matches) -> Iterator[_Violation]:
+        passed_templates = set()
+        for request, rule in _list_validations(matches):
+            status = self._outcomes[request, rule].status
+            if status is RuleStatus.PASSED and not rule.may_apply_directly(request):
+                passed_templates.add(rule)
+            if status is not RuleStatus.VIOLATED:
+                continue
+
+            caveats = self._find_caveats(matches, request, rule)
+            may_be_repaired = caveats.find_skipped_mutation() is not None
+            # The real pods come from the mutated template, which has passed.
+            if not (may_be_repaired and rule in passed_templates):
+                yield _Violation(request, rule, caveats.qualify_violation(), may_be_repaired)
+
+    def _assess(self, violation: _Violation, subject: PolicySubject) -> RawFinding | None:
+        """Return the finding for a violation, or None if the change has nothing to do with it."""
+        was_violated = self._is_in(subject.old, violation)
+        is_refused = subject.is_changed and (not was_violated or self._is_checked_again(violation))
+        if not (was_violated and self._is_in(subject.baseline, violation)):
+            return self._report(violation, Severity.FAILS if is_refused else Severity.BREAKS)
+
+        # The current version is deployed, so a mutation that may repair it most likely does.
+        if not is_refused or violation.may_be_repaired:
+            return None
+        successor = "pods" if violation.request.manifest.pod else "version"
+        caveat = f"The current version violates it too, but the new {successor} may be rejected"
+        return self._report(violation._replace(caveat=caveat), Severity.NOTE)
+
+    def _is_in(self, matches: Matches, violation: _Violation) -> bool:
+        """Return whether another evaluation of the object has found the same violation."""
+        return any(
+            self._outcomes[request, rule].status is RuleStatus.VIOLATED
+            for request, rule in _list_validations(matches)
+            if (rule.policy, rule.name) == (violation.rule.policy, violation.rule.name)
+            and request.is_for_pods == violation.request.is_for_pods
+        )
+
+    def _is_checked_again(self, violation: _Violation) -> bool:
+        """Return whether Kyverno refuses a change that merely keeps an existing violation."""
+        request = violation.request
+        new = request.manifest
+        if request.is_for_pods:
+            old = self._cluster.base.objects.get(new.identity)
+            return old is None or old.pod != new.pod
+
+        rule = violation.rule
+        allows_existing = get_field(rule.body, "validate", "allowExistingViolations") is not False
+        is_update = request.operation is AdmissionOperation.UPDATE
+        return not (is_update and allows_existing and rule.dialect is PolicyDialect.CLASSIC)
+
+    def _report(self, violation: _Violation, severity: Severity) -> RawFinding:
+        request, rule, caveat, _ = violation
+        manifest = request.manifest
+        is_tightened = severity is Severity.BREAKS
+        if is_tightened:
+            statement = f"{manifest} now violates {rule.policy}"
+        elif request.operation is AdmissionOperation.DELETE:
+            statement = f"deleting {manifest} violates {rule.policy}"
+        elif request.is_for_pods:
+            statement = f"the pods of {manifest} violate {rule.policy}"
+        else:
+            statement = f"{manifest} violates {rule.policy}"
+
+        message = ": ".join(filter(None, (statement, self._quote(violation))))
+        if caveat:
+            message += f". {caveat}"
+        elif is_tightened and manifest.pod:
+            message += ". Running pods stay, but can't be replaced"
+        return manifest.report(
+            Severity.NOTE if caveat else severity,
+            Check.REFUSED,
+            self._locate(violation),
+            message,
+            cause=rule.policy if is_tightened else None,
+        )
+
+    def _quote(self, violation: _Violation) -> str:
+        """Return the policy's message, without secrets."""
+        request, rule, _, _ = violation
+        text = _LOCATION.sub("", _PREFIX.sub("", self._outcomes[request, rule].text))
+        text = _tidy(text)
+
+        # A policy can encode a secret, or cut it up, so that masking no longer recognizes it. If
+        # it has had access to one, show its message as it's written, with the variables unresolved.
+        inputs = list(filter(None, (request.manifest, request.namespace.definition)))
+        if self._have_policies_secrets or any(map(self._has_secrets, inputs)):
+            sections = find_maps(rule.body)
+            messages = [_tidy(str(part["message"])) for part in sections if "message" in part]
+            if text not in messages:
+                text = messages[0] if len(messages) == 1 else ""
+
+        if not text:
+            return f"rule `{rule.name}`" if rule.name else ""
+        return quote_safely(text, self._cluster.secrets, [*inputs, rule.policy])
+
+    def _locate(self, violation: _Violation) -> FieldPath:
+        """Return the field that Kyverno's message names, if the manifest has it."""
+        request = violation.request
+        location = _LOCATION.search(self._outcomes[request, violation.rule].text)
+        if not (location and location[1]):
+            return ()
+        manifest = request.manifest
+        prefix = manifest.pod_path if request.is_for_pods else ()
+        pointer = "".join(f"/{key}" for key in prefix) + location[1].rstrip("/")
+        return next(find_by_pointer(manifest.value, pointer), ()) if pointer[:1] == "/" else ()
+
+    @cached_property
+    def _have_policies_secrets(self) -> bool:
+        return any(map(self._has_secrets, {rule.policy for rule in self._evaluation.head.rules}))
+
+    def _has_secrets(self, resource: ClusterObject) -> bool:
+        return bool(self._cluster.secrets.mask_manifest(resource.value) != resource.value)
+
+    def _find_caveats(
+        self, matches: Matches, request: AdmissionRequest, rule: AdmissionRule
+    ) -> RuleCaveats:
+        return RuleCaveats(
+            self._cluster.input,
+            self._evaluation.head,
+            self._outcomes,
+            matches=matches,
+            request=request,
+            rule=rule,
+        )
+
+
+def _list_validations(matches: Matches) -> Iterator[tuple[AdmissionRequest, AdmissionRule]]:
+    for request, rules in matches.items():
+        yield from ((request, rule) for rule in rules if not rule.mutates)
+
+
+def _tidy(message: str) -> str:
+    return message.strip().rstrip(".")

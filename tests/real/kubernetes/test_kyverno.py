@@ -1,0 +1,374 @@
+"""The findings that the real Kyverno CLI leads to."""
+
+import json
+import os
+import socket
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.findings.cluster import ClusterInput
+from foretell.kubernetes.findings.policies import cli, rules
+from foretell.kubernetes.findings.policies.defaults import add_defaults
+from foretell.kubernetes.findings.policies.evaluation import PolicyEvaluation
+from foretell.kubernetes.findings.table import run_checks
+from foretell.kubernetes.findings.transition import Transition
+from foretell.model.finding import Check
+from foretell.system.isolation import landlock, process
+from foretell.system.memory_cache import MemoryCache
+from foretell.system.settings import Settings
+from foretell.system.toolchain import Toolchain
+from foretell.text.nested import MISSING, find_differences, get_at
+from tests.support.kubernetes.api_server import Kubernetes
+from tests.support.kubernetes.findings import compare_application, make
+from tests.support.kubernetes.policies import (
+    IN_SHOP,
+    NO_BAD_TAG,
+    cel_policy,
+    constrain,
+    constraint,
+    exception,
+    policy,
+    rule,
+    select,
+    settings,
+    shop_namespace,
+    web,
+)
+
+Objects = Sequence[KubeObject]
+CHECKS = (Check.REFUSED, Check.POLICY_NOT_EVALUATED, Check.NOT_CHECKED)
+REFUSED = "fails Deployment/web violates ClusterPolicy/tags: Bad tag"
+NO_AUTOGEN = {"annotations": {"pod-policies.kyverno.io/autogen-controllers": "none"}}
+IN_PRODUCTION = select(namespaceSelector={"matchLabels": {"env": "prod"}})
+NOT_EXEMPT = {"matchExpressions": [{"key": "exempt", "operator": "DoesNotExist"}]}
+API_CALL = [{"name": "teams", "apiCall": {"urlPath": "/api/v1/namespaces"}}]
+FOR_ADMINS = {"any": [{"resources": {"kinds": ["*"]}, "clusterRoles": ["cluster-admin"]}]}
+WIDGET = make("example.com/v1/Widget", "blue", IN_SHOP)
+
+
+@pytest.fixture(autouse=True)
+def kyverno(real_tool: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(real_tool("kyverno").parent), prepend=os.pathsep)
+
+
+async def evaluate(before: Objects, after: Objects) -> list[str]:
+    """Return the severity and the message of each finding."""
+    cluster = ClusterInput([compare_application(before, after)])
+    batches = list(PolicyEvaluation(Transition(cluster)).write_batches())
+    run = await cli.run_kyverno(batches, Toolchain(Settings(download_tools=False)), MemoryCache())
+    findings = run_checks(cluster, kyverno=run).get("", ())
+    return [f"{item.severity} {item.message}" for item in findings if item.check in CHECKS]
+
+
+async def expect(before: Objects, after: Objects, *expected: str) -> None:
+    """Each expected text is a severity, and a part of the message."""
+    findings = await evaluate(before, after)
+    assert len(findings) == len(expected), findings
+    for finding, text in zip(findings, expected, strict=True):
+        severity, _, part = text.partition(" ")
+        assert (finding.split()[0], part in finding) == (severity, True), finding
+
+
+def controller(*options: str) -> KubeObject:
+    return web(namespace="kyverno", container={"args": options})
+
+
+def exclude(expression: str) -> KubeObject:
+    conditions = [{"name": "exclude", "expression": f"!({expression})"}]
+    return settings(resourceFilters="", matchConditions=json.dumps(conditions))
+
+
+def override(default: str, action: str, **where: Any) -> KubeObject:
+    overrides = [{"action": action, **where}]
+    return policy(validationFailureAction=default, validationFailureActionOverrides=overrides)
+
+
+def require(pattern: KubeObject, *kinds: str, **fields: Any) -> KubeObject:
+    return policy(rule(match=select(*kinds), validate={"pattern": pattern}), **fields)
+
+
+def mutation(patch: KubeObject, **fields: Any) -> KubeObject:
+    return policy(rule(mutate={"patchStrategicMerge": patch}, **fields), name="defaults")
+
+
+AUDITED = rule("audited", validate=NO_BAD_TAG | {"failureAction": "Audit"})
+CEL_EXCEPTION = make(
+    "policies.kyverno.io/v1/PolicyException",
+    "legacy",
+    spec={
+        "policyRefs": [{"name": "tags", "kind": "ValidatingPolicy"}],
+        "matchConditions": [{"name": "web", "expression": "object.metadata.namespace == 'shop'"}],
+    },
+)
+UPDATES: dict[str, tuple[Objects, list[str]]] = {
+    "enforced": ([policy()], [REFUSED]),
+    "CEL": ([cel_policy()], ["fails violates ValidatingPolicy/tags: Bad tag"]),
+    "audited": ([policy(validationFailureAction="Audit")], []),
+    "audited CEL": ([cel_policy(validationActions=["Audit"])], []),
+    "after an audited rule": ([policy(AUDITED, rule())], [REFUSED]),
+    "only in the background": ([policy(admission=False)], []),
+    "not scored": (
+        [policy(metadata={"annotations": {"policies.kyverno.io/scored": "false"}})],
+        [REFUSED],
+    ),
+    "enforced here": ([override("Audit", "Enforce", namespaces=["sh*"])], [REFUSED]),
+    "audited here": ([override("Enforce", "Audit", namespaces=["shop"])], []),
+    "no autogen": ([policy(metadata=NO_AUTOGEN)], ["fails the pods of Deployment/web violate"]),
+    "created pods": ([policy(rule(match=select(operations=["CREATE"])))], ["fails the pods of"]),
+    "updates": ([policy(rule(match=select(operations=["UPDATE"])))], [REFUSED]),
+    "local Policy": ([policy(metadata=IN_SHOP) | {"kind": "Policy"}], ["fails Policy/tags"]),
+    "another namespace's Policy": ([policy() | {"kind": "Policy"}], []),
+    "labeled": ([policy(rule(match=IN_PRODUCTION)), shop_namespace(env="prod")], [REFUSED]),
+    "not labeled": ([policy(rule(match=IN_PRODUCTION)), shop_namespace()], []),
+    "maybe labeled": ([policy(rule(match=IN_PRODUCTION))], ["note labels of"]),
+    "maybe exempt": (
+        [policy(rule(match=select(namespaceSelector=NOT_EXEMPT)))],
+        ["note Bad tag. The labels of its namespace are unknown"],
+    ),
+    "exception": ([policy(), exception()], []),
+    "CEL exception": ([cel_policy(), CEL_EXCEPTION], []),
+    "another's exception": ([policy(), exception(select(names=["api*"]))], [REFUSED]),
+    "exception without pods": ([policy(), exception(select("Deployment"))], ["note may exempt it"]),
+    "exception for a user": ([policy(), exception(FOR_ADMINS)], ["note may exempt it"]),
+    "exceptions off": (
+        [policy(), exception(), controller("--enablePolicyException=false")],
+        [REFUSED],
+    ),
+    "misplaced exception": (
+        [policy(), exception(), controller("--exceptionNamespace=a")],
+        [REFUSED],
+    ),
+    "filtered": ([policy(), settings(resourceFilters="[Event,*,*] [*/*,sh*,*]")], []),
+    "filtered subresource": ([policy(), settings(resourceFilters="[Pod/binding,*,*]")], [REFUSED]),
+    "outside of the webhook": (
+        [
+            policy(),
+            shop_namespace(exempt="yes"),
+            settings(webhooks=json.dumps({"namespaceSelector": NOT_EXEMPT})),
+        ],
+        [],
+    ),
+    "leases excluded": ([policy(), exclude("request.resource.resource == 'leases'")], [REFUSED]),
+    "nodes excluded": ([policy(), exclude("'system:nodes' in request.userInfo.groups")], [REFUSED]),
+    "kinds excluded": (
+        [policy(), exclude("request.kind.kind in ['Pod', 'Deployment']")],
+        ["note configuration may exempt it"],
+    ),
+    "maybe excluded": ([policy(), exclude("request.name == 'a'")], ["note may exempt it"]),
+    "API call": ([policy(rule(context=API_CALL))], ["note needs the cluster"]),
+    "one rule of two": ([policy(rule("a", context=API_CALL), rule())], [REFUSED, "note cluster"]),
+    "user": ([policy(rule(exclude=FOR_ADMINS))], ["note needs the requesting user"]),
+    "signature": ([policy(rule(verifyImages=[{"imageReferences": ["*"]}]))], ["note a registry"]),
+    "old object": ([cel_policy("oldObject == null")], ["note needs the live object"]),
+    "error": ([cel_policy("object.spec.missing == 1")], ["note ends in an error"]),
+    "unknown field": (
+        [policy(), policy(name="a", future=1)],
+        [REFUSED, "note ClusterPolicy/a may"],
+    ),
+    "wrong type": ([policy(), policy(name="a", background="1")], [REFUSED, "note can't load"]),
+    "unknown version": (
+        [policy(), policy(name="a") | {"apiVersion": "kyverno.io/v9"}],
+        [REFUSED, "note can't load"],
+    ),
+    "unknown variable": (
+        [policy(), require({"spec": "{{ what }}"}, name="a")],
+        [REFUSED, "note can't load"],
+    ),
+    "invalid CEL": ([policy(name="a"), cel_policy("all(")], ["fails /a", "note can't load"]),
+    "invalid exception": ([policy(), exception({"future": 1})], ["note or a PolicyException"]),
+    "Gatekeeper": ([constraint()], ["note K8sDisallowedTags/tags may refuse this change"]),
+    "Gatekeeper warns": ([constraint(action="warn")], []),
+    "Gatekeeper for Services": ([constraint("Service")], []),
+    "Gatekeeper elsewhere": ([constraint(excludedNamespaces=["sh*"])], []),
+}
+
+
+@pytest.mark.parametrize("case", UPDATES)
+async def test_an_update_to_a_forbidden_tag(case: str) -> None:
+    cluster, expected = UPDATES[case]
+    await expect([*cluster, web()], [*cluster, web("1.0.1")], *expected)
+
+
+TEAM = {"metadata": {"labels": {"team": "shop"}}}
+LIMITS = {"spec": {"containers": [{"resources": {"limits": {"memory": "?*"}}}]}}
+CEL_PATCH = {"expression": 'Object{metadata: Object.metadata{labels: {"team": "shop"}}}'}
+CEL_MUTATION = make(
+    "policies.kyverno.io/v1/MutatingPolicy",
+    "defaults",
+    spec={
+        "matchConstraints": constrain(),
+        "mutations": [{"patchType": "ApplyConfiguration", "applyConfiguration": CEL_PATCH}],
+    },
+)
+CREATIONS: dict[str, tuple[Objects, KubeObject, list[str]]] = {
+    "compliant": ([policy(), cel_policy()], web(), []),
+    "kube-system": ([policy()], web("1.0.1", "kube-system"), []),
+    "Kyverno's namespace": ([policy()], web("1.0.1", "kyverno"), []),
+    "unfiltered": ([policy(), settings(resourceFilters="")], web("1.0.1", "kyverno"), [REFUSED]),
+    "repaired": ([require(TEAM), mutation(TEAM)], web(), []),
+    "repaired template": (
+        [require(TEAM), mutation({"spec": {"template": TEAM}}, match=select("Deployment"))],
+        web(),
+        [],
+    ),
+    "repaired by CEL": (
+        [cel_policy("'team' in object.metadata.labels"), CEL_MUTATION],
+        make("v1/Pod", "web", IN_SHOP, spec=web()["spec"]["template"]["spec"]),
+        [],
+    ),
+    "maybe repaired": (
+        [require(TEAM), mutation(TEAM, context=API_CALL)],
+        web(),
+        ["note ClusterPolicy/defaults may change the object first"],
+    ),
+    "repaired too late": ([require(TEAM), CEL_MUTATION], web(), ["note may change the object"]),
+    "unrelated mutation": ([policy(), mutation(TEAM, context=API_CALL)], web("1.0.1"), [REFUSED]),
+    "variable": ([require(TEAM)], web(labels={"team": "${TEAM}"}), ["note an unresolved value"]),
+    "unrelated variable": ([require(TEAM)], web("${TAG}"), ["fails violates"]),
+    "variable that may violate": ([policy()], web("${TAG}"), ["note reads an unresolved value"]),
+    "default": (
+        [require({"spec": {"containers": [{"livenessProbe": {"periodSeconds": ">0"}}]}})],
+        web(container={"livenessProbe": {"httpGet": {"port": 3000}}}),
+        [],
+    ),
+    "owned pods": (
+        [require({"metadata": {"ownerReferences": [{"kind": "?*"}]}}, metadata=NO_AUTOGEN)],
+        web(),
+        [],
+    ),
+    "LimitRange": (
+        [require(LIMITS, metadata=NO_AUTOGEN), make("v1/LimitRange", "all", IN_SHOP)],
+        web(),
+        ["note The cluster may set `resources`"],
+    ),
+    "Helm's label": (
+        [require({"metadata": {"labels": {"app.kubernetes.io/managed-by": "?*"}}}, "Deployment")],
+        web(),
+        ["note may set `managed-by`"],
+    ),
+    "custom resource": (
+        [require(TEAM, "Widget"), cel_policy(matchConstraints=constrain("widgets"))],
+        WIDGET,
+        ["fails Widget/blue violates", "note custom resources"],
+    ),
+}
+
+
+@pytest.mark.parametrize("case", CREATIONS)
+async def test_a_new_object(case: str) -> None:
+    cluster, new, expected = CREATIONS[case]
+    await expect(cluster, [*cluster, new], *expected)
+
+
+async def test_an_old_violation_matters_only_if_the_pods_are_replaced() -> None:
+    before = [require(TEAM), web()]
+    await expect(before, [require(TEAM), web("1.0.1")], "note the new pods may be rejected")
+    await expect(before, [require(TEAM), web(minReadySeconds=5)])
+
+
+TIGHTENED: dict[str, tuple[Objects, Objects]] = {
+    "new": ([], [policy()]),
+    "enforced": ([policy(validationFailureAction="Audit")], [policy()]),
+    "edited": ([cel_policy("true")], [cel_policy()]),
+    "exception removed": ([policy(), exception()], [policy()]),
+    "filter removed": ([policy(), settings(resourceFilters="[*,shop,*]")], [policy()]),
+    "namespace labeled": (
+        [policy(rule(match=IN_PRODUCTION)), shop_namespace()],
+        [policy(rule(match=IN_PRODUCTION)), shop_namespace(env="prod")],
+    ),
+}
+
+
+@pytest.mark.parametrize("case", TIGHTENED)
+async def test_a_tightened_policy_warns_about_existing_objects(case: str) -> None:
+    loose, tight = ([*cluster, web("1.0.1"), web(namespace="other")] for cluster in TIGHTENED[case])
+    await expect(loose, tight, "breaks Deployment/web now violates")
+    await expect(tight, loose)
+
+
+async def test_an_edited_policy_does_not_repeat_old_violations() -> None:
+    await expect([policy(), web("1.0.1")], [policy(background=True), web("1.0.1")])
+
+
+async def test_only_a_rule_for_deletions_refuses_one() -> None:
+    keep = policy(rule(match=select("Widget", operations=["DELETE"]), validate={"deny": {}}))
+    await expect([keep, WIDGET], [keep], "fails deleting Widget/blue violates")
+    await expect([keep], [keep, WIDGET])
+    await expect([policy(), web("1.0.1")], [policy()])
+
+
+@pytest.mark.parametrize("function", ["to_string", "base64_encode", "to_upper"])
+async def test_a_message_shows_values_only_if_the_object_has_no_secret(function: str) -> None:
+    message = f"Found {{{{ {function}(request.object.spec.containers[0].env[0].value) }}}}"
+    leaking = policy(rule(validate={"message": message, "deny": {}}))
+
+    async def evaluate_variable(name: str) -> str:
+        workload = web(container={"env": [{"name": name, "value": "kiwi-7391-lantern"}]})
+        (finding,) = await evaluate([leaking], [leaking, workload])
+        return finding
+
+    assert (await evaluate_variable("PASSWORD")).endswith(f"ClusterPolicy/tags: {message}")
+    assert "{{" not in await evaluate_variable("COLOR")
+
+
+@pytest.mark.parametrize("mechanism", ["namespace", "Landlock"])
+async def test_a_policy_cannot_reach_the_network(
+    mechanism: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if not (landlock.can_confine() if mechanism == "Landlock" else process.can_isolate_network()):
+        pytest.skip(f"this machine has no {mechanism}")
+    if mechanism == "Landlock":
+        monkeypatch.setattr(process, "_find_unshare_prefix", tuple)
+    monkeypatch.setattr(rules, "_EXPRESSION_NEEDS", {})  # as if the call were disguised
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        calling = cel_policy(f"http.Get('http://127.0.0.1:{listener.getsockname()[1]}') != null")
+        cluster = [policy(), calling]
+        await expect(cluster, [*cluster, web("1.0.1")], REFUSED, "note ends in an error")
+
+        listener.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+
+
+CONTAINER = {"livenessProbe": {"httpGet": {"port": 80}}, "resources": {"limits": {"cpu": 1}}}
+SPEC = web("latest", container=CONTAINER, selector={"matchLabels": {"app": "web"}})["spec"]
+JOB = {"template": web(pod={"restartPolicy": "Never"})["spec"]["template"]}
+DEFAULTED = {
+    "apps/v1/Deployment": SPEC,
+    "apps/v1/StatefulSet": SPEC,
+    "apps/v1/DaemonSet": SPEC,
+    "batch/v1/Job": JOB,
+    "batch/v1/CronJob": {"schedule": "@daily", "jobTemplate": {"spec": JOB}},
+    "v1/Pod": SPEC["template"]["spec"] | {"serviceAccount": "defaults"},
+    "v1/Service": {"ports": [{"port": 80}]},
+    "v1/PersistentVolumeClaim": {
+        "accessModes": ["ReadWriteOnce"],
+        "resources": {"requests": {"storage": "1"}},
+    },
+    "autoscaling/v2/HorizontalPodAutoscaler": {
+        "maxReplicas": 2,
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
+    },
+}
+
+
+@pytest.mark.parametrize("type_", DEFAULTED)
+def test_a_real_api_server_sets_the_same_defaults(kubernetes: Kubernetes, type_: str) -> None:
+    account = make("v1/ServiceAccount", "defaults")
+    kubernetes.http.post("/api/v1/namespaces/default/serviceaccounts", json=account)
+    manifest = make(type_, "defaults", spec=DEFAULTED[type_])
+    prefix = "/api/v1" if type_.startswith("v1") else f"/apis/{manifest['apiVersion']}"
+    url = f"{prefix}/namespaces/default/{manifest['kind'].lower()}s?dryRun=All"
+
+    real = kubernetes.http.post(url, json=manifest).raise_for_status().json()
+    ours = add_defaults(manifest)
+
+    assert ours != manifest
+    assert [
+        path for path in find_differences(ours, real) if get_at(ours, path) is not MISSING
+    ] == []

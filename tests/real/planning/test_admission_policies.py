@@ -1,0 +1,176 @@
+"""A plan finds the policies that other applications deploy, and rates an update by them."""
+
+import os
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from foretell.kubernetes.diff.identity import KubeObject
+from foretell.system.isolation import process
+from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.server import plan_in_both
+from tests.support.kubernetes.findings import join
+from tests.support.kubernetes.gitops import manifest
+from tests.support.kubernetes.policies import (
+    NO_BAD_TAG,
+    cel_policy,
+    constraint,
+    exception,
+    policy,
+    rule,
+    select,
+    settings,
+    shop_namespace,
+    web,
+)
+
+BUMP = {"web/all.yaml": join([web("1.0.1")])}
+TURNED_OFF = {"foretell.yaml": 'checks: {policy-not-evaluated: "off"}'}
+
+
+@pytest.fixture(autouse=True)
+def runs(
+    real_tool: Callable[[str], Path], api_server_tools: Path, monkeypatch: pytest.MonkeyPatch
+) -> list[object]:
+    """Turn on validation, and return a list that gets an entry for each run of the Kyverno CLI."""
+    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
+    monkeypatch.setenv("KUBEBUILDER_ASSETS", str(api_server_tools))
+    monkeypatch.setenv("PATH", str(real_tool("kyverno").parent), prepend=os.pathsep)
+    commands: list[object] = []
+
+    async def record(argv: Sequence[str], **options: Any) -> process.CompletedProcess:
+        if "apply" in argv:
+            commands.append(argv)
+        return await process.run(argv, **options)
+
+    monkeypatch.setattr("foretell.kubernetes.findings.policies.cli.run", record)
+    return commands
+
+
+def make_cluster(*objects: KubeObject | str) -> dict[str, str]:
+    """Return a Flux repository with `web`, and an application for each of these objects."""
+    files = {"web/all.yaml": join([web()])}
+    for index, value in enumerate(objects):
+        files[f"app{index}/all.yaml"] = value if isinstance(value, str) else join([value])
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    names = (path.partition("/")[0] for path in files)
+    deployers = (manifest("Kustomization", name, path=name, sourceRef=source) for name in names)
+    return files | {"clusters/prod/apps.yaml": "".join(deployers)}
+
+
+def make_unreachable_release(chart: str, **spec: Any) -> str:
+    source = {"kind": "HelmRepository", "name": "charts"}
+    reference = {"spec": {"chart": chart, "version": "3.7.1", "sourceRef": source}}
+    repository = manifest("HelmRepository", "charts", url="https://charts.invalid")
+    return repository + manifest("HelmRelease", "admission", chart=reference, **spec)
+
+
+def summarize(run: Run) -> list[str]:
+    findings = (item for item in run.findings if item["check"] not in ("restart", "not-checked"))
+    return [run.risk, *(f"{item['severity']} {item['check']}" for item in findings)]
+
+
+BLOCKED = ["blocked", "fails refused"]
+NOT_EVALUATED = ["review", "note policy-not-evaluated"]
+IN_PRODUCTION = policy(rule(match=select(namespaceSelector={"matchLabels": {"env": "prod"}})))
+RETAGGING = {"patchStrategicMerge": {"spec": {"containers": [{"name": "app", "image": "web:2"}]}}}
+CASES: dict[str, tuple[Sequence[KubeObject | str], list[str], int]] = {
+    "no policy": ([], ["routine"], 0),
+    "audited": ([policy(validationFailureAction="Audit")], ["routine"], 0),
+    "another kind": ([policy(rule(match=select("Service")))], ["routine"], 0),
+    "ClusterPolicy": ([policy()], BLOCKED, 1),
+    "ValidatingPolicy": ([cel_policy()], BLOCKED, 1),
+    "Gatekeeper": ([constraint()], NOT_EVALUATED, 0),
+    "exception": ([policy(), exception()], ["routine"], 1),
+    "mutation": (
+        [policy(), policy(rule(mutate=RETAGGING), name="retag", validationFailureAction="Audit")],
+        ["routine"],
+        1,
+    ),
+    "labels": ([IN_PRODUCTION, shop_namespace(env="prod")], BLOCKED, 1),
+    "filter": ([policy(), settings(resourceFilters="[*,*,web*]")], ["routine"], 0),
+    "unreachable policies": (
+        [
+            make_unreachable_release(
+                "kyverno-policies", values={"validationFailureAction": "Enforce"}
+            )
+        ],
+        NOT_EVALUATED,
+        0,
+    ),
+    "unreachable audits": ([make_unreachable_release("kyverno-policies")], ["routine"], 0),
+    "unreachable Kyverno": ([policy(), make_unreachable_release("kyverno")], BLOCKED, 1),
+    "its namespace": (
+        [policy(), make_unreachable_release("kyverno", targetNamespace="shop")],
+        ["routine"],
+        0,
+    ),
+    "its values": (
+        [
+            policy(),
+            make_unreachable_release(
+                "kyverno", values={"config": {"resourceFiltersIncludeNamespaces": ["sh*"]}}
+            ),
+        ],
+        ["routine"],
+        0,
+    ),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+async def test_an_image_update(shop: Shop, runs: list[object], case: str) -> None:
+    objects, expected, run_count = CASES[case]
+
+    run = await shop.plan(make_cluster(*objects), BUMP)
+
+    assert (summarize(run), len(runs)) == (expected, run_count)
+    assert run.findings == (await shop.plan_on_laptop("--all")).findings
+
+
+async def test_the_note_is_folded_and_appears_once(shop: Shop) -> None:
+    signed = policy(rule(verifyImages=[{"imageReferences": ["*"]}]))
+
+    run = await shop.plan(make_cluster(constraint(), signed), BUMP)
+
+    opening, _, about = run.comment.partition("About this plan")
+    assert ("Gatekeeper" in opening, about.count("Gatekeeper")) == (False, 1)
+    assert "a registry (policy-not-evaluated)" in about
+
+
+@pytest.mark.parametrize(("objects", "expected"), [([], ["routine"]), ([policy()], BLOCKED)])
+async def test_the_note_can_be_turned_off(
+    shop: Shop, objects: list[KubeObject], expected: list[str]
+) -> None:
+    run = await shop.plan(make_cluster(constraint(), *objects) | TURNED_OFF, BUMP)
+
+    assert summarize(run) == expected
+
+
+async def test_no_validate_skips_the_policies(shop: Shop, runs: list[object]) -> None:
+    run = await shop.plan(make_cluster(policy(), constraint()), BUMP, "--no-validate")
+
+    assert (summarize(run), runs) == (["routine"], [])
+    assert "policies weren't evaluated" in run.text
+
+
+async def test_a_tightened_policy_finds_the_other_applications(shop: Shop) -> None:
+    files = make_cluster(policy(validationFailureAction="Audit")) | BUMP
+
+    run = await shop.plan(files, {"app0/all.yaml": join([policy()])})
+
+    assert summarize(run) == ["review", "breaks refused"]
+
+
+async def test_a_server_refuses_the_same_and_stores_no_secret(shop: Shop, database: str) -> None:
+    message = "Found {{ request.object.spec.containers[0].env[0].value }}"
+    files = make_cluster(policy(rule(validate=NO_BAD_TAG | {"message": message})), constraint())
+    container = {"env": [{"name": "PASSWORD", "value": "kiwi-7391-lantern"}]}
+    old, new = ({"web/all.yaml": join([web(tag, container=container)])} for tag in ("1", "1.0.1"))
+
+    run = await plan_in_both(shop, database, shop.propose(files | old, new))
+
+    assert summarize(run) == [*BLOCKED, "note policy-not-evaluated"]
+    assert "kiwi" not in run.text
