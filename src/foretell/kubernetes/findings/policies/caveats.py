@@ -62,7 +62,6 @@ _LOGIC_KEYS = (
     "variables",
     "matchConditions",
 )
-_PATCH_KEYS = ("patchStrategicMerge", "patchesJson6902", "mutations", "location", "parameters")
 
 
 @dataclass(frozen=True)
@@ -238,8 +237,7 @@ def _list_defaulted_properties(crd: ClusterObject) -> Iterator[str]:
 def _list_written_words(mutation: AdmissionRule) -> set[str]:
     if mutation.verifies_images:  # it appends the digest to each image
         return {"@", "sha256", "digest", "containsDigest"}
-    sections = find_maps(mutation.logic)
-    return _list_words([section.get(key) for section in sections for key in _PATCH_KEYS])
+    return _list_words(mutation.patches)
 
 
 def _list_words(value: object) -> set[str]:

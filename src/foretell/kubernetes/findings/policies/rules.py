@@ -55,6 +55,7 @@ _EXPRESSION_NEEDS = {
     re.compile(r"\btime[_.](?:now|since)"): "a rule depends on the time of the deployment",
     re.compile(r"\$\{[A-Za-z_]"): "a rule has an unresolved variable",
 }
+_PATCH_KEYS = ("patchStrategicMerge", "patchesJson6902", "mutations", "location", "parameters")
 _MESSAGE_KEYS = frozenset({"message", "messageExpression", "auditAnnotations"})
 
 
@@ -110,6 +111,11 @@ class AdmissionRule:
     def text(self) -> str:
         """The expressions and other strings in `logic`."""
         return "\n".join(find_strings(self.logic))
+
+    @property
+    def patches(self) -> list[object]:
+        """The parts of a mutation that describe the fields which it writes."""
+        return [part[key] for part in find_maps(self.body) for key in _PATCH_KEYS if key in part]
 
     @property
     def distinguishes_updates(self) -> bool:
