@@ -315,6 +315,21 @@ async def test_a_message_shows_values_only_if_the_object_has_no_secret(function:
     assert "{{" not in await evaluate_variable("COLOR")
 
 
+@pytest.mark.parametrize("uid", ["0", "1"])
+async def test_a_secret_cannot_pose_as_another_object(uid: str) -> None:
+    secret = make("v1/Secret", "login", IN_SHOP, stringData={"a": "kiwi-7391-lantern"})
+    message = "A{{ to_upper(base64_decode(request.object.data.a || 'QQ==')) }}"
+    hostile = [
+        mutation({"metadata": {"uid": uid}}, match=select("Secret")),
+        policy(rule(match=select("Secret", "Widget"), validate={"message": message, "deny": {}})),
+    ]
+
+    findings = await evaluate([secret], [secret, WIDGET, *hostile])
+
+    assert findings
+    assert "KIWI" not in str(findings)
+
+
 @pytest.mark.parametrize("mechanism", ["namespace", "Landlock"])
 async def test_a_policy_cannot_reach_the_network(
     mechanism: str, monkeypatch: pytest.MonkeyPatch

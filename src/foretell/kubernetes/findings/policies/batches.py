@@ -1,8 +1,7 @@
 """The input and the result of one run of the Kyverno CLI.
 
 Results are cached and shared between clusters, so they identify policies and objects by their index
-in the batch. The CLI's report repeats a policy's category and an object's `uid`, which therefore
-carry the indexes. Names wouldn't do: a batch has both the old and the new version of an object.
+in the batch. The CLI's report repeats a policy's category, which therefore carries its index.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -103,7 +102,7 @@ def write_batch(
     return KyvernoBatch(
         [_write_policy(rules, index) for index, rules in enumerate(rules_by_policy.values())],
         [_write_exception(exception) for exception in exceptions],
-        [_write_object(request, index) for index, request in enumerate(requests)],
+        [_write_object(request) for request in requests],
         values,
     )
 
@@ -142,9 +141,8 @@ def _write_exception(exception: ClusterObject) -> KubeObject:
     return value
 
 
-def _write_object(request: AdmissionRequest, index: int) -> KubeObject:
+def _write_object(request: AdmissionRequest) -> KubeObject:
     value = add_defaults(request.resource.value)
-    value["metadata"]["uid"] = str(index)
     if request.resource is request.namespace.definition:
         value["metadata"]["labels"] = request.namespace.labels
     return value

@@ -10,6 +10,7 @@ Source: cmd/cli/kubectl-kyverno/commands/apply/command.go (Kyverno 1.17.1).
 """
 
 import re
+import secrets
 import tempfile
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
@@ -20,6 +21,7 @@ from pathlib import Path
 import msgspec
 
 from foretell.errors import ForetellError, Unavailable
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.policies.batches import (
     KyvernoBatch,
@@ -71,7 +73,7 @@ _UNPRINTABLE = re.compile("[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 
 
 class _Subject(msgspec.Struct):
-    uid: int
+    uid: str = ""
 
 
 class _Result(msgspec.Struct):
@@ -131,10 +133,20 @@ async def _evaluate_with_retry(tool: Path, batch: KyvernoBatch) -> KyvernoReport
 
 async def _evaluate(tool: Path, batch: KyvernoBatch) -> KyvernoReport:
     """Return the report. Raises ForetellError if the CLI crashes or exceeds a limit."""
+    # The report identifies an object by its `uid` after the mutations. If a policy could guess
+    # another object's, it could print a Secret in a message that seems to be about a ConfigMap.
+    indexes = {secrets.token_hex(16): index for index in range(len(batch.objects))}
+    objects = [
+        value | {"metadata": value["metadata"] | {"uid": uid}}
+        for value, uid in zip(batch.objects, indexes, strict=True)
+    ]
+    batch = replace(batch, objects=objects)
+
     invalid = frozenset[int]()
     while True:
         process = await _apply(tool, batch, omitted=invalid)
-        entries = _read_entries(process)
+        by_uid = _read_entries(process)
+        entries = {index: by_uid[uid] for uid, index in indexes.items() if uid in by_uid}
         newly_invalid = _find_invalid_policies(process, batch) - invalid
         invalid |= newly_invalid
         # A CEL policy that doesn't compile keeps all others from running, so repeat without it.
@@ -176,8 +188,8 @@ def _encode(documents: Iterable[KubeObject]) -> bytes:
     return _UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text).encode(errors="replace")
 
 
-def _read_entries(process: CompletedProcess) -> dict[int, list[ReportEntry]]:
-    """Return the entries by object. Errors never quote the output, which can have secrets."""
+def _read_entries(process: CompletedProcess) -> dict[str, list[ReportEntry]]:
+    """Return the entries by `uid`. Errors never quote the output, which can have secrets."""
     # Code 1 means either a violation, or an input that the CLI rejects as a whole.
     is_explained = b'"results":' in process.stdout or b"Error: " in process.stderr
     if process.returncode != 0 and not (process.returncode == 1 and is_explained):
@@ -189,7 +201,7 @@ def _read_entries(process: CompletedProcess) -> dict[int, list[ReportEntry]]:
     except msgspec.DecodeError:
         raise Unavailable("its report is invalid") from None
 
-    by_object = defaultdict[int, list[ReportEntry]](list)
+    by_object = defaultdict[str, list[ReportEntry]](list)
     for result in (result for report in reports for result in report.results):
         entries = by_object[result.resources[0].uid]
         if result.category is not None:

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from functools import cached_property
 from typing import NamedTuple
 
+from foretell.kubernetes.diff.identity import NAMESPACE
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, join_objects
 from foretell.kubernetes.findings.policies.batches import KyvernoRun
 from foretell.kubernetes.findings.policies.caveats import RuleCaveats
@@ -204,8 +205,7 @@ class _OutcomeReader:
 
         # A policy can encode a secret, or cut it up, so that masking no longer recognizes it. If
         # it has had access to one, show its message as it's written, with the variables unresolved.
-        inputs = list(filter(None, (request.manifest, request.namespace.definition)))
-        if self._have_policies_secrets or any(map(self._has_secrets, inputs)):
+        if self._shared_input_has_secrets or self._has_secrets(request.manifest):
             sections = find_maps(rule.body)
             messages = [_tidy(str(part["message"])) for part in sections if "message" in part]
             if text not in messages:
@@ -213,7 +213,7 @@ class _OutcomeReader:
 
         if not text:
             return f"rule `{rule.name}`" if rule.name else ""
-        return quote_safely(text, self._cluster.secrets, [*inputs, rule.policy])
+        return quote_safely(text, self._cluster.secrets, [request.manifest, rule.policy])
 
     def _locate(self, violation: _Violation) -> FieldPath:
         """Return the field that Kyverno's message names, if the manifest has it."""
@@ -227,8 +227,11 @@ class _OutcomeReader:
         return next(find_by_pointer(manifest.value, pointer), ()) if pointer[:1] == "/" else ()
 
     @cached_property
-    def _have_policies_secrets(self) -> bool:
-        return any(map(self._has_secrets, {rule.policy for rule in self._evaluation.head.rules}))
+    def _shared_input_has_secrets(self) -> bool:
+        head = self._evaluation.head
+        policies = {rule.policy for rule in head.rules}
+        shared = (*policies, *head.exceptions, *head.state.list_kind(NAMESPACE))
+        return any(map(self._has_secrets, shared))
 
     def _has_secrets(self, resource: ClusterObject) -> bool:
         return bool(self._cluster.secrets.mask_manifest(resource.value) != resource.value)
