@@ -227,6 +227,11 @@ CREATIONS: dict[str, tuple[Objects, KubeObject, list[str]]] = {
     ),
     "repaired too late": ([require(TEAM), CEL_MUTATION], web(), ["note may change the object"]),
     "unrelated mutation": ([policy(), mutation(TEAM, context=API_CALL)], web("1.0.1"), [REFUSED]),
+    "text like a log": (
+        [policy(), mutation(TEAM)],
+        web("1.0.1", container={"args": ["skipping invalid YAML"]}),
+        [REFUSED],
+    ),
     "variable": ([require(TEAM)], web(labels={"team": "${TEAM}"}), ["note an unresolved value"]),
     "unrelated variable": ([require(TEAM)], web("${TAG}"), ["fails violates"]),
     "variable that may violate": ([policy()], web("${TAG}"), ["note reads an unresolved value"]),

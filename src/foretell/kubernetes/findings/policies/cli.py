@@ -64,10 +64,13 @@ _PROBE = make_object(
 )
 _REPORT = re.compile(rb'(?m)^(?:Mutation has been applied successfully\.)?(\{".*+)')
 """Captures a report among the mutated objects, which are printed as YAML."""
-_LOAD_ERROR = re.compile(
-    r"skipping invalid YAML|Non-fatal parsing error|failed to compile policy|^\d++\. "
+_COLOR = re.compile(r"\x1b\[\d++m")
+_LOGGED_ERROR = re.compile(
+    r"(?m)^\S++ \S++ \S++ > "  # the time, the level and the source file
+    r"((?:skipping invalid YAML|Non-fatal parsing error"
+    r"|failed to apply policies on resource \S*+ \(failed to compile policy).*+)"
 )
-"""Matches a line about an invalid policy. Standard output has them in a numbered list."""
+_SKIPPED_POLICY = re.compile(r"(?m)^\d++\. \S++$")
 _UNPRINTABLE = re.compile("[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 """The characters that JSON allows in a string, and YAML only as an escape sequence."""
 
@@ -212,8 +215,10 @@ def _read_entries(process: CompletedProcess) -> dict[str, list[ReportEntry]]:
 def _find_invalid_policies(process: CompletedProcess, batch: KyvernoBatch) -> set[int]:
     """Return the policies that the CLI's errors name. An error that names none counts for all."""
     invalid = set()
-    output = b"\n".join((process.stdout, process.stderr)).decode(errors="replace")
-    for line in filter(_LOAD_ERROR.search, output.split("\n")):
+    log = _COLOR.sub("", process.stderr.decode(errors="replace"))
+    output = process.stdout.decode(errors="replace")
+    # Both also quote the objects, so the patterns must not match in the middle of a line.
+    for line in {*_LOGGED_ERROR.findall(log), *_SKIPPED_POLICY.findall(output)}:
         named = {
             index
             for index, policy in enumerate(batch.policies)
@@ -224,6 +229,18 @@ def _find_invalid_policies(process: CompletedProcess, batch: KyvernoBatch) -> se
 
 
 def _names_policy(line: str, policy: KubeObject) -> bool:
+    r"""Return whether an error is about a policy.
+
+    >>> errors = [
+    ...     "1. tags",
+    ...     r"(ClusterPolicy.kyverno.io \"tags\" is invalid: spec.background: Invalid value)",
+    ...     "failed to compile policy tags (Syntax error)",
+    ...     "(failed to locate OpenAPI spec for GV: kyverno.io/v9)",
+    ... ]
+    >>> policy = make_object("kyverno.io/v9", "ClusterPolicy", "tags")
+    >>> all(_names_policy(line, policy) for line in errors)
+    True
+    """
     name = policy["metadata"]["name"]
     forms = (f". {name}\n", f'"{name}\\" is invalid', f"policy {name} (")
     return any(form in f"{line}\n" for form in (*forms, f"GV: {policy['apiVersion']})"))
