@@ -11,14 +11,16 @@ import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterInput
-from foretell.kubernetes.findings.policies import cli, rules
+from foretell.kubernetes.findings.collect import _evaluate_policies
+from foretell.kubernetes.findings.policies import rules
 from foretell.kubernetes.findings.policies.defaults import add_defaults
 from foretell.kubernetes.findings.policies.evaluation import PolicyEvaluation
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check
+from foretell.system.api_server import ApiServers
 from foretell.system.isolation import landlock, process
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.system.settings import Settings
 from foretell.system.toolchain import Toolchain
 from foretell.text.nested import MISSING, find_differences, get_at
@@ -58,8 +60,9 @@ def kyverno(real_tool: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch) -
 async def evaluate(before: Objects, after: Objects) -> list[str]:
     """Return the severity and the message of each finding."""
     cluster = ClusterInput([compare_application(before, after)])
-    batches = list(PolicyEvaluation(Transition(cluster)).write_batches())
-    run = await cli.run_kyverno(batches, Toolchain(Settings(download_tools=False)), MemoryCache())
+    batches = PolicyEvaluation(Transition(cluster)).write_batches()
+    servers = ApiServers(Toolchain(Settings(download_tools=False)))
+    run = await _evaluate_policies(cluster, batches, ThreadIsolation(), servers)
     findings = run_checks(cluster, kyverno=run).get("", ())
     return [f"{item.severity} {item.message}" for item in findings if item.check in CHECKS]
 
@@ -297,6 +300,19 @@ async def test_a_tightened_policy_warns_about_existing_objects(case: str) -> Non
 
 async def test_an_edited_policy_does_not_repeat_old_violations() -> None:
     await expect([policy(), web("1.0.1")], [policy(background=True), web("1.0.1")])
+
+
+@pytest.mark.parametrize(("cel_count", "sizes"), [(0, [100]), (10, [51, 49])])
+def test_many_cel_policies_make_the_batches_smaller(cel_count: int, sizes: list[int]) -> None:
+    policies = [cel_policy() | {"metadata": {"name": f"p{index}"}} for index in range(cel_count)]
+
+    def make_cluster(tag: str) -> Objects:
+        return [policy(), *policies, *(web(tag, f"shop-{index}") for index in range(50))]
+
+    cluster = ClusterInput([compare_application(make_cluster("1"), make_cluster("2"))])
+    batches = PolicyEvaluation(Transition(cluster)).write_batches()
+
+    assert [len(batch.objects) for batch in batches] == sizes
 
 
 async def test_only_a_rule_for_deletions_refuses_one() -> None:

@@ -80,8 +80,8 @@ CASES: dict[str, tuple[Sequence[KubeObject | str], list[str], int]] = {
     "no policy": ([], ["routine"], 0),
     "audited": ([policy(validationFailureAction="Audit")], ["routine"], 0),
     "another kind": ([policy(rule(match=select("Service")))], ["routine"], 0),
-    "ClusterPolicy": ([policy()], BLOCKED, 1),
-    "ValidatingPolicy": ([cel_policy()], BLOCKED, 1),
+    "ClusterPolicy": ([policy()], BLOCKED, 2),
+    "ValidatingPolicy": ([cel_policy()], BLOCKED, 2),
     "Gatekeeper": ([constraint()], NOT_EVALUATED, 0),
     "exception": ([policy(), exception()], ["routine"], 1),
     "mutation": (
@@ -89,7 +89,7 @@ CASES: dict[str, tuple[Sequence[KubeObject | str], list[str], int]] = {
         ["routine"],
         1,
     ),
-    "labels": ([IN_PRODUCTION, shop_namespace(env="prod")], BLOCKED, 1),
+    "labels": ([IN_PRODUCTION, shop_namespace(env="prod")], BLOCKED, 2),
     "filter": ([policy(), settings(resourceFilters="[*,*,web*]")], ["routine"], 0),
     "unreachable policies": (
         [
@@ -101,7 +101,7 @@ CASES: dict[str, tuple[Sequence[KubeObject | str], list[str], int]] = {
         0,
     ),
     "unreachable audits": ([make_unreachable_release("kyverno-policies")], ["routine"], 0),
-    "unreachable Kyverno": ([policy(), make_unreachable_release("kyverno")], BLOCKED, 1),
+    "unreachable Kyverno": ([policy(), make_unreachable_release("kyverno")], BLOCKED, 2),
     "its namespace": (
         [policy(), make_unreachable_release("kyverno", targetNamespace="shop")],
         ["routine"],

@@ -16,7 +16,7 @@ from foretell.errors import InvalidRequest, Unavailable
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.policies.batches import KyvernoBatch, KyvernoRun
-from foretell.kubernetes.findings.policies.evaluation import PolicyEvaluation
+from foretell.kubernetes.findings.policies.evaluation import PolicyEvaluation, plan_baseline_batches
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import list_candidates
@@ -88,7 +88,7 @@ async def collect_findings(
     if isinstance(work, Review):
         return work
 
-    kyverno = await _evaluate_policies(work.batches, servers)
+    kyverno = await _evaluate_policies(cluster, work.batches, isolation, servers)
     if isinstance(work.validation, Validation):
         return await _review(cluster, work.validation, kyverno, isolation)
 
@@ -109,7 +109,7 @@ def _check_or_plan_work(cluster: ClusterInput, *, has_catalog: bool) -> Review |
     """
     transition = Transition(cluster)
     validation = _plan_validation(transition, has_catalog=has_catalog)
-    batches = list(PolicyEvaluation(transition).write_batches())
+    batches = PolicyEvaluation(transition).write_batches()
     if batches or isinstance(validation, DryRun):
         return _ToolWork(validation, batches)
     return Review(run_checks(cluster, validation, KyvernoRun()))
@@ -128,14 +128,25 @@ def _plan_validation(cluster: Transition, *, has_catalog: bool) -> DryRun | Vali
     return _NOTHING_SENT
 
 
-async def _evaluate_policies(batches: Sequence[KyvernoBatch], servers: ApiServers) -> KyvernoRun:
+async def _evaluate_policies(
+    cluster: ClusterInput,
+    batches: Sequence[KyvernoBatch],
+    isolation: Isolation,
+    servers: ApiServers,
+) -> KyvernoRun:
+    """Run the Kyverno CLI. After a violation, also try the current objects, to see if it's new."""
     if not batches:
         return KyvernoRun()
 
     from foretell.kubernetes.findings.policies.cli import run_kyverno  # few plans need it
 
     with explain_tools("to evaluate the cluster's Kyverno policies"):
-        return await run_kyverno(batches, servers.toolchain, servers.results)
+        run = await run_kyverno(batches, servers.toolchain, servers.results)
+        if not run.has_failures:
+            return run
+        batches = await isolation.run(plan_baseline_batches, cluster, run)
+        baseline = await run_kyverno(batches, servers.toolchain, servers.results)
+    return baseline if baseline.problem else replace(run, baseline_reports=baseline.reports)
 
 
 async def _add_catalog(

@@ -71,13 +71,20 @@ class KyvernoRun(Frozen):
     """The outcome of all batches of a change.
 
     Attributes:
-        reports: One for each batch, or none if there is a `problem`.
+        reports: One for each batch of the first round, or none if there is a `problem`.
+        baseline_reports: Those of the second round, which only a violation needs.
         has_crashed: The `problem` arose after the CLI started, so a manifest may be the cause.
     """
 
     reports: Sequence[KyvernoReport] = ()
+    baseline_reports: Sequence[KyvernoReport] = ()
     problem: str | None = None
     has_crashed: bool = False
+
+    @property
+    def has_failures(self) -> bool:
+        by_object = (entries for report in self.reports for entries in report.entries.values())
+        return any(entry.result == "fail" for entries in by_object for entry in entries)
 
 
 def write_batch(

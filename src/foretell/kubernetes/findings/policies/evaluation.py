@@ -6,19 +6,21 @@ Up to three evaluations of an object show who is to blame for a violation:
     old object, head policies   If there is none here, the object's change has caused it.
     old object, base policies   If there is none here, the policy's change has caused it.
 
-The first two share a run of the CLI. The last is only needed if the policies change, and the
-unchanged objects are then evaluated too.
+The first round of batches has only the new objects, and the unchanged ones if the policies change.
+The other two evaluations follow in a second round, for the objects that have a violation.
 """
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum, auto
 from functools import cached_property
+from itertools import chain
 from operator import attrgetter
 from typing import NamedTuple
 
 from foretell.kubernetes.diff.identity import NAMESPACE, Identity
 from foretell.kubernetes.findings.cluster import (
+    ClusterInput,
     ClusterObject,
     ClusterState,
     KyvernoChart,
@@ -53,8 +55,9 @@ from foretell.kubernetes.findings.validation.candidates import is_helm_test, lis
 from foretell.text.nested import get_maps
 from foretell.text.patterns import matches_glob
 
-_BATCH_SIZE = 200
-"""The requests in one run. More could exceed its limits, in a cluster with many policies."""
+_MAX_REQUESTS = 200
+_MAX_COMPILATIONS = 500
+"""These keep a run far below its time limit. The CLI compiles each CEL policy for each request."""
 
 Matches = Mapping[AdmissionRequest, Sequence[AdmissionRule]]
 """The requests that one object causes, each with the rules that may apply to it."""
@@ -121,18 +124,17 @@ class PolicySubject(NamedTuple):
     """An object that a rule may refuse.
 
     Attributes:
-        new: The requests of its deployment, under the head's policies.
-        old: Those of its current version. For an unchanged object, this is `new` itself.
-        baseline: Those of its current version under the base's policies, which may be `old` itself.
+        new: The requests that deploy the object, under the head's policies.
+        old: The requests that would create the current version, under the head's policies. Kyverno
+            recognizes an existing violation in the same way.
+        baseline: The same as `old`, under the base's policies.
+        is_changed: False if only the policies that apply to it change.
     """
 
     new: Matches
     old: Matches
     baseline: Matches
-
-    @property
-    def is_changed(self) -> bool:
-        return self.new is not self.old
+    is_changed: bool = True
 
 
 class RuleStatus(Enum):
@@ -170,6 +172,11 @@ class _Group(NamedTuple):
                 by_policy[rule.policy].append(rule)
         return by_policy
 
+    def write(self) -> KyvernoBatch:
+        rules = self.group_rules()
+        exceptions = chain.from_iterable(map(self.policies.find_exceptions, rules))
+        return write_batch(rules, dict.fromkeys(exceptions), list(self.matches), self.operation)
+
 
 class PolicyEvaluation:
     """The subjects of a change, and their batches. Equal changes give them in the same order."""
@@ -181,28 +188,27 @@ class PolicyEvaluation:
         self.changed_policies = self.head.find_changed(self.base)
         self.subjects = [subject for subject in self._list_subjects() if subject.new]
 
-    def write_batches(self) -> Iterator[KyvernoBatch]:
-        """Yield the input of each run of the CLI."""
-        for group in self._list_groups():
-            rules = group.group_rules()
-            find_exceptions = group.policies.find_exceptions
-            exceptions = dict.fromkeys(
-                found for policy in rules for found in find_exceptions(policy)
-            )
-            yield write_batch(rules, exceptions, list(group.matches), group.operation)
+    def write_batches(self) -> list[KyvernoBatch]:
+        """Return the first round."""
+        return [group.write() for group in self._first_round]
+
+    def write_baseline_batches(self, reports: Sequence[KyvernoReport]) -> list[KyvernoBatch]:
+        """Return the second round, given the reports of the first."""
+        outcomes = _read_reports(self._first_round, reports)
+        return [group.write() for group in self._plan_second_round(outcomes)]
 
     def read_outcomes(self, run: KyvernoRun) -> Outcomes:
-        """Return an outcome for each request of each subject, and each of its rules."""
+        """Return the outcomes of both rounds. Each validation of each `new` request has one."""
         outcomes = {}
-        for matches in (matches for subject in self.subjects for matches in subject):
-            for request, rules in matches.items():
+        for subject in self.subjects:
+            for request, rules in subject.new.items():
                 for rule in rules:
-                    reason = rule.find_skip_reason(request) or run.problem or ""
-                    outcomes[request, rule] = AdmissionOutcome(RuleStatus.NOT_EVALUATED, reason)
+                    if reason := rule.find_skip_reason(request) or run.problem:
+                        outcomes[request, rule] = AdmissionOutcome(RuleStatus.NOT_EVALUATED, reason)
 
         if not run.problem:
-            for group, report in zip(self._list_groups(), run.reports, strict=True):
-                outcomes.update(_read_report(group, report))
+            outcomes.update(_read_reports(self._first_round, run.reports))
+            outcomes.update(_read_reports(self._plan_second_round(outcomes), run.baseline_reports))
         return outcomes
 
     def _list_subjects(self) -> Iterator[PolicySubject]:
@@ -211,9 +217,9 @@ class PolicyEvaluation:
 
         for candidate in list_changed(cluster):
             operation = AdmissionOperation("UPDATE" if candidate.is_update else "CREATE")
-            old = baseline = self.head.match(candidate.old, operation)
+            old = baseline = self.head.match(candidate.old, AdmissionOperation.CREATE)
             if self.changed_policies or candidate.new.identity.namespace in relabeled:
-                baseline = self.base.match(candidate.old, operation)
+                baseline = self.base.match(candidate.old, AdmissionOperation.CREATE)
             yield PolicySubject(self.head.match(candidate.new, operation), old, baseline)
 
         for removed in cluster.removed:
@@ -229,7 +235,7 @@ class PolicyEvaluation:
             if not is_relabeled:
                 head = self._keep_changed_rules(head)
                 base = self._keep_changed_rules(base)
-            yield PolicySubject(head, head, base)
+            yield PolicySubject(head, head, base, is_changed=False)
 
     def _keep_changed_rules(self, matches: Matches) -> Matches:
         def is_needed(rule: AdmissionRule) -> bool:
@@ -237,15 +243,25 @@ class PolicyEvaluation:
 
         return {request: list(filter(is_needed, rules)) for request, rules in matches.items()}
 
-    def _list_groups(self) -> Iterator[_Group]:
-        head: dict[AdmissionRequest, Sequence[AdmissionRule]] = {}
-        base: dict[AdmissionRequest, Sequence[AdmissionRule]] = {}
-        for subject in self.subjects:
-            head |= {**subject.new, **subject.old}
-            if subject.baseline is not subject.old:
-                base.update(subject.baseline)
-        yield from _group_requests(self.head, head)
-        yield from _group_requests(self.base, base)
+    @cached_property
+    def _first_round(self) -> list[_Group]:
+        return list(_group_requests(self.head, [subject.new for subject in self.subjects]))
+
+    def _plan_second_round(self, outcomes: Outcomes) -> list[_Group]:
+        violating = {
+            request
+            for (request, _), outcome in outcomes.items()
+            if outcome.status is RuleStatus.VIOLATED
+        }
+        subjects = [subject for subject in self.subjects if not violating.isdisjoint(subject.new)]
+        old = [subject.old for subject in subjects if subject.is_changed]
+        baselines = [subject.baseline for subject in subjects if subject.baseline != subject.old]
+        return [*_group_requests(self.head, old), *_group_requests(self.base, baselines)]
+
+
+def plan_baseline_batches(cluster: ClusterInput, run: KyvernoRun) -> list[KyvernoBatch]:
+    """Return the batches that show whether the violations in `run` are new."""
+    return PolicyEvaluation(Transition(cluster)).write_baseline_batches(run.reports)
 
 
 def list_policy_lookup_keys(base: ClusterState, head: ClusterState) -> set[LookupKey]:
@@ -295,16 +311,16 @@ def _read_metadata(namespace: ClusterObject | None) -> object:
     return namespace and (namespace.selectable_labels, namespace.annotations)
 
 
-def _group_requests(policies: ClusterPolicies, matches: Matches) -> Iterator[_Group]:
+def _group_requests(policies: ClusterPolicies, objects: Sequence[Matches]) -> Iterator[_Group]:
     """Divide the requests among as few runs as possible. A run has only one operation."""
     evaluable = {}
-    for request, all_rules in matches.items():
+    for request, all_rules in (entry for matches in objects for entry in matches.items()):
         rules = [rule for rule in all_rules if not rule.find_skip_reason(request)]
         if not all(rule.mutates for rule in rules):
             evaluable[request] = rules
 
     used_rules = {rule for rules in evaluable.values() for rule in rules}
-    has_cel = any(rule.dialect is PolicyDialect.CEL for rule in used_rules)
+    cel_count = sum(rule.dialect is PolicyDialect.CEL for rule in used_rules)
     distinguishes_updates = any(rule.distinguishes_updates for rule in used_rules) or any(
         "operation" in str(exception.value.get("spec")) for exception in policies.exceptions
     )
@@ -315,12 +331,18 @@ def _group_requests(policies: ClusterPolicies, matches: Matches) -> Iterator[_Gr
         if operation is AdmissionOperation.UPDATE and not distinguishes_updates:
             operation = AdmissionOperation.CREATE
         # With any CEL policy in a run, the CLI gives up on custom resources.
-        groups[operation, has_cel and request.is_for_custom_kind].append(request)
+        groups[operation, cel_count > 0 and request.is_for_custom_kind].append(request)
 
+    size = min(_MAX_REQUESTS, 1 + _MAX_COMPILATIONS // max(cel_count, 1))
     for (operation, _), requests in groups.items():
-        for start in range(0, len(requests), _BATCH_SIZE):
-            batch = requests[start : start + _BATCH_SIZE]
+        for start in range(0, len(requests), size):
+            batch = requests[start : start + size]
             yield _Group(policies, operation, {request: evaluable[request] for request in batch})
+
+
+def _read_reports(groups: Sequence[_Group], reports: Sequence[KyvernoReport]) -> Outcomes:
+    parts = (_read_report(group, report) for group, report in zip(groups, reports, strict=True))
+    return {key: outcome for part in parts for key, outcome in part.items()}
 
 
 def _read_report(group: _Group, report: KyvernoReport) -> Outcomes:

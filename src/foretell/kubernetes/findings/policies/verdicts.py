@@ -51,7 +51,7 @@ def list_policy_verdicts(cluster: Transition, run: KyvernoRun) -> Iterator[RawFi
         image: web:latest    # a ClusterPolicy with `failureAction: Enforce` forbids that tag
 
     Args:
-        run: The outcome of the batches from `PolicyEvaluation.write_batches`.
+        run: The outcome of the batches of a `PolicyEvaluation` of the same change.
     """
     if run.has_crashed:
         # This blocks, because a manifest that crashes the CLI would otherwise pass.
@@ -151,12 +151,13 @@ class _OutcomeReader:
 
     def _is_in(self, matches: Matches, violation: _Violation) -> bool:
         """Return whether another evaluation of the object has found the same violation."""
-        return any(
-            self._outcomes[request, rule].status is RuleStatus.VIOLATED
+        outcomes = (
+            self._outcomes.get((request, rule))
             for request, rule in _list_validations(matches)
             if (rule.policy, rule.name) == (violation.rule.policy, violation.rule.name)
             and request.is_for_pods == violation.request.is_for_pods
         )
+        return any(outcome and outcome.status is RuleStatus.VIOLATED for outcome in outcomes)
 
     def _is_checked_again(self, violation: _Violation) -> bool:
         """Return whether Kyverno refuses a change that merely keeps an existing violation."""
