@@ -162,6 +162,24 @@ UPDATES: dict[str, tuple[Objects, list[str]]] = {
         ["note configuration may exempt it"],
     ),
     "maybe excluded": ([policy(), exclude("request.name == 'a'")], ["note may exempt it"]),
+    "webhook conditions": (
+        [policy(webhookConfiguration={"matchConditions": [{"name": "a", "expression": "true"}]})],
+        ["note `matchConditions` may exempt it"],
+    ),
+    "v2beta1": ([policy() | {"apiVersion": "kyverno.io/v2beta1"}], [REFUSED]),
+    "sibling without autogen": (
+        [policy(rule(), rule("b", match=select("Service", names=["b"])))],
+        ["fails the pods of"],
+    ),
+    "error in a CEL rule": (
+        [policy(rule(validate={"cel": {"expressions": [{"expression": "object.no == 1"}]}}))],
+        ["note ends in an error"],
+    ),
+    "request's name": ([require({"metadata": {"name": "{{ request.name }}"}})], ["note request"]),
+    "freeze": (
+        [policy(rule(match=select("Deployment", operations=["UPDATE"]), validate={"deny": {}}))],
+        ["fails violates"],
+    ),
     "API call": ([policy(rule(context=API_CALL))], ["note needs the cluster"]),
     "one rule of two": ([policy(rule("a", context=API_CALL), rule())], [REFUSED, "note cluster"]),
     "user": ([policy(rule(exclude=FOR_ADMINS))], ["note needs the requesting user"]),
@@ -235,6 +253,11 @@ CREATIONS: dict[str, tuple[Objects, KubeObject, list[str]]] = {
         web("1.0.1", container={"args": ["skipping invalid YAML"]}),
         [REFUSED],
     ),
+    "cluster-scoped": (
+        [policy(rule(match=select("ClusterRole"), exclude=select("*", namespaces=["default"])))],
+        make("rbac.authorization.k8s.io/v1/ClusterRole", "reader"),
+        ["note cluster-scoped"],
+    ),
     "variable": ([require(TEAM)], web(labels={"team": "${TEAM}"}), ["note an unresolved value"]),
     "unrelated variable": ([require(TEAM)], web("${TAG}"), ["fails violates"]),
     "variable that may violate": ([policy()], web("${TAG}"), ["note reads an unresolved value"]),
@@ -276,6 +299,7 @@ async def test_an_old_violation_matters_only_if_the_pods_are_replaced() -> None:
     before = [require(TEAM), web()]
     await expect(before, [require(TEAM), web("1.0.1")], "note the new pods may be rejected")
     await expect(before, [require(TEAM), web(minReadySeconds=5)])
+    await expect(before, [require(TEAM), web(replicas=2)], "note the new pods may be rejected")
 
 
 TIGHTENED: dict[str, tuple[Objects, Objects]] = {
@@ -315,7 +339,12 @@ def test_many_cel_policies_make_the_batches_smaller(cel_count: int, sizes: list[
     assert [len(batch.objects) for batch in batches] == sizes
 
 
-async def test_only_a_rule_for_deletions_refuses_one() -> None:
+async def test_an_unconditional_denial_includes_deletions() -> None:
+    frozen = policy(rule(match=select("Widget"), validate={"deny": {}}))
+    await expect([frozen, WIDGET], [frozen], "fails deleting Widget/blue")
+
+
+async def test_a_rule_for_deletions_refuses_only_those() -> None:
     keep = policy(rule(match=select("Widget", operations=["DELETE"]), validate={"deny": {}}))
     await expect([keep, WIDGET], [keep], "fails deleting Widget/blue violates")
     await expect([keep], [keep, WIDGET])

@@ -18,10 +18,16 @@ from foretell.kubernetes.findings.policies.requests import (
 )
 from foretell.kubernetes.findings.policies.rules import AdmissionRule, PolicyDialect
 from foretell.kubernetes.findings.validation.dry_run import make_object
-from foretell.text.nested import get_map
+from foretell.text.nested import get_map, get_maps
 
 AUTOGEN_ANNOTATION = "pod-policies.kyverno.io/autogen-controllers"
 _CATEGORY_ANNOTATION = "policies.kyverno.io/category"
+_API_VERSIONS = {
+    ("PolicyException", "kyverno.io/v2alpha1"): "kyverno.io/v2",  # removed from the CLI
+    ("ClusterPolicy", "kyverno.io/v2beta1"): "kyverno.io/v1",  # lacks `allowExistingViolations`
+    ("Policy", "kyverno.io/v2beta1"): "kyverno.io/v1",
+}
+"""Replacements that have all fields of the written version."""
 _MAX_RULE_NAME = 63
 """Kyverno cuts the names of the rules that it generates for workloads to this length."""
 
@@ -97,7 +103,7 @@ def write_batch(
     namespaces = {
         request.namespace.name: _write_namespace(request.namespace)
         for request in requests
-        if request.namespace.name and request.resource is not request.namespace.definition
+        if request.namespace.name and request.is_namespaced
     }
     values = make_object(
         "cli.kyverno.io/v1alpha1",
@@ -115,7 +121,7 @@ def write_batch(
 
 
 def _write_policy(rules: Sequence[AdmissionRule], index: int) -> KubeObject:
-    """Return a policy with only these of its rules."""
+    """Return a policy in which only these rules have an effect."""
     policy = rules[0].policy
     annotations = {_CATEGORY_ANNOTATION: str(index)}
     if AUTOGEN_ANNOTATION in policy.annotations:
@@ -125,27 +131,38 @@ def _write_policy(rules: Sequence[AdmissionRule], index: int) -> KubeObject:
         metadata["namespace"] = rules[0].namespace
 
     spec = get_map(policy.value, "spec")
-    if rules[0].dialect is PolicyDialect.CLASSIC:
-        spec = spec | {"rules": [_write_rule(rule) for rule in rules]}
-        spec.pop("mutateExistingOnPolicyUpdate", None)  # invalid without a rule that has `targets`
+    if rules[0].dialect is PolicyDialect.CEL:
+        return _rewrite(policy, metadata=metadata, spec=spec)
+
+    used = {rule.name for rule in rules}
+    bodies = [
+        _write_rule(body) if str(body.get("name", "")) in used else _write_inert_rule(body)
+        for body in get_maps(spec, "rules")
+    ]
+    spec = spec | {"rules": bodies}
+    spec.pop("mutateExistingOnPolicyUpdate", None)  # invalid without a rule that has `targets`
+    spec.pop("webhookConfiguration", None)  # its `matchConditions` crash the CLI
     return _rewrite(policy, metadata=metadata, spec=spec)
 
 
-def _write_rule(rule: AdmissionRule) -> KubeObject:
-    if rule.mutates:
-        return rule.body
-    # In an update, the CLI takes the new object for the old one too. It would then skip each
+def _write_rule(body: KubeObject) -> KubeObject:
+    if not body.get("validate"):
+        return body
+    # In an update, the CLI uses the new object as the old one too. It would then skip each
     # violation as pre-existing.
-    validation = get_map(rule.body, "validate") | {"allowExistingViolations": False}
-    return rule.body | {"validate": validation}
+    return body | {"validate": get_map(body, "validate") | {"allowExistingViolations": False}}
+
+
+def _write_inert_rule(body: KubeObject) -> KubeObject:
+    """Return a rule that never applies. Its `match` can still turn off the policy's autogen."""
+    never = {"all": [{"key": "a", "operator": "Equals", "value": "b"}]}
+    kept = {key: body[key] for key in ("name", "match", "exclude") if key in body}
+    return kept | {"preconditions": never, "validate": {"deny": {}}}
 
 
 def _write_exception(exception: ClusterObject) -> KubeObject:
     metadata = {"namespace": exception.identity.namespace or "default"}
-    value = _rewrite(exception, metadata=metadata, spec=get_map(exception.value, "spec"))
-    if value["apiVersion"] == "kyverno.io/v2alpha1":  # removed from the CLI, but with equal fields
-        value["apiVersion"] = "kyverno.io/v2"
-    return value
+    return _rewrite(exception, metadata=metadata, spec=get_map(exception.value, "spec"))
 
 
 def _write_object(request: AdmissionRequest) -> KubeObject:
@@ -167,4 +184,6 @@ def _write_namespace(namespace: RequestNamespace) -> KubeObject:
 def _rewrite(resource: ClusterObject, **fields: Any) -> KubeObject:
     """Return a manifest with the object's type and name, and only these fields."""
     identity = resource.identity
-    return make_object(resource.value["apiVersion"], identity.kind, identity.name, **fields)
+    written = str(resource.value["apiVersion"])
+    api_version = _API_VERSIONS.get((identity.kind, written), written)
+    return make_object(api_version, identity.kind, identity.name, **fields)

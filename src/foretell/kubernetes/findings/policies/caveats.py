@@ -121,6 +121,8 @@ class RuleCaveats:
             yield "A source that can't be rendered may exempt it"
         if self.policies.settings.ignores(request) is None:
             yield "Kyverno's configuration may exempt it"
+        if self.rule.has_webhook_conditions:
+            yield "The policy's `matchConditions` may exempt it"
         if self._may_be_excepted():
             yield "A PolicyException may exempt it"
 

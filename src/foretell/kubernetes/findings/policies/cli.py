@@ -100,7 +100,7 @@ async def run_kyverno(
     try:
         tool = await _find_tool(toolchain, cache)
     except ForetellError as error:
-        return KyvernoRun(problem=error.message)
+        return KyvernoRun(problem=f"the Kyverno CLI is unavailable: {error.message}")
 
     reports = []
     for batch in batches:

@@ -77,7 +77,9 @@ class ClusterPolicies:
         """Return the object's requests with their rules, or nothing if no rule can refuse any."""
         if manifest is None or not self.rules:
             return {}
-        if manifest.identity.group in KYVERNO_GROUPS or is_helm_test(manifest):
+        group, kind = manifest.identity.group_kind
+        is_policy = group in KYVERNO_GROUPS and kind != "PolicyException"
+        if is_policy or is_helm_test(manifest):
             return {}
 
         matches = {}
@@ -356,7 +358,7 @@ def _read_report(group: _Group, report: KyvernoReport) -> Outcomes:
                 reason = "the Kyverno CLI can't load the policy"
                 outcome = AdmissionOutcome(RuleStatus.NOT_EVALUATED, reason)
             elif entries is None:
-                reason = f"the Kyverno CLI can't load {request.manifest}, or a PolicyException"
+                reason = "the Kyverno CLI can't load an object or a PolicyException"
                 outcome = AdmissionOutcome(RuleStatus.NOT_EVALUATED, reason)
             else:
                 of_policy = (entry for entry in entries if entry.policy_index == index)
@@ -368,7 +370,8 @@ def _read_report(group: _Group, report: KyvernoReport) -> Outcomes:
 def _choose_outcome(entries: Sequence[ReportEntry]) -> AdmissionOutcome:
     """Return the worst result of one rule for one request."""
     messages = {entry.result: entry.message for entry in sorted(entries)}
-    if "fail" in messages:
+    # A CEL error fails the rule, but the cause is often a field that the API server would add.
+    if "fail" in messages and "' resulted in error: " not in messages["fail"]:
         return AdmissionOutcome(RuleStatus.VIOLATED, messages["fail"])
     if messages.keys() - {"pass", "skip"}:
         return AdmissionOutcome(RuleStatus.NOT_EVALUATED, "a rule ends in an error")

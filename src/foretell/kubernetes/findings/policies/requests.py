@@ -108,6 +108,11 @@ class AdmissionRequest:
         return self.resource is not self.manifest
 
     @property
+    def is_namespaced(self) -> bool:
+        """False for a cluster-scoped object, including a Namespace."""
+        return self.namespace.name != "" and self.resource.identity.group_kind != NAMESPACE
+
+    @property
     def is_for_custom_kind(self) -> bool:
         return not is_built_in_group(self.resource.identity.group)
 

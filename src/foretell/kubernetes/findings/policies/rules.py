@@ -55,6 +55,8 @@ _EXPRESSION_NEEDS = {
     re.compile(r"\btime[_.](?:now|since)"): "a rule depends on the time of the deployment",
     re.compile(r"\$\{[A-Za-z_]"): "a rule has an unresolved variable",
 }
+_MISSING_REQUEST_FIELD = re.compile(r"\brequest\.(?:name|kind|resource|request\w++|dryRun)\b")
+_OWN_NAMESPACE = re.compile(r"\b(?:request|metadata)\.namespace\b")
 _PATCH_KEYS = ("patchStrategicMerge", "patchesJson6902", "mutations", "location", "parameters")
 _MESSAGE_KEYS = frozenset({"message", "messageExpression", "auditAnnotations"})
 
@@ -101,11 +103,15 @@ class AdmissionRule:
 
     @cached_property
     def logic(self) -> KubeObject:
-        """The body without its messages, and with the conditions that its policy adds."""
+        """The body without its messages."""
         messages = find_by_name(self.body, _MESSAGE_KEYS)
         logic: KubeObject = replace_at(self.body, dict.fromkeys(messages, MISSING))
-        conditions = get_field(self.policy.value, "spec", "webhookConfiguration", "matchConditions")
-        return logic | {"matchConditions": conditions} if conditions else logic
+        return logic
+
+    @property
+    def has_webhook_conditions(self) -> bool:
+        """Whether the API server sends only some requests to its policy. The CLI gets all."""
+        return bool(get_field(self.policy.value, "spec", "webhookConfiguration", "matchConditions"))
 
     @cached_property
     def text(self) -> str:
@@ -121,6 +127,15 @@ class AdmissionRule:
     def distinguishes_updates(self) -> bool:
         """Whether it may treat the update of an object differently from its creation."""
         return self.scope.distinguishes_updates or "request.operation" in self.text
+
+    @property
+    def allows_existing_violations(self) -> bool:
+        """Whether it admits an update if the old object violates it too."""
+        validation = get_map(self.body, "validate")
+        default_action = get_field(self.policy.value, "spec", "validationFailureAction")
+        action = validation.get("failureAction") or default_action  # overrides don't count here
+        is_supported = str(action).lower() == "enforce" and "cel" not in validation
+        return is_supported and validation.get("allowExistingViolations") is not False
 
     def may_apply(self, request: AdmissionRequest) -> bool:
         """Return False only if the rule certainly neither refuses nor mutates the request."""
@@ -140,16 +155,16 @@ class AdmissionRule:
     def is_enforced_in(self, namespace: RequestNamespace) -> bool | None:
         """Return whether a violation is refused rather than audited, or None if that's unknown.
 
-        The CLI can't tell: it reports the action of a policy's first rule for all of them.
+        The CLI's report doesn't show this: it has the action of a policy's first rule for all.
         """
         if self.dialect is not PolicyDialect.CLASSIC:
             return True
 
         spec = get_map(self.policy.value, "spec")
         sections = get_maps(self.body, "verifyImages") or [get_map(self.body, "validate")]
-        overrides = get_maps(sections[0], "failureActionOverrides") or get_maps(
-            spec, "validationFailureActionOverrides"
-        )
+        overrides = get_maps(sections[0], "failureActionOverrides")
+        if not overrides and sections[0].get("failureAction") != "Audit":
+            overrides = get_maps(spec, "validationFailureActionOverrides")
         possible_actions = []
         for override in overrides:
             applies = _overrides_namespace(override, namespace)
@@ -174,6 +189,10 @@ class AdmissionRule:
         # For a CEL policy, the CLI's `oldObject` isn't null even in a creation.
         if (is_update or is_cel) and "oldObject" in self.text:
             return "a rule needs the live object"
+        if not is_cel and _MISSING_REQUEST_FIELD.search(self.text):
+            return "a rule needs the real admission request"
+        if self._is_misled_by_default_namespace(request):
+            return "the Kyverno CLI puts cluster-scoped objects into a namespace"
         if is_cel:
             if request.is_for_custom_kind:
                 return "the Kyverno CLI can't apply CEL policies to custom resources"
@@ -181,6 +200,20 @@ class AdmissionRule:
             if is_deletion or (is_update and self.distinguishes_updates):
                 return "the Kyverno CLI applies CEL policies only to new objects"
         return None
+
+    def _is_misled_by_default_namespace(self, request: AdmissionRequest) -> bool:
+        """Return whether it matters that the CLI puts a cluster-scoped object into `default`."""
+        if request.is_namespaced:
+            return False
+        if _OWN_NAMESPACE.search(self.text):
+            return True
+        if request.namespace.name:
+            return False  # selectors use the name and the labels of a Namespace itself
+
+        sections = list(find_maps(self.logic))
+        globs = find_strings([section.get("namespaces") for section in sections])
+        selects_default = any(glob != "*" and matches_glob("default", glob) for glob in globs)
+        return selects_default or any(section.get("namespaceSelector") for section in sections)
 
     @cached_property
     def _unmet_need(self) -> str | None:
@@ -196,9 +229,9 @@ class AdmissionRule:
 
 
 def find_unmet_need(section: KubeObject) -> str | None:
-    """Return what a rule or an exception needs that a plan doesn't have, or None.
+    """Return a reason if a rule or an exception needs an input that a plan lacks.
 
-    The CLI would take the missing input for empty, and report a pass or a violation.
+    The CLI would treat the missing input as empty, and report a pass or a violation.
     """
     for entry in find_maps([section.get("match"), section.get("exclude")]):
         if any(map(entry.get, ("subjects", "roles", "clusterRoles"))):

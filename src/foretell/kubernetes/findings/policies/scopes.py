@@ -7,6 +7,7 @@ Sources: Kyverno's docs, "Selecting Resources". Gatekeeper's docs, "The match fi
 Kubernetes API reference, `MatchResources`.
 """
 
+import re
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
@@ -20,6 +21,7 @@ from foretell.text.nested import find_strings, get_map, get_maps
 from foretell.text.patterns import matches_glob
 
 WRITES = (AdmissionOperation.CREATE, AdmissionOperation.UPDATE)
+_READS_OBJECT = re.compile(r"request\.object|\bimages\.")
 _ESTIMATED_FIELDS = {"kinds", "namespaces", "operations", "namespaceSelector"}
 
 
@@ -62,8 +64,7 @@ class _Filter(Frozen):
 
         selector = self.namespace_selector
         has_wildcards = any(wildcard in str(selector) for wildcard in "*?")  # Kyverno allows them
-        is_namespaced = bool(namespace.name) and request.resource is not namespace.definition
-        if selector and (has_wildcards or is_unresolved(selector) or not is_namespaced):
+        if selector and (has_wildcards or is_unresolved(selector) or not request.is_namespaced):
             return None
         return namespace.is_selected_by(selector)
 
@@ -96,7 +97,9 @@ def read_rule_scope(rule: KubeObject) -> RuleScope:
     """Read `match` and `exclude` of a rule in a ClusterPolicy or Policy."""
     match = get_map(rule, "match")
     required = [_read_filter(entry) for entry in get_maps(match, "all")]
-    if AdmissionOperation.DELETE not in str(rule):  # a rule that is meant for deletions names them
+    # A deletion has no object to validate, so few rules refuse one without naming the operation.
+    denies_blindly = "deny" in get_map(rule, "validate") and not _READS_OBJECT.search(str(rule))
+    if not (denies_blindly or AdmissionOperation.DELETE in str(rule)):
         required.append(_Filter(operations=WRITES))
 
     # An exclusion with another condition, such as `subjects`, may not cover the request.

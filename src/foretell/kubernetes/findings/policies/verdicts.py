@@ -24,11 +24,11 @@ from foretell.kubernetes.findings.policies.evaluation import (
     RuleStatus,
 )
 from foretell.kubernetes.findings.policies.requests import AdmissionOperation, AdmissionRequest
-from foretell.kubernetes.findings.policies.rules import AdmissionRule, PolicyDialect
+from foretell.kubernetes.findings.policies.rules import AdmissionRule
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.refusal import quote_safely
 from foretell.model.finding import Check, Severity
-from foretell.text.nested import FieldPath, find_by_pointer, find_maps, get_field
+from foretell.text.nested import FieldPath, find_by_pointer, find_maps
 from foretell.text.wording import join_names
 
 _PREFIX = re.compile(r"validation (?:error|failure): |Validation rule '[^']*+' failed\. ")
@@ -137,9 +137,13 @@ class _OutcomeReader:
 
     def _assess(self, violation: _Violation, subject: PolicySubject) -> RawFinding | None:
         """Return the finding for a violation, or None if the change has nothing to do with it."""
-        was_violated = self._is_in(subject.old, violation)
-        is_refused = subject.is_changed and (not was_violated or self._is_checked_again(violation))
-        if not (was_violated and self._is_in(subject.baseline, violation)):
+        old_object_violates = self._has_violation(subject.old, violation)
+        if not old_object_violates:
+            return self._report(violation, Severity.FAILS)
+
+        is_refused = subject.is_changed and self._is_checked_again(violation)
+        is_preexisting = self._has_violation(subject.baseline, violation)
+        if not is_preexisting:  # the change tightens the policy
             return self._report(violation, Severity.FAILS if is_refused else Severity.BREAKS)
 
         # The current version is deployed, so a mutation that may repair it most likely does.
@@ -149,7 +153,7 @@ class _OutcomeReader:
         caveat = f"The current version violates it too, but the new {successor} may be rejected"
         return self._report(violation._replace(caveat=caveat), Severity.NOTE)
 
-    def _is_in(self, matches: Matches, violation: _Violation) -> bool:
+    def _has_violation(self, matches: Matches, violation: _Violation) -> bool:
         """Return whether another evaluation of the object has found the same violation."""
         outcomes = (
             self._outcomes.get((request, rule))
@@ -165,12 +169,9 @@ class _OutcomeReader:
         new = request.manifest
         if request.is_for_pods:
             old = self._cluster.base.objects.get(new.identity)
-            return old is None or old.pod != new.pod
-
-        rule = violation.rule
-        allows_existing = get_field(rule.body, "validate", "allowExistingViolations") is not False
+            return old is None or old.pod != new.pod or (new.replicas or 1) > (old.replicas or 1)
         is_update = request.operation is AdmissionOperation.UPDATE
-        return not (is_update and allows_existing and rule.dialect is PolicyDialect.CLASSIC)
+        return not (is_update and violation.rule.allows_existing_violations)
 
     def _report(self, violation: _Violation, severity: Severity) -> RawFinding:
         request, rule, caveat, _ = violation
