@@ -258,6 +258,22 @@ CREATIONS: dict[str, tuple[Objects, KubeObject, list[str]]] = {
         make("rbac.authorization.k8s.io/v1/ClusterRole", "reader"),
         ["note cluster-scoped"],
     ),
+    "Jobs": (
+        [require(TEAM, "Job")],
+        make("batch/v1/CronJob", "web", IN_SHOP, spec={"jobTemplate": {"spec": web()["spec"]}}),
+        ["fails the Jobs of CronJob/web violate"],
+    ),
+    "claims": (
+        [require(TEAM, "PersistentVolumeClaim")],
+        web(volumeClaimTemplates=[{"metadata": {"name": "data"}}]) | {"kind": "StatefulSet"},
+        ["fails the PersistentVolumeClaims of"],
+    ),
+    "names of pods": (
+        [policy(metadata=NO_AUTOGEN), exception(select(names=["web-*-*"]))],
+        web("1.0.1"),
+        [],
+    ),
+    "token": ([require({"spec": {"X(volumes)": "null"}})], web(), ["fails the pods of"]),
     "variable": ([require(TEAM)], web(labels={"team": "${TEAM}"}), ["note an unresolved value"]),
     "unrelated variable": ([require(TEAM)], web("${TAG}"), ["fails violates"]),
     "variable that may violate": ([policy()], web("${TAG}"), ["note reads an unresolved value"]),
@@ -401,7 +417,10 @@ async def test_a_policy_cannot_reach_the_network(
 
 
 CONTAINER = {"livenessProbe": {"httpGet": {"port": 80}}, "resources": {"limits": {"cpu": 1}}}
-SPEC = web("latest", container=CONTAINER, selector={"matchLabels": {"app": "web"}})["spec"]
+ZERO_VALUES = {"nodeSelector": {}, "nodeName": "", "hostPID": False, "imagePullSecrets": []}
+SPEC = web(
+    "latest", pod=ZERO_VALUES, container=CONTAINER, selector={"matchLabels": {"app": "web"}}
+)["spec"]
 JOB = {"template": web(pod={"restartPolicy": "Never"})["spec"]["template"]}
 DEFAULTED = {
     "apps/v1/Deployment": SPEC,

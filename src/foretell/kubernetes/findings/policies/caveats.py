@@ -9,11 +9,12 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import takewhile
 
 from foretell.kubernetes.diff.identity import CRD, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterInput, ClusterObject
 from foretell.kubernetes.findings.pods import CONTROLLER_LABELS
-from foretell.kubernetes.findings.policies.defaults import ASSIGNED_FIELDS, POD
+from foretell.kubernetes.findings.policies.defaults import ASSIGNED_FIELDS, POD, add_defaults
 from foretell.kubernetes.findings.policies.evaluation import (
     AdmissionOutcome,
     ClusterPolicies,
@@ -167,7 +168,7 @@ class RuleCaveats:
     def _may_be_excepted(self) -> bool:
         # A workload's exception may cover its pods by their real names, which are random.
         outcomes = (self.outcomes.get((request, self.rule)) for request in self.matches)
-        if self.request.is_for_pods and AdmissionOutcome(RuleStatus.EXCEPTED) in outcomes:
+        if self.request.is_from_controller and AdmissionOutcome(RuleStatus.EXCEPTED) in outcomes:
             return True
         return any(
             find_unmet_need(spec) or _reads_unknown_labels(spec, self.request)
@@ -188,9 +189,7 @@ class RuleCaveats:
                 yield rule
 
         # The pod and the namespace's labels come from manifests that the CLI hasn't mutated.
-        earlier = []
-        if self.request.is_for_pods:
-            earlier += [request for request in self.matches if not request.is_for_pods]
+        earlier = list(takewhile(lambda request: request is not self.request, self.matches))
         definition = self.request.namespace.definition
         if definition and re.search("namespace(?:Selector|Object)", str(self.rule.logic)):
             earlier += list_requests(definition, AdmissionOperation.CREATE, self.policies.state)
@@ -203,15 +202,15 @@ class RuleCaveats:
         resource = self.request.resource
         state = self.policies.state
         fields = set(ASSIGNED_FIELDS)
-        if self.request.is_for_pods:
-            fields |= _CONTROLLER_WORDS
+        if self.request.is_from_controller:
+            fields |= {*_CONTROLLER_WORDS, "imagePullSecrets"}  # those of the ServiceAccount
         elif self.rule.may_apply_directly(self.request):
             fields |= _DEPLOYER_WORDS - _list_words(resource.value["metadata"])
 
         for crd in state.list_kind(CRD) if self.request.is_for_custom_kind else ():
             if resource.identity.group_kind in read_crd_scopes([crd.value]):
                 fields.update(_list_defaulted_properties(crd))
-        fields -= {key for section in find_maps(resource.value) for key in section}
+        fields -= {key for section in find_maps(add_defaults(resource.value)) for key in section}
 
         if resource.identity.group_kind == POD:
             for limits in state.list_kind(LIMIT_RANGE):

@@ -9,8 +9,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from foretell.kubernetes.diff.identity import GroupKind, KubeObject, read_group_kind
+from foretell.kubernetes.findings.custom_kinds import is_built_in_group
 from foretell.kubernetes.findings.pods import POD_PATHS, list_containers
-from foretell.text.nested import find_by_pointer, get_at, get_field, get_map
+from foretell.text.nested import find_by_pointer, find_maps, get_at, get_field, get_map, get_maps
 
 POD = ("", "Pod")
 
@@ -79,6 +80,9 @@ _BY_KIND: Mapping[GroupKind, _Defaults] = {
         }
     },
 }
+_FREE_MAPS = ("labels", "annotations", "nodeSelector", "matchLabels", "limits", "requests")
+_PLAIN_FIELDS = ("hostNetwork", "hostPID", "hostIPC", "hostPort", "readOnly", "stdin", "tty")
+"""Unlike `privileged`, for example, these aren't pointers in Go, so false or 0 equals unset."""
 
 ASSIGNED_FIELDS = frozenset(
     {
@@ -86,6 +90,7 @@ ASSIGNED_FIELDS = frozenset(
         *("storageClassName", "ingressClassName", "policyTypes", "defaultMode"),
         *("clusterIP", "nodePort", "targetPort", "externalTrafficPolicy", "ipFamilyPolicy"),
         *("maxSurge", "maxUnavailable", "completions", "priority"),
+        *("reclaimPolicy", "volumeBindingMode", "protocol"),
     }
 )
 """Fields that a cluster may set too, depending on its state or on other fields."""
@@ -98,10 +103,29 @@ def add_defaults(manifest: KubeObject) -> KubeObject:
     _fill(value, _BY_KIND.get(kind, {}))
     if kind == ("", "Secret"):
         value.setdefault("type", "Opaque")
-    if kind not in POD_PATHS:
-        return value
+    if kind[1] in ("Role", "ClusterRole"):
+        value.setdefault("rules", None)
+    pod = get_at(value, POD_PATHS[kind]) if kind in POD_PATHS else None
+    if isinstance(pod, dict) and is_built_in_group(kind[0]):
+        _drop_zero_values(pod)
+        _fill_pod(pod, is_template=kind != POD)
+    return value
 
-    pod = get_at(value, POD_PATHS[kind])
+
+def _drop_zero_values(pod: KubeObject) -> None:
+    """Remove fields such as `nodeSelector: {}`, which charts write and an API server omits."""
+    for section in list(find_maps(pod, skipped_keys=_FREE_MAPS)):
+        for key, value in list(section.items()):
+            if value in ("", []) or (not value and key in _FREE_MAPS + _PLAIN_FIELDS):
+                del section[key]
+
+
+def _fill_pod(pod: KubeObject, *, is_template: bool) -> None:
+    pod.setdefault("metadata", {})
+    for volume in get_maps(pod, "spec", "volumes"):
+        if volume.keys() == {"name"}:
+            volume["emptyDir"] = {}
+
     _fill(pod, _POD_TEMPLATE)
     for _, container in list_containers(pod):
         _fill(container, _CONTAINER)
@@ -111,14 +135,13 @@ def add_defaults(manifest: KubeObject) -> KubeObject:
         requests = get_map(resources, "requests")
         for quantities in (limits, requests):
             quantities.update({name: str(amount) for name, amount in quantities.items()})
-        if kind == POD and limits:
+        if limits and not is_template:
             resources["requests"] = limits | requests
 
     # `serviceAccount` is the deprecated name of the field.
     account = get_field(pod, "spec", "serviceAccount")
-    if account or kind == POD:
+    if account or not is_template:
         _fill(pod, {"/spec": {"serviceAccountName": account or "default"}})
-    return value
 
 
 def _fill(value: object, defaults: _Defaults) -> None:

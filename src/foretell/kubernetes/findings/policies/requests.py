@@ -13,20 +13,12 @@ from foretell.kubernetes.findings.cluster import Address, ClusterObject, Cluster
 from foretell.kubernetes.findings.custom_kinds import is_built_in_group
 from foretell.kubernetes.findings.pods import (
     NAMESPACE_NAME_LABEL,
-    STATEFUL_SET,
     is_unresolved,
     matches_expression,
 )
+from foretell.kubernetes.findings.policies.children import list_children
 from foretell.kubernetes.findings.policies.defaults import POD
-from foretell.kubernetes.findings.validation.stand_ins import make_pod
 from foretell.text.nested import get_map, get_maps
-
-_POD_OWNERS = {
-    "Deployment": ("apps/v1", "ReplicaSet"),
-    "Rollout": ("apps/v1", "ReplicaSet"),
-    "CronJob": ("batch/v1", "Job"),
-}
-"""The workloads that create their pods through another object."""
 
 
 class AdmissionOperation(StrEnum):
@@ -94,7 +86,7 @@ class AdmissionRequest:
 
     Attributes:
         manifest: The deployed object that causes the request.
-        resource: The object to admit: `manifest` itself, or one of its pods.
+        resource: The object to admit: `manifest` itself, or one that a controller creates for it.
     """
 
     operation: AdmissionOperation
@@ -103,7 +95,7 @@ class AdmissionRequest:
     namespace: RequestNamespace
 
     @property
-    def is_for_pods(self) -> bool:
+    def is_from_controller(self) -> bool:
         """Whether a controller sends it, rather than the deployer."""
         return self.resource is not self.manifest
 
@@ -126,30 +118,13 @@ class AdmissionRequest:
 def list_requests(
     manifest: ClusterObject, operation: AdmissionOperation, state: ClusterState
 ) -> list[AdmissionRequest]:
-    """Return the request for an object, followed by one for its pods if it creates any."""
+    """Return the request for an object, followed by those that controllers send for it."""
     namespace = RequestNamespace.find(manifest, state)
     requests = [AdmissionRequest(operation, manifest, manifest, namespace)]
-    if operation is not AdmissionOperation.DELETE and (pod := _make_owned_pod(manifest)):
-        requests.append(AdmissionRequest(AdmissionOperation.CREATE, manifest, pod, namespace))
+    if operation is not AdmissionOperation.DELETE:
+        children = list_children(manifest, state, is_new=operation is AdmissionOperation.CREATE)
+        requests += (
+            AdmissionRequest(AdmissionOperation.CREATE, manifest, child, namespace)
+            for child in children
+        )
     return requests
-
-
-def _make_owned_pod(workload: ClusterObject) -> ClusterObject | None:
-    """Return a workload's pod with an owner, because policies often forbid pods without one."""
-    identity = workload.identity
-    metadata = {"name": identity.name, "namespace": identity.namespace}
-    pod = make_pod(workload.value | {"metadata": metadata})
-    if pod is None:
-        return None
-
-    own_type = workload.value["apiVersion"], identity.kind
-    api_version, kind = _POD_OWNERS.get(identity.kind, own_type)
-    owner = {"apiVersion": api_version, "kind": kind, "name": identity.name, "controller": True}
-    pod["metadata"] |= {"ownerReferences": [owner], "generateName": f"{identity.name}-"}
-    if identity.group_kind == STATEFUL_SET:
-        pod["metadata"]["name"] = f"{identity.name}-0"
-
-    # An API server omits empty collections, and a pattern for list entries fails on an empty list.
-    for section in ("metadata", "spec"):
-        pod[section] = {key: value for key, value in pod[section].items() if value not in ([], {})}
-    return ClusterObject.read(pod)

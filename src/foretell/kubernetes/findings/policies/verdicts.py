@@ -159,7 +159,7 @@ class _OutcomeReader:
             self._outcomes.get((request, rule))
             for request, rule in _list_validations(matches)
             if (rule.policy, rule.name) == (violation.rule.policy, violation.rule.name)
-            and request.is_for_pods == violation.request.is_for_pods
+            and request.resource.identity.kind == violation.request.resource.identity.kind
         )
         return any(outcome and outcome.status is RuleStatus.VIOLATED for outcome in outcomes)
 
@@ -167,7 +167,7 @@ class _OutcomeReader:
         """Return whether Kyverno refuses a change that merely keeps an existing violation."""
         request = violation.request
         new = request.manifest
-        if request.is_for_pods:
+        if request.is_from_controller:
             old = self._cluster.base.objects.get(new.identity)
             return old is None or old.pod != new.pod or (new.replicas or 1) > (old.replicas or 1)
         is_update = request.operation is AdmissionOperation.UPDATE
@@ -181,8 +181,10 @@ class _OutcomeReader:
             statement = f"{manifest} now violates {rule.policy}"
         elif request.operation is AdmissionOperation.DELETE:
             statement = f"deleting {manifest} violates {rule.policy}"
-        elif request.is_for_pods:
-            statement = f"the pods of {manifest} violate {rule.policy}"
+        elif request.is_from_controller:
+            kind = request.resource.identity.kind
+            children = "pods" if kind == "Pod" else f"{kind}s"
+            statement = f"the {children} of {manifest} violate {rule.policy}"
         else:
             statement = f"{manifest} violates {rule.policy}"
 
@@ -223,8 +225,10 @@ class _OutcomeReader:
         location = _LOCATION.search(self._outcomes[request, violation.rule].text)
         if not (location and location[1]):
             return ()
+        if request.is_from_controller and request.resource.identity.kind != "Pod":
+            return ()
         manifest = request.manifest
-        prefix = manifest.pod_path if request.is_for_pods else ()
+        prefix = manifest.pod_path if request.is_from_controller else ()
         pointer = "".join(f"/{key}" for key in prefix) + location[1].rstrip("/")
         return next(find_by_pointer(manifest.value, pointer), ()) if pointer[:1] == "/" else ()
 
