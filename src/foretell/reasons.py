@@ -328,8 +328,8 @@ class Reason(StrEnum):
     If you trust the change, run `helmfile diff` to see the real result. A plan
     [uses placeholders](../guides/helmfile.md#environment-variables-secrets-and-hooks)."""
     NOT_CHECKED = "not-checked"
-    """The cluster or Helm performs a validation that Foretell doesn't, such as a Kyverno policy or
-    a schema that refers to a URL.
+    """The cluster or Helm performs a validation that Foretell doesn't, such as a Kyverno policy in
+    a plan with `--no-validate`, or a schema that refers to a URL.
 
     `the cluster's Kyverno or Gatekeeper policies weren't evaluated`
 

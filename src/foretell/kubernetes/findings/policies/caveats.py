@@ -80,11 +80,11 @@ class RuleCaveats:
     request: AdmissionRequest
     rule: AdmissionRule
 
-    def qualify_violation(self) -> str | None:
+    def find_violation_caveat(self) -> str | None:
         """Return a sentence on why the real cluster may admit the request, or None."""
         return next(self._list_violation_caveats(), None)
 
-    def qualify_compliance(self, old: ClusterObject | None) -> str | None:
+    def find_compliance_caveat(self, old: ClusterObject | None) -> str | None:
         """Return why the absence of a violation proves nothing, or None."""
         status = self.outcomes[self.request, self.rule].status
         # A rule that passes does so whether or not its selector matches in the real cluster.
@@ -148,7 +148,12 @@ class RuleCaveats:
         return [get_map(exception.value, "spec") for exception in exceptions]
 
     def _reads_unknown_value(self, *, unchanged_in: ClusterObject | None) -> bool:
-        """Return whether the rule has a placeholder, or may read one that `unchanged_in` lacks."""
+        """Return whether the rule has a placeholder, or may read one in the object.
+
+        Args:
+            unchanged_in: The deployed version. Its placeholders don't count, since the cluster has
+                already admitted their real values.
+        """
         placeholders = self.cluster.placeholders
         if any(placeholder in self.rule.text for placeholder in placeholders):
             return True

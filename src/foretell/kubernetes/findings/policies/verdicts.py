@@ -118,7 +118,7 @@ class _OutcomeReader:
         if status is RuleStatus.VIOLATED:
             return None
         old = self._cluster.base.objects.get(request.manifest.identity)
-        return self._find_caveats(subject.new, request, rule).qualify_compliance(old)
+        return self._find_caveats(subject.new, request, rule).find_compliance_caveat(old)
 
     def _list_violations(self, matches: Matches) -> Iterator[_Violation]:
         passed_templates = set()
@@ -133,7 +133,7 @@ class _OutcomeReader:
             may_be_repaired = caveats.find_skipped_mutation() is not None
             # The real pods come from the mutated template, which has passed.
             if not (may_be_repaired and rule in passed_templates):
-                yield _Violation(request, rule, caveats.qualify_violation(), may_be_repaired)
+                yield _Violation(request, rule, caveats.find_violation_caveat(), may_be_repaired)
 
     def _assess(self, violation: _Violation, subject: PolicySubject) -> RawFinding | None:
         """Return the finding for a violation, or None if the change has nothing to do with it."""
