@@ -67,6 +67,15 @@ def make_unreachable_release(chart: str, **spec: Any) -> str:
     return repository + manifest("HelmRelease", "admission", chart=reference, **spec)
 
 
+def make_cluster_with_chart(template: str, **values: str) -> dict[str, str]:
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    reference = {"spec": {"chart": "./guard", "sourceRef": source}}
+    return make_cluster(manifest("HelmRelease", "guard", chart=reference, values=values)) | {
+        "guard/Chart.yaml": "apiVersion: v2\nname: guard\nversion: 1.0.0",
+        "guard/templates/all.yaml": template,
+    }
+
+
 def summarize(run: Run) -> list[str]:
     findings = (item for item in run.findings if item["check"] not in ("restart", "not-checked"))
     return [run.risk, *(f"{item['severity']} {item['check']}" for item in findings)]
@@ -174,3 +183,12 @@ async def test_a_server_refuses_the_same_and_stores_no_secret(shop: Shop, databa
 
     assert summarize(run) == [*BLOCKED, "note policy-not-evaluated"]
     assert "kiwi" not in run.text
+
+
+async def test_the_values_of_an_unchanged_chart_are_masked(shop: Shop) -> None:
+    template = join([policy(rule(validate=NO_BAD_TAG | {"message": "See {{.Values.password}}"}))])
+
+    run = await shop.plan(make_cluster_with_chart(template, password="kiwi-7391-lantern"), BUMP)
+
+    assert summarize(run) == BLOCKED
+    assert "kiwi" not in run.text + str(run.findings)

@@ -95,16 +95,24 @@ class Transition:
     @cached_property
     def secrets(self) -> Secrets:
         """The values that no finding may show."""
-        values = (
-            value
-            for application in self.input.applications
-            for value in application.unmasked.secrets
-        )
+        values = set(self._find_secrets_in_related_values())
+        for application in self.input.applications:
+            values.update(application.unmasked.secrets)
+
         secrets = Secrets(get_name_patterns(self.input.settings), values)
+        secrets.set_inputs(self.input.related_values)
         for resource in self.related_objects:
             if resource.identity.kind == "Secret":
                 secrets.collect(resource.value)
         return secrets
+
+    def _find_secrets_in_related_values(self) -> frozenset[str]:
+        secrets = Secrets(get_name_patterns(self.input.settings))
+        # As in a diff, a default such as `password: postgres` must not hide an object's name.
+        for resource in self.related_objects:
+            secrets.add_object_names((resource.identity.name, resource.identity.namespace))
+        secrets.collect(self.input.related_values)
+        return secrets.list_values()
 
     def list_written(self) -> list[tuple[ClusterObject | None, ClusterObject]]:
         """Return `(old, new)` for each created or updated object. A created one has no `old`."""

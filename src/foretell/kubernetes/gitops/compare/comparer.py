@@ -15,7 +15,6 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import UNAFFECTED
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.deleted_scopes import find_scope
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import (
     NO_UNRENDERED_POLICIES,
     ClusterInput,
@@ -39,6 +38,7 @@ from foretell.kubernetes.gitops.compare.failed_sources import UNKNOWN_RESULT, Fa
 from foretell.kubernetes.gitops.compare.shared_secrets import (
     find_shared_secrets,
     guess_transformed_secrets,
+    list_input_values,
 )
 from foretell.kubernetes.gitops.compare.target import ComparedTarget, Mask
 from foretell.kubernetes.gitops.compare.uses import (
@@ -50,7 +50,7 @@ from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.managed_namespaces import find_managed_namespaces
 from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
-from foretell.kubernetes.sources.objects import OWN_CLUSTER
+from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import digest
 from foretell.model.evidence import RemoteChange, list_remote_changes
@@ -333,10 +333,10 @@ async def _add_findings(
     for diff in cluster_diffs:
         compared_by_cluster[diff.cluster].append(diff.findings_input)
 
-    unaffected_by_cluster = defaultdict[str, list[KubeObject]](list)
+    unaffected_by_cluster = defaultdict[str, list[RenderedObject]](list)
     for application in unaffected:
         for obj in application.latest.objects:
-            unaffected_by_cluster[obj.cluster].append(obj.value)
+            unaffected_by_cluster[obj.cluster].append(obj)
 
     # Only affected sources count, so that `--all`, which renders the others too, finds the same.
     lacks_objects = any(pair.head and pair.head.lacks_objects for pair in pairs.affected)
@@ -356,7 +356,8 @@ async def _add_findings(
         cluster_input = ClusterInput(
             compared,
             target.context.compare,
-            unaffected_by_cluster[cluster],
+            [obj.value for obj in unaffected_by_cluster[cluster]],
+            related_values=list_input_values(pairs, unaffected_by_cluster[cluster]),
             has_render_problems=lacks_objects or lacks_related_sources,
             lacks_related_sources=lacks_related_sources,
             kube_version=kube_version or "",

@@ -91,6 +91,15 @@ async def guess_transformed_secrets(
     return frozenset(secrets)
 
 
+def list_input_values(
+    pairs: SourcePairs, objects: Iterable[RenderedObject]
+) -> list[Mapping[str, object]]:
+    """Return the Helm values and Flux variables of all sources above these proposed objects."""
+    deployers = {deployer for obj in objects for deployer in obj.deployers}
+    renders = (render for render in pairs.head if render.source.deployed_by in deployers)
+    return [values for render in renders for values in render.values]
+
+
 def _list_objects_without_inputs(pairs: SourcePairs) -> list[KubeObject]:
     """Return a target's objects, except for deployers and their sources, such as `valuesFrom`.
 
